@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/fetchsession"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/internal/vfs"
@@ -135,7 +135,7 @@ func (n *Node) handleFetch(c *call) {
 	s.committed = s.req.IsolationLevel == 1
 	s.rack = n.broker.otherRack(s.req.RackID)
 	s.quota = c.fetchQuota()
-	s.maxBytes = throttle.FetchLimit(s.quota, int(min(s.req.MaxBytes, n.broker.limits.fetchMaxBytes)))
+	s.maxBytes = quotas.FetchLimit(s.quota, int(min(s.req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	s.minBytes = min(int(s.req.MinBytes), s.maxBytes)
 	s.deadline = n.fetchTimers.Now() + int64(s.req.MaxWaitMs)
 	code, err := s.open()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -28,7 +28,7 @@ func (h *controllerHalf) handleCreateTopics(c *call, req *wire.CreateTopicsReque
 			if mutations.Accept(int(t.PartitionCount(rules))) {
 				return false
 			}
-			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: throttle.Exceeded})
+			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: quotas.Exceeded})
 			return true
 		})
 		c.throttle(mutations.Wait())

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -53,7 +53,7 @@ func (c *call) withinQuota(im *meta.Image, now int64, rs []meta.Record, results 
 		}
 		for i := range results {
 			if results[i].ID == removal.ID {
-				results[i].Code, results[i].Message = wire.ThrottlingQuotaExceeded, throttle.Exceeded
+				results[i].Code, results[i].Message = wire.ThrottlingQuotaExceeded, quotas.Exceeded
 			}
 		}
 		return true

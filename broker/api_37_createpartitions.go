@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -39,7 +39,7 @@ func (h *controllerHalf) handleCreatePartitions(c *call, req *wire.CreatePartiti
 			if mutations.Accept(added) {
 				return false
 			}
-			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: throttle.Exceeded})
+			denied = append(denied, meta.TopicResult{Name: t.Name, Named: true, Code: wire.ThrottlingQuotaExceeded, Message: quotas.Exceeded})
 			return true
 		})
 		c.throttle(mutations.Wait())

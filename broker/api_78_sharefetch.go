@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/shareleader"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -85,7 +85,7 @@ func (n *Node) handleShareFetch(c *call) {
 		MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1,
 	}
 	if req.MaxBytes > 0 {
-		f.MaxBytes = throttle.FetchLimit(quota, int(min(req.MaxBytes, n.broker.limits.fetchMaxBytes)))
+		f.MaxBytes = quotas.FetchLimit(quota, int(min(req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	}
 	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
 	for _, t := range req.ForgottenTopics {

@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/registry"
-	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/cluster/schemaleader"
+	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -42,9 +42,9 @@ var ownAPIs = map[int16]struct {
 	forNodes bool // also served on the controller listener
 	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
 }{
-	registry.Key: {forNodes: true, handle: (*Node).handleSchemas},
-	export.Key:   {handle: (*Node).handleExport},
-	observe.Key:  {forNodes: true, handle: (*Node).handleObserve},
+	schemaleader.Key: {forNodes: true, handle: (*Node).handleSchemas},
+	backupapi.Key:    {handle: (*Node).handleExport},
+	observe.Key:      {forNodes: true, handle: (*Node).handleObserve},
 }
 
 // coldBody is the largest body in bytes of a request without records and without partitions to

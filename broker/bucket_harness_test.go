@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/replica"
@@ -31,7 +31,7 @@ var useTestKeys = sync.OnceFunc(func() {
 })
 
 // newS3 returns a server, its objects without the faults, and the settings of a node that uses it.
-func newS3(t *testing.T) (server *storetest.Server, objects store.Store, settings []string) {
+func newS3(t *testing.T) (server *storetest.Server, objects objstore.Store, settings []string) {
 	useTestKeys()
 	objects = storetest.NewMemory()
 	server = storetest.NewServer(t, objects)
@@ -46,7 +46,7 @@ type bucketNode struct {
 	c         *rawClient
 	server    *storetest.Server // nil for a directory
 	root      string            // of a directory
-	objects   store.Store
+	objects   objstore.Store
 	options   Options
 	settings  []string
 	logged    logText
@@ -70,7 +70,7 @@ func startOnS3(t *testing.T, o Options, settings ...string) *bucketNode {
 
 func startOnDirectory(t *testing.T, o Options, settings ...string) *bucketNode {
 	b := &bucketNode{t: t, root: t.TempDir()}
-	b.objects, b.settings = store.NewDir(vfs.OS, b.root), []string{"millrace.bucket=file://" + b.root}
+	b.objects, b.settings = objstore.NewDir(vfs.OS, b.root), []string{"millrace.bucket=file://" + b.root}
 	return b.begin(o, settings)
 }
 
@@ -191,7 +191,7 @@ func (b *bucketNode) offloaded(topic string, segments, batchesEach int) wire.UUI
 // names returns the sorted names of the objects of a topic that end with a suffix.
 func (b *bucketNode) names(topic, suffix string) (names []string) {
 	b.t.Helper()
-	if err := b.objects.List(testContext(b.t), "", func(o store.Object) error {
+	if err := b.objects.List(testContext(b.t), "", func(o objstore.Object) error {
 		if strings.Contains(o.Name, "/topics/"+topic+"-") && strings.HasSuffix(o.Name, suffix) {
 			names = append(names, o.Name)
 		}

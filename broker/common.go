@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/logdirs"
 	"github.com/millrace/millrace/internal/node/login"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/node/tier"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/delegation"
@@ -45,7 +45,7 @@ type common struct {
 	produceTimers *work.Timers // deadlines of produce requests that wait for acknowledgements
 	permissions   permissions
 	tokens        *delegation.Tokens
-	quotas        *throttle.Limiter
+	quotas        *quotas.Limiter
 	metrics       *metrics
 	recorder      *recorder.Recorder
 }
@@ -81,7 +81,7 @@ func newCommon(o Options) (n *common, err error) {
 	n.openLogs.Most = mostOpenLogs()
 	n.permissions.configure(o.Config)
 	n.tokens = newTokens(o.Config)
-	n.quotas = throttle.New(o.Config, n.fetchTimers)
+	n.quotas = quotas.New(o.Config, n.fetchTimers)
 	n.listeners, err = login.Open(n.loginOptions())
 	return n, err
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/login"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -33,7 +33,7 @@ type call struct {
 	caller acl.Caller
 	// spent is set if request_percentage applies to the client. The response may be sent by any
 	// goroutine, which must not read the state of the connection.
-	spent     throttle.HandlerTime
+	spent     quotas.HandlerTime
 	throttled int32 // ms for which the client should wait
 	bodyAt    int   // position of the response's body in reply.Buf
 	// trusted is true for a request that another node sends for itself.
@@ -77,7 +77,7 @@ type client struct {
 	traced  traced
 	auth    login.State
 	rights  rights
-	budgets throttle.Client
+	budgets quotas.Client
 	share   shareClient
 	// id and host are those of the last heartbeat, as groups store them.
 	id, host string

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
@@ -15,7 +15,7 @@ import (
 //   - The request is not served on the controller listener, and is never forwarded.
 
 func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) {
-	request, err := export.DecodeRequest(body)
+	request, err := backupapi.DecodeRequest(body)
 	if err != nil {
 		n.metrics.unknown.Add(1)
 		reply.Abort(err)
@@ -27,7 +27,7 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 		if n.permissions.denials.first(n.now(), denial{principal: principal}) {
 			n.log.Info("a backup was denied", "principal", principal, "remedy", "add the principal to super.users")
 		}
-		reply.Buf = export.AppendRefusal(reply.Buf)
+		reply.Buf = backupapi.AppendRefusal(reply.Buf)
 		reply.Send()
 		return
 	}
@@ -38,7 +38,7 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())
 	}
 	n.workers.Check.Go(func() { // the image may be very large
-		reply.Buf = export.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
+		reply.Buf = backupapi.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
 		reply.Send()
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -56,7 +56,7 @@ func (h *controllerHalf) forward(c *call) {
 			return
 		}
 		r := c.reply
-		c.throttle(int64(throttle.Read(&c.header, response)) * 1000) // the controller cannot mute the client
+		c.throttle(int64(quotas.Read(&c.header, response)) * 1000) // the controller cannot mute the client
 		if a.amend != nil {
 			response = a.amend(c, response)
 		}

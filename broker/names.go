@@ -2,9 +2,9 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -62,10 +62,10 @@ type (
 
 // Names for Report.Telemetry and for the result of View.Telemetry.
 type (
-	TelemetryRow        = verdict.Row
-	TelemetryClient     = verdict.Client
-	TelemetrySource     = verdict.Source
-	TelemetryVerdict    = verdict.Cause
+	TelemetryRow        = diagnosis.Row
+	TelemetryClient     = diagnosis.Client
+	TelemetrySource     = diagnosis.Source
+	TelemetryVerdict    = diagnosis.Cause
 	TelemetryStats      = telemetry.Stats
 	TelemetryReported   = telemetry.Reported
 	TelemetrySeries     = telemetry.Series

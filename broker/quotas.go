@@ -3,7 +3,7 @@ package broker
 import (
 	"time"
 
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/quota"
 	"github.com/millrace/millrace/meta"
@@ -11,7 +11,7 @@ import (
 
 // budgets returns the buckets of the client, or nil if the cluster has no quotas. It must be called
 // on the event loop of the connection.
-func (c *call) budgets() *throttle.Client {
+func (c *call) budgets() *quotas.Client {
 	im, cl := c.node.image(), c.client
 	if im.QuotasChangedAt() == 0 || cl.node {
 		return nil
@@ -56,7 +56,7 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 // timed calls the handler and charges its time on the event loop to the client.
 func (n *Node) timed(c *call, a *api, b *quota.Bucket) {
 	conn, cl, reply := c.conn, c.client, c.reply // the call may be in use again when the handler returns
-	spent := throttle.HandlerTime{Bucket: b, Began: time.Now(), BeganAt: n.microsOn(conn)}
+	spent := quotas.HandlerTime{Bucket: b, Began: time.Now(), BeganAt: n.microsOn(conn)}
 	c.spent = spent
 	a.handle(n, c)
 	reply.Trace.Throttles[recorder.RequestPercentage] = n.quotas.Mute(conn, &cl.budgets, spent.Charge(n.microsOn(conn)))
@@ -76,7 +76,7 @@ func (c *call) throttle(wait int64) {
 	if wait <= 0 {
 		return
 	}
-	c.throttled = max(c.throttled, throttle.Millis(wait))
+	c.throttled = max(c.throttled, quotas.Millis(wait))
 	c.reply.Trace.Throttles[recorder.ControllerMutationRate] = c.throttled
 	if !c.client.node {
 		n, conn, cl := c.node, c.conn, c.client
@@ -87,15 +87,15 @@ func (c *call) throttle(wait int64) {
 // tellThrottled writes the throttle time into an encoded response, whose body begins at c.bodyAt.
 func (c *call) tellThrottled() {
 	if c.spent.Bucket != nil && c.reply.Framing() {
-		c.throttled = max(c.throttled, throttle.Millis(c.spent.Wait()))
+		c.throttled = max(c.throttled, quotas.Millis(c.spent.Wait()))
 	}
 	if c.throttled > 0 {
-		throttle.Write(&c.header, c.reply.Buf[c.bodyAt:], c.throttled)
+		quotas.Write(&c.header, c.reply.Buf[c.bodyAt:], c.throttled)
 	}
 }
 
 // mutationQuota returns the quota for created and deleted partitions. It runs on the controller. now
 // is in ms. strictSince is the first version of the API with THROTTLING_QUOTA_EXCEEDED.
-func (c *call) mutationQuota(im *meta.Image, now int64, strictSince int16) throttle.Mutations {
+func (c *call) mutationQuota(im *meta.Image, now int64, strictSince int16) quotas.Mutations {
 	return c.node.quotas.Mutations(im, now*1000, c.caller.Principal, c.header.ClientID, c.header.Version >= strictSince)
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/cluster/registry"
+	"github.com/millrace/millrace/internal/cluster/schemaleader"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/security/acl"
@@ -21,7 +21,7 @@ import (
 type schemaRegistry struct {
 	server *schemaapi.Server // nil if millrace.schemas.listener is off
 	// coordinator also exists without a server, because this node may lead the topic for other nodes.
-	coordinator *registry.Registry
+	coordinator *schemaleader.Registry
 }
 
 // listen binds the port, so that a start fails before it has touched a disk.
@@ -38,7 +38,7 @@ func (s *schemaRegistry) listen(h *brokerHalf) (err error) {
 }
 
 func (s *schemaRegistry) open(h *brokerHalf) {
-	s.coordinator = registry.New(registry.Options{
+	s.coordinator = schemaleader.New(schemaleader.Options{
 		NodeID: h.id, Image: h.appliedImage, Table: h.table, Rules: h.permissions.rules, Now: h.now, Wall: h.wall, Log: h.log,
 		MaxBytes:    h.memoryBudgets().schemas,
 		Ask:         h.member.Links.AskForSchemas,

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cluster/registry"
+	"github.com/millrace/millrace/internal/cluster/schemaleader"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -120,7 +120,7 @@ func TestNoIDIsGivenTwiceBesideAProducer(t *testing.T) {
 	createTopic(t, n, schemas.Topic, 1, "cleanup.policy", "compact")
 	client := newClient(t, n)
 	produce := sync.OnceFunc(func() { brokertest.Produce(t, client, foreignSchema("theirs", 1)) })
-	r := registry.New(registry.Options{NodeID: n.id, Image: n.broker.appliedImage, Table: n.broker.table, Now: n.now, Log: n.log, MaxBytes: 1 << 20,
+	r := schemaleader.New(schemaleader.Options{NodeID: n.id, Image: n.broker.appliedImage, Table: n.broker.table, Now: n.now, Log: n.log, MaxBytes: 1 << 20,
 		Wall: func() int64 { produce(); return n.wall() }})
 	defer r.Stop()
 	got := r.Do(testContext(t), anybody, &schemas.Request{Op: schemas.Register, Subject: "ours", Body: []byte(avroBody("ours"))})
@@ -287,7 +287,7 @@ func TestADeposedLeaderDeniesNoSchema(t *testing.T) {
 func TestClientsCannotSendTheRequestsOfNodesForSchemas(t *testing.T) {
 	t.Parallel()
 	c := dial(t, startNode(t, withRegistry))
-	frame := append(binary.BigEndian.AppendUint16(nil, registry.Key), "\x00\x00\x00\x00\x00\x00\xff\xff"+`{"Group":true}`...)
+	frame := append(binary.BigEndian.AppendUint16(nil, schemaleader.Key), "\x00\x00\x00\x00\x00\x00\xff\xff"+`{"Group":true}`...)
 	c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 	c.mustClose()
 }

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/cluster/streams"
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -77,7 +77,7 @@ func (t *topicCreations) begin(now int64, missing []meta.NewTopic, accept func(*
 		case accept(&missing[i]):
 			topics, t.byName[name] = append(topics, missing[i]), creation{running: true, failure: c.failure}
 		default:
-			c.failure = throttle.Exceeded
+			c.failure = quotas.Exceeded
 		}
 		if c.failure != "" {
 			failures = append(failures, name+" ("+c.failure+")")

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/millrace/millrace/internal/node/throttle"
+	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -26,7 +26,7 @@ func TestInternalTopicsAreRequestedOnce(t *testing.T) {
 	missing = missing[1:]
 	begin(3, "0 [b (too many replicas)]")
 	quota = false
-	begin(2+creationRetryMs, "0 [b ("+throttle.Exceeded+")]")
+	begin(2+creationRetryMs, "0 [b ("+quotas.Exceeded+")]")
 	quota = true
 	begin(2+creationRetryMs, "1 [b (too many replicas)]")
 	missing = nil

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/telemetry"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -42,18 +42,18 @@ func (c *call) telemetryCaller() *telemetry.Caller {
 }
 
 // countForTelemetry counts the broker's time for a request of a producer or a consumer.
-func (m *metrics) countForTelemetry(conn *netio.Conn, cl *client, role verdict.Role, t *recorder.Trace) {
+func (m *metrics) countForTelemetry(conn *netio.Conn, cl *client, role diagnosis.Role, t *recorder.Trace) {
 	m.telemetry.Count(&cl.use().tallies, cl.traced.clientID, cl.principal(), conn.RemoteAddr().Addr(), role, t)
 }
 
 // reportTelemetry is reporter.Options.Telemetry.
-func (h *brokerHalf) reportTelemetry() *verdict.Part {
+func (h *brokerHalf) reportTelemetry() *diagnosis.Part {
 	if !h.metrics.telemetry.Active() {
 		return nil
 	}
 	part := h.metrics.telemetry.Part()
 	for _, p := range h.recorder.Pauses(recorder.Remembered) {
-		part.Pauses = append(part.Pauses, verdict.Pause{Age: time.Since(p.At), Length: p.Length})
+		part.Pauses = append(part.Pauses, diagnosis.Pause{Age: time.Since(p.At), Length: p.Length})
 	}
 	return &part
 }

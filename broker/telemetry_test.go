@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/testing/pushtest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
@@ -24,7 +24,7 @@ import (
 const ofSubscription = kmsg.ConfigResourceTypeClientMetrics
 
 func subscribe(t *testing.T, n *Node) {
-	set(t, n, ofSubscription, "s", "metrics", new(verdict.SubscriptionMetrics))
+	set(t, n, ofSubscription, "s", "metrics", new(diagnosis.SubscriptionMetrics))
 }
 
 // newInstance returns the push of a new instance.
@@ -37,7 +37,7 @@ func pushCode(c *rawClient, req *kmsg.PushTelemetryRequest) wire.Code {
 	return wire.Code(ask[*kmsg.PushTelemetryResponse](c, req).ErrorCode)
 }
 
-func telemetryOf(t *testing.T, n *Node, principal string) []verdict.Row {
+func telemetryOf(t *testing.T, n *Node, principal string) []diagnosis.Row {
 	return n.View().Observe(testContext(t), observe.Query{Telemetry: true}, principal, netip.MustParseAddr("127.0.0.1")).Telemetry
 }
 
@@ -91,7 +91,7 @@ func TestPushAboveTheLimitIsRefusedAndTheClientGoesOn(t *testing.T) {
 	const limit = 300_000
 	n := startNode(t, "telemetry.max.bytes=300000")
 	subscribe(t, n)
-	c, one := dial(t, n), pushtest.Encode(pushtest.Gauge(verdict.QueueMetric, 7), pushtest.Gauge(strings.Repeat("x", 3000), 1))
+	c, one := dial(t, n), pushtest.Encode(pushtest.Gauge(diagnosis.QueueMetric, 7), pushtest.Gauge(strings.Repeat("x", 3000), 1))
 	for _, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		compressor, _ := kgo.DefaultCompressor(codec) // nil without compression
 		for copies, want := range map[int]wire.Code{1: wire.None, limit / len(one): wire.None, limit/len(one) + 1: wire.TelemetryTooLarge} {
@@ -110,7 +110,7 @@ func TestPushAboveTheLimitIsRefusedAndTheClientGoesOn(t *testing.T) {
 	}
 	rows := telemetryOf(t, n, "")
 	// The five instances that have closed leave no row beside the running ones.
-	if len(rows) != 10 || slices.ContainsFunc(rows, func(r verdict.Row) bool { return *r.Queue != 7*time.Millisecond }) {
+	if len(rows) != 10 || slices.ContainsFunc(rows, func(r diagnosis.Row) bool { return *r.Queue != 7*time.Millisecond }) {
 		t.Errorf("%+v", rows)
 	}
 }
@@ -121,7 +121,7 @@ func TestTelemetryOfOthersNeedsTheRightToDescribeTheCluster(t *testing.T) {
 	permit(t, n, onCluster(meta.OpAlterConfigs).acl())
 	subscribe(t, n)
 	c := dial(t, n)
-	pushCode(c, newInstance(c, pushtest.Encode(pushtest.Gauge(verdict.QueueMetric, 7))))
+	pushCode(c, newInstance(c, pushtest.Encode(pushtest.Gauge(diagnosis.QueueMetric, 7))))
 	for principal, want := range map[string]int{"User:admin": 1, "User:ANONYMOUS": 1, "User:eve": 0} {
 		if rows := telemetryOf(t, n, principal); len(rows) != want {
 			t.Errorf("%s sees %+v", principal, rows)
@@ -158,13 +158,13 @@ func TestTelemetryIsJoinedAcrossNodes(t *testing.T) {
 
 	pusher, node := dial(t, c.nodes[(leader+1)%3]), "node_id=node-"+string(rune('1'+leader))
 	const hour = 3_600_000 // more than any busy machine needs
-	pushCode(pusher, newInstance(pusher, pushtest.Encode(pushtest.Gauge(verdict.ProducerLatencyMetric, hour, node))))
-	var rows []verdict.Row
+	pushCode(pusher, newInstance(pusher, pushtest.Encode(pushtest.Gauge(diagnosis.ProducerLatencyMetric, hour, node))))
+	var rows []diagnosis.Row
 	wait.For(t, "both roles", func() bool {
 		rows = telemetryOf(t, c.nodes[(leader+2)%3], "")
 		return len(rows) == 2 && rows[0].Push != nil
 	})
-	if r := rows[0]; r.Cause != verdict.InNetwork || int(*r.Node) != leader+1 || *r.InBroker <= 0 || *r.Network+*r.InBroker != time.Hour || r.Queue != nil {
+	if r := rows[0]; r.Cause != diagnosis.InNetwork || int(*r.Node) != leader+1 || *r.InBroker <= 0 || *r.Network+*r.InBroker != time.Hour || r.Queue != nil {
 		t.Errorf("the producer: %+v", r)
 	}
 	if r := rows[1]; r.Role != "consumer" || r.Latency != nil || *r.Wait+*r.InBroker < 49*time.Millisecond || *r.Wait <= 0 {

@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -113,14 +113,14 @@ func (m *metrics) record(conn *netio.Conn, t *recorder.Trace) {
 		u.bytesIn += int64(t.BytesIn)
 		u.writes.add(p)
 		if m.telemetry.Active() {
-			m.countForTelemetry(conn, cl, verdict.Producer, t)
+			m.countForTelemetry(conn, cl, diagnosis.Producer, t)
 		}
 	case key == wire.KeyFetch || key == wire.KeyShareFetch:
 		u := cl.use()
 		u.bytesOut += int64(t.BytesOut)
 		u.reads.add(p)
 		if m.telemetry.Active() {
-			m.countForTelemetry(conn, cl, verdict.Consumer, t)
+			m.countForTelemetry(conn, cl, diagnosis.Consumer, t)
 		}
 	}
 	if !cl.traced.loop.Observe(t) {

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // GroupRecord replays any record of __consumer_offsets. If the coordinator accepts it, kmsg must
@@ -42,7 +42,7 @@ func GroupRecord(t T, key, value []byte) {
 			t.Fatalf("%x is a group here, and not elsewhere: %v", value, err)
 		}
 		again = v.AppendTo(nil)
-	case key[0] == 0 && key[1] <= byte(schema.TypeStreamsTopology): // of a consumer, share or streams group
+	case key[0] == 0 && key[1] <= byte(topicrecords.TypeStreamsTopology): // of a consumer, share or streams group
 		again = value
 	default:
 		if s.String() != untouched {

@@ -7,8 +7,8 @@ import (
 	otlp "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/telemetry"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -31,8 +31,8 @@ func TelemetryPush(t T, codec uint8, metrics []byte) {
 	if d.Size > maxBytes || len(d.Series) > 500 {
 		t.Fatalf("%d bytes and %d series are accepted", d.Size, len(d.Series))
 	}
-	parts := []verdict.Part{{Pushes: []verdict.Push{{Values: d.Values}}}}
-	if _, err := json.Marshal([]any{parts, verdict.Join(parts), d.Series}); err != nil {
+	parts := []diagnosis.Part{{Pushes: []diagnosis.Push{{Values: d.Values}}}}
+	if _, err := json.Marshal([]any{parts, diagnosis.Join(parts), d.Series}); err != nil {
 		t.Fatalf("the values have no form in JSON: %v", err)
 	}
 	if !valid {

@@ -8,15 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/fuzz/blind"
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/testing/pushtest"
 )
 
 func FuzzTelemetryPush(f *testing.F) {
 	push := pushtest.Encode(
-		pushtest.Gauge(verdict.QueueMetric, 200), pushtest.Gauge(verdict.BatchSizeMetric, math.NaN()), pushtest.Gauge(verdict.RetriesMetric, math.Inf(1)),
-		pushtest.Gauge(verdict.ProducerLatencyMetric, 2, "node_id=node-1"), pushtest.Gauge(verdict.ConsumerLatencyMetric, 500, "node.id=2"),
-		pushtest.Gauge(verdict.ProduceLatencyMetric, 1e300), pushtest.Gauge(verdict.BetweenPollsMetric, 30), pushtest.Gauge(verdict.PollIdleMetric, 1),
+		pushtest.Gauge(diagnosis.QueueMetric, 200), pushtest.Gauge(diagnosis.BatchSizeMetric, math.NaN()), pushtest.Gauge(diagnosis.RetriesMetric, math.Inf(1)),
+		pushtest.Gauge(diagnosis.ProducerLatencyMetric, 2, "node_id=node-1"), pushtest.Gauge(diagnosis.ConsumerLatencyMetric, 500, "node.id=2"),
+		pushtest.Gauge(diagnosis.ProduceLatencyMetric, 1e300), pushtest.Gauge(diagnosis.BetweenPollsMetric, 30), pushtest.Gauge(diagnosis.PollIdleMetric, 1),
 		pushtest.Delta("sent", 7, "topic=orders", "partition=0"),
 	)
 	f.Add(uint8(0), push)

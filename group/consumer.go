@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -32,8 +32,8 @@ type consumerData struct {
 	protocols []Protocol // of a classic member
 }
 
-var consumerTypes = recordTypes{kind: Consumer, exclusive: true, epoch: schema.TypeConsumerGroup, member: schema.TypeConsumerMember,
-	targetEpoch: schema.TypeConsumerTargetEpoch, target: schema.TypeConsumerTarget, progress: schema.TypeConsumerAssignment}
+var consumerTypes = recordTypes{kind: Consumer, exclusive: true, epoch: topicrecords.TypeConsumerGroup, member: topicrecords.TypeConsumerMember,
+	targetEpoch: topicrecords.TypeConsumerTargetEpoch, target: topicrecords.TypeConsumerTarget, progress: topicrecords.TypeConsumerAssignment}
 
 func newConsumerGroup(of *group) *consumerGroup {
 	g := &consumerGroup{}

@@ -4,11 +4,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 func (g *consumerGroup) epochValue(epoch int32, hash uint64) []byte {
-	return encodeValue(&schema.ConsumerGroupMetadataValue{Epoch: epoch, MetadataHash: int64(hash)})
+	return encodeValue(&topicrecords.ConsumerGroupMetadataValue{Epoch: epoch, MetadataHash: int64(hash)})
 }
 
 func (g *consumerGroup) memberValue(info memberInfo, data consumerData) []byte {
@@ -16,33 +16,33 @@ func (g *consumerGroup) memberValue(info memberInfo, data consumerData) []byte {
 }
 
 func consumerMemberValue(info memberInfo, data consumerData) []byte {
-	v := schema.ConsumerGroupMemberValue{InstanceID: info.instance, RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost,
+	v := topicrecords.ConsumerGroupMemberValue{InstanceID: info.instance, RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost,
 		SubscribedTopicNames: data.topics.names, SubscribedTopicRegex: data.regex, RebalanceTimeoutMs: info.rebalanceTimeoutMs, ServerAssignor: data.assignor}
 	if info.classicSessionMs != 0 {
-		v.Classic = &schema.ConsumerGroupMemberValueClassic{SessionTimeoutMs: info.classicSessionMs}
+		v.Classic = &topicrecords.ConsumerGroupMemberValueClassic{SessionTimeoutMs: info.classicSessionMs}
 		for _, p := range data.protocols {
-			v.Classic.SupportedProtocols = append(v.Classic.SupportedProtocols, schema.ConsumerGroupMemberValueProtocol(p))
+			v.Classic.SupportedProtocols = append(v.Classic.SupportedProtocols, topicrecords.ConsumerGroupMemberValueProtocol(p))
 		}
 	}
 	return encodeValue(&v)
 }
 
 func (g *consumerGroup) progressValue(p *progress) []byte {
-	topics := func(some slots) (list []schema.ConsumerGroupAssignmentValueTopic) {
+	topics := func(some slots) (list []topicrecords.ConsumerGroupAssignmentValueTopic) {
 		for run := range some.runs() {
 			list = append(list,
-				schema.ConsumerGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions(), AssignmentEpochs: run.epochs()})
+				topicrecords.ConsumerGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions(), AssignmentEpochs: run.epochs()})
 		}
 		return list
 	}
-	return encodeValue(&schema.ConsumerGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch, State: int8(p.phase),
+	return encodeValue(&topicrecords.ConsumerGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch, State: int8(p.phase),
 		Assigned: topics(p.assigned), PendingRevocation: topics(p.revoked)})
 }
 
 // progressOf returns the progress in a record. Partitions without an epoch of their own, as Kafka
 // wrote them before 4.3, get that of the member.
-func progressOf(v *schema.ConsumerGroupAssignmentValue) progress {
-	slotsOf := func(topics []schema.ConsumerGroupAssignmentValueTopic) slots {
+func progressOf(v *topicrecords.ConsumerGroupAssignmentValue) progress {
+	slotsOf := func(topics []topicrecords.ConsumerGroupAssignmentValueTopic) slots {
 		var list []slot
 		for _, t := range topics {
 			list = appendSlots(list, slot{set: topicSet(t.TopicID), epoch: max(v.MemberEpoch, 0)}, t.Partitions, t.AssignmentEpochs)
@@ -55,9 +55,9 @@ func progressOf(v *schema.ConsumerGroupAssignmentValue) progress {
 
 func (g *consumerGroup) apply(k *recordKey, value []byte) error {
 	switch k.recordType {
-	case schema.TypeConsumerRegex:
+	case topicrecords.TypeConsumerRegex:
 		return g.applyRegex(k.name, value)
-	case schema.TypeConsumerPartitions:
+	case topicrecords.TypeConsumerPartitions:
 		g.hasOldTopics = value != nil
 		return nil
 	}
@@ -66,11 +66,11 @@ func (g *consumerGroup) apply(k *recordKey, value []byte) error {
 		return err
 	}
 	switch v := decoded.(type) {
-	case *schema.ConsumerGroupMetadataValue:
+	case *topicrecords.ConsumerGroupMetadataValue:
 		g.setEpoch(v.Epoch, v.MetadataHash)
-	case *schema.ConsumerGroupMemberValue:
+	case *topicrecords.ConsumerGroupMemberValue:
 		g.applyMember(k.name, v)
-	case *schema.ConsumerGroupAssignmentValue:
+	case *topicrecords.ConsumerGroupAssignmentValue:
 		g.setProgress(k.name, progressOf(v))
 	default:
 		g.applyCommon(k, decoded)
@@ -78,7 +78,7 @@ func (g *consumerGroup) apply(k *recordKey, value []byte) error {
 	return nil
 }
 
-func (g *consumerGroup) applyMember(id string, v *schema.ConsumerGroupMemberValue) {
+func (g *consumerGroup) applyMember(id string, v *topicrecords.ConsumerGroupMemberValue) {
 	info := memberInfo{instance: v.InstanceID, rack: v.RackID, clientID: v.ClientID, clientHost: v.ClientHost, rebalanceTimeoutMs: v.RebalanceTimeoutMs}
 	data := consumerData{topics: g.useList(g.group, v.SubscribedTopicNames), regex: v.SubscribedTopicRegex, assignor: v.ServerAssignor}
 	if v.Classic != nil && len(v.Classic.SupportedProtocols) > 0 {
@@ -128,10 +128,10 @@ func addCount(counts *map[string]int, key string, by int) {
 
 func (g *consumerGroup) emitTombstones() {
 	for _, pattern := range slices.Sorted(maps.Keys(g.regexes)) {
-		g.emitRecord(schema.TypeConsumerRegex, pattern, nil)
+		g.emitRecord(topicrecords.TypeConsumerRegex, pattern, nil)
 	}
 	if g.hasOldTopics {
-		g.emitRecord(schema.TypeConsumerPartitions, "", nil)
+		g.emitRecord(topicrecords.TypeConsumerPartitions, "", nil)
 	}
 	g.epochGroup.emitTombstones()
 }

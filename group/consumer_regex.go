@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -144,7 +144,7 @@ func (g *consumerGroup) storeRegex(now int64, pattern string, im *meta.Image, na
 	s, r := g.shard, g.regexes[pattern]
 	var obstacle Refusal
 	if r == nil || !slices.Equal(names, r.topics.names) {
-		v := schema.ConsumerGroupRegexValue{Topics: names, Version: im.Index(), Timestamp: s.wall(now)}
+		v := topicrecords.ConsumerGroupRegexValue{Topics: names, Version: im.Index(), Timestamp: s.wall(now)}
 		if size := len(g.id) + len(pattern) + len(encodeValue(&v)) + 8; size > s.options.MaxRecordBytes {
 			obstacle = refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` matches %d topics, whose names take %d bytes. "+
 				"The limit is %d. Use a narrower expression.", pattern, len(names), size, s.options.MaxRecordBytes)
@@ -155,7 +155,7 @@ func (g *consumerGroup) storeRegex(now int64, pattern string, im *meta.Image, na
 			v.Topics = nil
 		}
 		if obstacle.Code == wire.None || r == nil {
-			g.write(schema.TypeConsumerRegex, pattern, encodeValue(&v))
+			g.write(topicrecords.TypeConsumerRegex, pattern, encodeValue(&v))
 			g.raiseEpoch(now)
 		}
 	}
@@ -175,7 +175,7 @@ func (g *consumerGroup) regexObstacle(m *consumerMember) Refusal {
 }
 
 func (g *consumerGroup) applyRegex(pattern string, value []byte) error {
-	var v schema.ConsumerGroupRegexValue
+	var v topicrecords.ConsumerGroupRegexValue
 	if value != nil {
 		if err := decodeValue(value, &v); err != nil {
 			return err
@@ -212,7 +212,7 @@ func (r *resolvedRegex) hash(pattern string) uint64 {
 func (g *consumerGroup) tidyUp() {
 	for _, pattern := range slices.Sorted(maps.Keys(g.regexes)) {
 		if g.regexUsers[pattern] == 0 {
-			g.write(schema.TypeConsumerRegex, pattern, nil)
+			g.write(topicrecords.TypeConsumerRegex, pattern, nil)
 		}
 	}
 }

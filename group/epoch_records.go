@@ -3,7 +3,7 @@ package group
 import (
 	"fmt"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // recordTypes describes a kind of group with epochs: the types of the five records that all have.
@@ -38,54 +38,54 @@ func newValue[T any, P interface {
 // layoutOf returns false for the types of offsets and classic groups, and for unknown ones.
 func layoutOf(recordType int16) (layout, bool) {
 	switch recordType {
-	case schema.TypeConsumerGroup:
-		return layout{Consumer, "epoch", false, newValue[schema.ConsumerGroupMetadataValue]}, true
-	case schema.TypeConsumerPartitions:
-		return layout{Consumer, "topics", false, newValue[schema.ConsumerGroupPartitionMetadataValue]}, true
-	case schema.TypeConsumerMember:
-		return layout{Consumer, "member", true, newValue[schema.ConsumerGroupMemberValue]}, true
-	case schema.TypeConsumerTargetEpoch:
-		return layout{Consumer, "target epoch", false, newValue[schema.TargetAssignmentMetadataValue]}, true
-	case schema.TypeConsumerTarget:
-		return layout{Consumer, "target", true, newValue[schema.TargetAssignmentValue]}, true
-	case schema.TypeConsumerAssignment:
-		return layout{Consumer, "assignment", true, newValue[schema.ConsumerGroupAssignmentValue]}, true
-	case schema.TypeConsumerRegex:
-		return layout{Consumer, "regex", true, newValue[schema.ConsumerGroupRegexValue]}, true
-	case schema.TypeShareGroup:
-		return layout{Share, "epoch", false, newValue[schema.ShareGroupMetadataValue]}, true
-	case schema.TypeShareMember:
-		return layout{Share, "member", true, newValue[schema.ShareGroupMemberValue]}, true
-	case schema.TypeShareTargetEpoch:
-		return layout{Share, "target epoch", false, newValue[schema.TargetAssignmentMetadataValue]}, true
-	case schema.TypeShareTarget:
-		return layout{Share, "target", true, newValue[schema.TargetAssignmentValue]}, true
-	case schema.TypeShareAssignment:
-		return layout{Share, "assignment", true, newValue[schema.ShareGroupAssignmentValue]}, true
-	case schema.TypeSharePartitions:
-		return layout{Share, "partitions", false, newValue[schema.ShareGroupPartitionsValue]}, true
-	case schema.TypeStreamsGroup:
-		return layout{Streams, "epoch", false, newValue[schema.StreamsGroupMetadataValue]}, true
-	case schema.TypeStreamsMember:
-		return layout{Streams, "member", true, newValue[schema.StreamsGroupMemberValue]}, true
-	case schema.TypeStreamsTargetEpoch:
-		return layout{Streams, "target epoch", false, newValue[schema.TargetAssignmentMetadataValue]}, true
-	case schema.TypeStreamsTarget:
-		return layout{Streams, "target", true, newValue[schema.StreamsGroupTargetValue]}, true
-	case schema.TypeStreamsAssignment:
-		return layout{Streams, "assignment", true, newValue[schema.StreamsGroupAssignmentValue]}, true
-	case schema.TypeStreamsTopology:
-		return layout{Streams, "topology", false, newValue[schema.StreamsGroupTopologyValue]}, true
+	case topicrecords.TypeConsumerGroup:
+		return layout{Consumer, "epoch", false, newValue[topicrecords.ConsumerGroupMetadataValue]}, true
+	case topicrecords.TypeConsumerPartitions:
+		return layout{Consumer, "topics", false, newValue[topicrecords.ConsumerGroupPartitionMetadataValue]}, true
+	case topicrecords.TypeConsumerMember:
+		return layout{Consumer, "member", true, newValue[topicrecords.ConsumerGroupMemberValue]}, true
+	case topicrecords.TypeConsumerTargetEpoch:
+		return layout{Consumer, "target epoch", false, newValue[topicrecords.TargetAssignmentMetadataValue]}, true
+	case topicrecords.TypeConsumerTarget:
+		return layout{Consumer, "target", true, newValue[topicrecords.TargetAssignmentValue]}, true
+	case topicrecords.TypeConsumerAssignment:
+		return layout{Consumer, "assignment", true, newValue[topicrecords.ConsumerGroupAssignmentValue]}, true
+	case topicrecords.TypeConsumerRegex:
+		return layout{Consumer, "regex", true, newValue[topicrecords.ConsumerGroupRegexValue]}, true
+	case topicrecords.TypeShareGroup:
+		return layout{Share, "epoch", false, newValue[topicrecords.ShareGroupMetadataValue]}, true
+	case topicrecords.TypeShareMember:
+		return layout{Share, "member", true, newValue[topicrecords.ShareGroupMemberValue]}, true
+	case topicrecords.TypeShareTargetEpoch:
+		return layout{Share, "target epoch", false, newValue[topicrecords.TargetAssignmentMetadataValue]}, true
+	case topicrecords.TypeShareTarget:
+		return layout{Share, "target", true, newValue[topicrecords.TargetAssignmentValue]}, true
+	case topicrecords.TypeShareAssignment:
+		return layout{Share, "assignment", true, newValue[topicrecords.ShareGroupAssignmentValue]}, true
+	case topicrecords.TypeSharePartitions:
+		return layout{Share, "partitions", false, newValue[topicrecords.ShareGroupPartitionsValue]}, true
+	case topicrecords.TypeStreamsGroup:
+		return layout{Streams, "epoch", false, newValue[topicrecords.StreamsGroupMetadataValue]}, true
+	case topicrecords.TypeStreamsMember:
+		return layout{Streams, "member", true, newValue[topicrecords.StreamsGroupMemberValue]}, true
+	case topicrecords.TypeStreamsTargetEpoch:
+		return layout{Streams, "target epoch", false, newValue[topicrecords.TargetAssignmentMetadataValue]}, true
+	case topicrecords.TypeStreamsTarget:
+		return layout{Streams, "target", true, newValue[topicrecords.StreamsGroupTargetValue]}, true
+	case topicrecords.TypeStreamsAssignment:
+		return layout{Streams, "assignment", true, newValue[topicrecords.StreamsGroupAssignmentValue]}, true
+	case topicrecords.TypeStreamsTopology:
+		return layout{Streams, "topology", false, newValue[topicrecords.StreamsGroupTopologyValue]}, true
 	}
 	return layout{}, false
 }
 
 // encodeValue returns the value of a record. All these records have only version 0.
-func encodeValue(v recordValue) []byte { return v.Append(0, schema.AppendInt16(nil, 0)) }
+func encodeValue(v recordValue) []byte { return v.Append(0, topicrecords.AppendInt16(nil, 0)) }
 
 // decodeValue reads the value of a record. Its strings are copies, and its bytes are views of b.
 func decodeValue(b []byte, v recordValue) error {
-	version, fields, err := schema.CutInt16(b)
+	version, fields, err := topicrecords.CutInt16(b)
 	if err == nil {
 		_, err = v.Decode(version, fields)
 	}
@@ -134,11 +134,11 @@ func (s *Shard) replayEpochRecord(k *recordKey, value []byte) error {
 // emitRecord emits a record without applying it. name is the second string of the key, if it has
 // one.
 func (g *epochGroup[D]) emitRecord(recordType int16, name string, value []byte) (key []byte) {
-	key = schema.AppendInt16(make([]byte, 0, 6+len(g.id)+len(name)), recordType)
+	key = topicrecords.AppendInt16(make([]byte, 0, 6+len(g.id)+len(name)), recordType)
 	if l, _ := layoutOf(recordType); l.named {
-		key = (&schema.GroupMemberKey{Group: g.id, Member: name}).Append(0, key)
+		key = (&topicrecords.GroupMemberKey{Group: g.id, Member: name}).Append(0, key)
 	} else {
-		key = (&schema.GroupMetadataKey{Group: g.id}).Append(0, key)
+		key = (&topicrecords.GroupMetadataKey{Group: g.id}).Append(0, key)
 	}
 	g.shard.emit(key, value)
 	return key
@@ -160,7 +160,7 @@ func (g *epochGroup[D]) writeEpoch(epoch int32, hash uint64) {
 }
 
 func (g *epochGroup[D]) writeTargetEpoch(now int64, epoch int32) {
-	g.write(g.types.targetEpoch, "", encodeValue(&schema.TargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: g.shard.wall(now)}))
+	g.write(g.types.targetEpoch, "", encodeValue(&topicrecords.TargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: g.shard.wall(now)}))
 }
 
 func (g *epochGroup[D]) writeProgress(m *epochMember[D], p *progress) {
@@ -185,9 +185,9 @@ func (g *epochGroup[D]) emitTombstones() {
 
 // targetValue returns a target of topic partitions.
 func (g *epochGroup[D]) targetValue(target slots) []byte {
-	var v schema.TargetAssignmentValue
+	var v topicrecords.TargetAssignmentValue
 	for run := range target.runs() {
-		v.Topics = append(v.Topics, schema.TargetAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions()})
+		v.Topics = append(v.Topics, topicrecords.TargetAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions()})
 	}
 	return encodeValue(&v)
 }
@@ -198,9 +198,9 @@ func (g *epochGroup[D]) applyCommon(k *recordKey, value recordValue) {
 	switch v := value.(type) {
 	case nil:
 		g.applyTombstone(k)
-	case *schema.TargetAssignmentMetadataValue:
+	case *topicrecords.TargetAssignmentMetadataValue:
 		g.targetEpoch, g.targetAt = max(v.AssignmentEpoch, firstEpoch), v.AssignmentTimestamp
-	case *schema.TargetAssignmentValue:
+	case *topicrecords.TargetAssignmentValue:
 		var list []slot
 		for _, t := range v.Topics {
 			list = appendSlots(list, slot{set: topicSet(t.TopicID)}, t.Partitions, nil)

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -21,9 +21,9 @@ const (
 
 	offsetVersion         = 4
 	offsetExpiringVersion = 1
-	maxOffsetVersion      = schema.MaxOffsetCommitValueVersion
+	maxOffsetVersion      = topicrecords.MaxOffsetCommitValueVersion
 	groupVersion          = 3
-	maxGroupVersion       = schema.MaxGroupMetadataValueVersion
+	maxGroupVersion       = topicrecords.MaxGroupMetadataValueVersion
 )
 
 // Record is one record for the offsets partition. A nil Value is a tombstone.
@@ -58,18 +58,18 @@ type committed struct {
 }
 
 // groupValue is the part of a group that is stored in its record.
-type groupValue schema.GroupMetadataValue
+type groupValue topicrecords.GroupMetadataValue
 
-type memberValue = schema.GroupMetadataValueMember
+type memberValue = topicrecords.GroupMetadataValueMember
 
 func appendGroupKey(dst []byte, group string) []byte {
-	k := schema.GroupMetadataKey{Group: group}
-	return k.Append(0, schema.AppendInt16(dst, groupKey))
+	k := topicrecords.GroupMetadataKey{Group: group}
+	return k.Append(0, topicrecords.AppendInt16(dst, groupKey))
 }
 
 func appendOffsetKey(dst []byte, group, topic string, partition int32) []byte {
-	k := schema.OffsetCommitKey{Group: group, Topic: topic, Partition: partition}
-	return k.Append(0, schema.AppendInt16(dst, offsetKey))
+	k := topicrecords.OffsetCommitKey{Group: group, Topic: topic, Partition: partition}
+	return k.Append(0, topicrecords.AppendInt16(dst, offsetKey))
 }
 
 // offsetRecordSize returns an upper limit for key and value of an offset.
@@ -82,13 +82,13 @@ func appendOffsetValue(dst []byte, c *committed) []byte {
 	if c.expiresAt != -1 {
 		version = offsetExpiringVersion
 	}
-	v := schema.OffsetCommitValue{Offset: c.offset, LeaderEpoch: c.leaderEpoch, Metadata: c.metadata,
+	v := topicrecords.OffsetCommitValue{Offset: c.offset, LeaderEpoch: c.leaderEpoch, Metadata: c.metadata,
 		CommittedAt: c.committedAt, ExpiresAt: c.expiresAt, TopicID: c.topicID}
-	return v.Append(version, schema.AppendInt16(dst, version))
+	return v.Append(version, topicrecords.AppendInt16(dst, version))
 }
 
 func appendGroupValue(dst []byte, v *groupValue) []byte {
-	return (*schema.GroupMetadataValue)(v).Append(groupVersion, schema.AppendInt16(dst, groupVersion))
+	return (*topicrecords.GroupMetadataValue)(v).Append(groupVersion, topicrecords.AppendInt16(dst, groupVersion))
 }
 
 // size returns the length of the encoded value.
@@ -103,23 +103,23 @@ func (v *groupValue) size() int {
 
 // decodeKey reads a key. ok is false for an unknown type of record.
 func decodeKey(b []byte) (k recordKey, ok bool, err error) {
-	kind, fields, err := schema.CutInt16(b)
+	kind, fields, err := topicrecords.CutInt16(b)
 	l, known := layoutOf(kind)
 	switch {
 	case err != nil || kind < 0:
 		return k, false, errors.New("group: a record's key has no type")
 	case kind == legacyOffsetKey, kind == offsetKey:
-		var key schema.OffsetCommitKey
+		var key topicrecords.OffsetCommitKey
 		_, err = key.Decode(0, fields)
 		k = recordKey{group: key.Group, topic: key.Topic, partition: key.Partition, offset: true}
 	case kind == groupKey, known && !l.named:
-		var key schema.GroupMetadataKey
+		var key topicrecords.GroupMetadataKey
 		_, err = key.Decode(0, fields)
 		k = recordKey{group: key.Group}
 	case !known:
 		return k, false, nil
 	default:
-		var key schema.GroupMemberKey
+		var key topicrecords.GroupMemberKey
 		_, err = key.Decode(0, fields)
 		k = recordKey{group: key.Group, name: key.Member}
 	}
@@ -131,8 +131,8 @@ func decodeKey(b []byte) (k recordKey, ok bool, err error) {
 }
 
 func decodeOffset(b []byte) (committed, error) {
-	var v schema.OffsetCommitValue
-	version, fields, err := schema.CutInt16(b)
+	var v topicrecords.OffsetCommitValue
+	version, fields, err := topicrecords.CutInt16(b)
 	if err == nil {
 		_, err = v.Decode(version, fields)
 	}
@@ -145,8 +145,8 @@ func decodeOffset(b []byte) (committed, error) {
 
 // decodeGroup reads a group. Its bytes are views of b.
 func decodeGroup(b []byte) (groupValue, error) {
-	var v schema.GroupMetadataValue
-	version, fields, err := schema.CutInt16(b)
+	var v topicrecords.GroupMetadataValue
+	version, fields, err := topicrecords.CutInt16(b)
 	if err == nil {
 		_, err = v.Decode(version, fields)
 	}
@@ -158,7 +158,7 @@ func decodeGroup(b []byte) (groupValue, error) {
 
 // valueError explains why the value of a record cannot be read.
 func valueError(what string, version, newest int16, err error) error {
-	if errors.Is(err, schema.ErrVersion) {
+	if errors.Is(err, topicrecords.ErrVersion) {
 		return fmt.Errorf("group: %s has version %d; this build knows 0 to %d", what, version, newest)
 	}
 	return fmt.Errorf("group: %s: %w", what, err)

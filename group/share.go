@@ -3,7 +3,7 @@ package group
 import (
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -18,8 +18,8 @@ type shareGroup struct {
 
 type shareMember = epochMember[*topicList]
 
-var shareTypes = recordTypes{kind: Share, epoch: schema.TypeShareGroup, member: schema.TypeShareMember,
-	targetEpoch: schema.TypeShareTargetEpoch, target: schema.TypeShareTarget, progress: schema.TypeShareAssignment}
+var shareTypes = recordTypes{kind: Share, epoch: topicrecords.TypeShareGroup, member: topicrecords.TypeShareMember,
+	targetEpoch: topicrecords.TypeShareTargetEpoch, target: topicrecords.TypeShareTarget, progress: topicrecords.TypeShareAssignment}
 
 func newShareGroup(of *group) *shareGroup {
 	g := &shareGroup{}
@@ -165,25 +165,25 @@ func (g *shareGroup) subscribes(m *shareMember, set string) bool {
 func (g *shareGroup) forget(m *shareMember) { g.dropList(g.group, m.data) }
 
 func (g *shareGroup) epochValue(epoch int32, hash uint64) []byte {
-	return encodeValue(&schema.ShareGroupMetadataValue{Epoch: epoch, MetadataHash: int64(hash)})
+	return encodeValue(&topicrecords.ShareGroupMetadataValue{Epoch: epoch, MetadataHash: int64(hash)})
 }
 
 func (g *shareGroup) memberValue(info memberInfo, topics *topicList) []byte {
-	return encodeValue(&schema.ShareGroupMemberValue{
+	return encodeValue(&topicrecords.ShareGroupMemberValue{
 		RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost, SubscribedTopicNames: topics.names,
 	})
 }
 
 func (g *shareGroup) progressValue(p *progress) []byte {
-	v := schema.ShareGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch}
+	v := topicrecords.ShareGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch}
 	for run := range p.assigned.runs() {
-		v.Assigned = append(v.Assigned, schema.ShareGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions()})
+		v.Assigned = append(v.Assigned, topicrecords.ShareGroupAssignmentValueTopic{TopicID: topicID(run[0].set), Partitions: run.partitions()})
 	}
 	return encodeValue(&v)
 }
 
 func (g *shareGroup) apply(k *recordKey, value []byte) error {
-	if k.recordType == schema.TypeSharePartitions {
+	if k.recordType == topicrecords.TypeSharePartitions {
 		return g.applyStates(value)
 	}
 	decoded, err := decodeRecord(k, value)
@@ -191,12 +191,12 @@ func (g *shareGroup) apply(k *recordKey, value []byte) error {
 		return err
 	}
 	switch v := decoded.(type) {
-	case *schema.ShareGroupMetadataValue:
+	case *topicrecords.ShareGroupMetadataValue:
 		g.setEpoch(v.Epoch, v.MetadataHash)
-	case *schema.ShareGroupMemberValue:
+	case *topicrecords.ShareGroupMemberValue:
 		topics := g.useList(g.group, v.SubscribedTopicNames)
 		g.setMember(k.name, memberInfo{rack: v.RackID, clientID: v.ClientID, clientHost: v.ClientHost}, topics, topics.hash, 0)
-	case *schema.ShareGroupAssignmentValue:
+	case *topicrecords.ShareGroupAssignmentValue:
 		var list []slot
 		for _, t := range v.Assigned {
 			list = appendSlots(list, slot{set: topicSet(t.TopicID)}, t.Partitions, nil)
@@ -210,6 +210,6 @@ func (g *shareGroup) apply(k *recordKey, value []byte) error {
 
 func (g *shareGroup) emitTombstones() {
 	g.emitLastEpoch()
-	g.emitRecord(schema.TypeSharePartitions, "", nil)
+	g.emitRecord(topicrecords.TypeSharePartitions, "", nil)
 	g.epochGroup.emitTombstones()
 }

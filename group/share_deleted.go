@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // The leader of a partition does not learn that a share group was deleted, and a session may keep
@@ -41,7 +41,7 @@ func (d deletedShares) add(groupID string, epoch int32) {
 
 // replay notes the epoch in the key of a tombstone, if it has one.
 func (d deletedShares) replay(k *recordKey) {
-	if text, ok := strings.CutPrefix(k.name, lastEpochPrefix); ok && k.recordType == schema.TypeShareTarget {
+	if text, ok := strings.CutPrefix(k.name, lastEpochPrefix); ok && k.recordType == topicrecords.TypeShareTarget {
 		if epoch, err := strconv.ParseInt(text, 10, 32); err == nil {
 			d.add(k.group, int32(epoch))
 		}
@@ -50,6 +50,6 @@ func (d deletedShares) replay(k *recordKey) {
 
 // emitLastEpoch stores the epoch of a group that is about to be deleted.
 func (g *shareGroup) emitLastEpoch() {
-	g.emitRecord(schema.TypeShareTarget, lastEpochPrefix+strconv.Itoa(int(g.epoch)), nil)
+	g.emitRecord(topicrecords.TypeShareTarget, lastEpochPrefix+strconv.Itoa(int(g.epoch)), nil)
 	g.shard.deletedShares.add(g.id, g.epoch)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -89,7 +89,7 @@ func (s slots) without(drop func(slot) bool) slots { return slices.DeleteFunc(sl
 // statesValue returns the value of the record. It leaves out a new topic that is deleted already.
 func (g *shareGroup) statesValue(r stateRecord) []byte {
 	im := g.shard.image()
-	topics := func(some slots) (list []schema.ShareGroupPartitionsValueTopic) {
+	topics := func(some slots) (list []topicrecords.ShareGroupPartitionsValueTopic) {
 		for run := range some.runs() {
 			id := topicID(run[0].set)
 			name, known := g.names[run[0].set]
@@ -97,31 +97,31 @@ func (g *shareGroup) statesValue(r stateRecord) []byte {
 				name, known = t.Name, true
 			}
 			if known {
-				list = append(list, schema.ShareGroupPartitionsValueTopic{TopicID: id, TopicName: name, Partitions: run.partitions()})
+				list = append(list, topicrecords.ShareGroupPartitionsValueTopic{TopicID: id, TopicName: name, Partitions: run.partitions()})
 			}
 		}
 		return list
 	}
-	v := schema.ShareGroupPartitionsValue{Initializing: topics(r.initializing), Initialized: topics(r.ready)}
+	v := topicrecords.ShareGroupPartitionsValue{Initializing: topics(r.initializing), Initialized: topics(r.ready)}
 	for _, t := range topics(r.deleting) {
-		v.Deleting = append(v.Deleting, schema.ShareGroupPartitionsValueDeletingTopic{TopicID: t.TopicID, TopicName: t.TopicName})
+		v.Deleting = append(v.Deleting, topicrecords.ShareGroupPartitionsValueDeletingTopic{TopicID: t.TopicID, TopicName: t.TopicName})
 	}
 	return encodeValue(&v)
 }
 
 func (g *shareGroup) writeStates(r stateRecord) {
-	g.write(schema.TypeSharePartitions, "", g.statesValue(r))
+	g.write(topicrecords.TypeSharePartitions, "", g.statesValue(r))
 }
 
 func (g *shareGroup) applyStates(value []byte) error {
-	var v schema.ShareGroupPartitionsValue
+	var v topicrecords.ShareGroupPartitionsValue
 	if value != nil {
 		if err := decodeValue(value, &v); err != nil {
 			return err
 		}
 	}
 	g.names = map[string]string{}
-	slotsOf := func(topics []schema.ShareGroupPartitionsValueTopic) slots {
+	slotsOf := func(topics []topicrecords.ShareGroupPartitionsValueTopic) slots {
 		var list []slot
 		for _, t := range topics {
 			list, g.names[topicSet(t.TopicID)] = appendSlots(list, slot{set: topicSet(t.TopicID)}, t.Partitions, nil), t.TopicName
@@ -223,7 +223,7 @@ func (g *shareGroup) beginInitialize(now int64, c *ShareChange) Refusal {
 		if !s.members.FitsGrowth(len(more) * stateSlotBytes) {
 			return noMemory
 		}
-		g.write(schema.TypeSharePartitions, "", value)
+		g.write(topicrecords.TypeSharePartitions, "", value)
 	}
 	if g.epoch <= g.usedEpoch {
 		g.writeEpoch(g.epoch+1, g.epochGroup.hash)

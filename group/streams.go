@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/streams"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -31,8 +31,8 @@ type streamsMember = epochMember[streamsData]
 type streamsData struct {
 	topologyEpoch int32
 	process       string
-	endpoint      *schema.StreamsGroupMemberValueEndpoint  // for interactive queries; may be nil
-	tags          []schema.StreamsGroupMemberValueKeyValue // sorted by key
+	endpoint      *topicrecords.StreamsGroupMemberValueEndpoint  // for interactive queries; may be nil
+	tags          []topicrecords.StreamsGroupMemberValueKeyValue // sorted by key
 }
 
 // StreamsSettings are the settings that only a streams group has.
@@ -53,8 +53,8 @@ const (
 	warmupRole
 )
 
-var streamsTypes = recordTypes{kind: Streams, exclusive: true, epoch: schema.TypeStreamsGroup, member: schema.TypeStreamsMember,
-	targetEpoch: schema.TypeStreamsTargetEpoch, target: schema.TypeStreamsTarget, progress: schema.TypeStreamsAssignment}
+var streamsTypes = recordTypes{kind: Streams, exclusive: true, epoch: topicrecords.TypeStreamsGroup, member: topicrecords.TypeStreamsMember,
+	targetEpoch: topicrecords.TypeStreamsTargetEpoch, target: topicrecords.TypeStreamsTarget, progress: topicrecords.TypeStreamsAssignment}
 
 func newStreamsGroup(of *group) *streamsGroup {
 	g := &streamsGroup{delayUntil: longAgo}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cluster/streams"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -213,7 +213,7 @@ func (g *streamsGroup) enter(now int64, c *Client, who *claim, topology *streams
 		return nil, refusal
 	}
 	if g.topology == nil {
-		g.write(schema.TypeStreamsTopology, "", encodeValue(topology.Record()))
+		g.write(topicrecords.TypeStreamsTopology, "", encodeValue(topology.Record()))
 	}
 	if first {
 		g.delayUntil = now + g.config().Streams.InitialDelayMs
@@ -284,12 +284,12 @@ func (g *streamsGroup) update(old *streamsMember, c *Client, r *streamsRequest) 
 		data.process = r.ProcessID.Value
 	}
 	if r.UserEndpoint != nil {
-		data.endpoint = (*schema.StreamsGroupMemberValueEndpoint)(r.UserEndpoint)
+		data.endpoint = (*topicrecords.StreamsGroupMemberValueEndpoint)(r.UserEndpoint)
 	}
 	if r.ClientTags != nil {
 		data.tags = nil
 		for _, tag := range r.ClientTags {
-			data.tags = append(data.tags, schema.StreamsGroupMemberValueKeyValue(tag))
+			data.tags = append(data.tags, topicrecords.StreamsGroupMemberValueKeyValue(tag))
 		}
 		sortTags(data.tags)
 	}
@@ -346,7 +346,7 @@ func (g *streamsGroup) addStatuses(now int64, m *streamsMember, resp *streamsRes
 		return
 	}
 	lacking := slices.DeleteFunc(strings.Split(c.Streams.RequiredTags, ","), func(key string) bool {
-		return slices.ContainsFunc(m.data.tags, func(tag schema.StreamsGroupMemberValueKeyValue) bool { return tag.Key == key })
+		return slices.ContainsFunc(m.data.tags, func(tag topicrecords.StreamsGroupMemberValueKeyValue) bool { return tag.Key == key })
 	})
 	if len(lacking) > 0 {
 		add(streams.MissingClientTags, fmt.Sprintf("Missing required client tags for rack-aware standby assignment: [%s]. "+

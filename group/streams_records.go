@@ -6,28 +6,28 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cluster/streams"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // epochValue also writes the fields with which Kafka notices a change. Here the hash does that.
 func (g *streamsGroup) epochValue(epoch int32, hash uint64) []byte {
-	var v schema.StreamsGroupMetadataValue
+	var v topicrecords.StreamsGroupMetadataValue
 	v.Default()
 	v.Epoch, v.MetadataHash = epoch, int64(hash)
 	if g.ready() {
 		v.ValidatedTopologyEpoch = g.topology.Epoch()
 	}
 	c := &g.config().Streams
-	v.LastAssignmentConfigs = []schema.StreamsGroupMetadataValueKeyValue{{Key: "num.standby.replicas", Value: strconv.Itoa(c.Standbys)}}
+	v.LastAssignmentConfigs = []topicrecords.StreamsGroupMetadataValueKeyValue{{Key: "num.standby.replicas", Value: strconv.Itoa(c.Standbys)}}
 	if c.RequiredTags != "" {
 		v.LastAssignmentConfigs = append(v.LastAssignmentConfigs,
-			schema.StreamsGroupMetadataValueKeyValue{Key: "rack.aware.assignment.tags", Value: c.RequiredTags})
+			topicrecords.StreamsGroupMetadataValueKeyValue{Key: "rack.aware.assignment.tags", Value: c.RequiredTags})
 	}
 	return encodeValue(&v)
 }
 
 func (g *streamsGroup) memberValue(info memberInfo, data streamsData) []byte {
-	return encodeValue(&schema.StreamsGroupMemberValue{InstanceID: info.instance, RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost,
+	return encodeValue(&topicrecords.StreamsGroupMemberValue{InstanceID: info.instance, RackID: info.rack, ClientID: info.clientID, ClientHost: info.clientHost,
 		RebalanceTimeoutMs: info.rebalanceTimeoutMs, TopologyEpoch: data.topologyEpoch, ProcessID: data.process,
 		UserEndpoint: data.endpoint, ClientTags: data.tags})
 }
@@ -55,9 +55,9 @@ func taskSlots[T any](active, standby, warmup []T, add func(list []slot, r role,
 }
 
 func (g *streamsGroup) targetValue(target slots) []byte {
-	var v schema.StreamsGroupTargetValue
-	v.Active, v.Standby, v.Warmup = taskLists(target, func(run slots) schema.StreamsGroupTargetValueTasks {
-		return schema.StreamsGroupTargetValueTasks{SubtopologyID: run[0].set, Partitions: run.partitions()}
+	var v topicrecords.StreamsGroupTargetValue
+	v.Active, v.Standby, v.Warmup = taskLists(target, func(run slots) topicrecords.StreamsGroupTargetValueTasks {
+		return topicrecords.StreamsGroupTargetValueTasks{SubtopologyID: run[0].set, Partitions: run.partitions()}
 	})
 	return encodeValue(&v)
 }
@@ -66,14 +66,14 @@ func (g *streamsGroup) targetValue(target slots) []byte {
 const firstStreamsPhase = 1
 
 func (g *streamsGroup) progressValue(p *progress) []byte {
-	element := func(run slots) schema.StreamsGroupAssignmentValueTasks {
-		tasks := schema.StreamsGroupAssignmentValueTasks{SubtopologyID: run[0].set, Partitions: run.partitions()}
+	element := func(run slots) topicrecords.StreamsGroupAssignmentValueTasks {
+		tasks := topicrecords.StreamsGroupAssignmentValueTasks{SubtopologyID: run[0].set, Partitions: run.partitions()}
 		if run[0].role == activeRole {
 			tasks.AssignmentEpochs = run.epochs()
 		}
 		return tasks
 	}
-	v := schema.StreamsGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch, State: int8(p.phase) + firstStreamsPhase}
+	v := topicrecords.StreamsGroupAssignmentValue{MemberEpoch: p.epoch, PreviousMemberEpoch: p.previousEpoch, State: int8(p.phase) + firstStreamsPhase}
 	v.Active, v.Standby, v.Warmup = taskLists(p.assigned, element)
 	v.ActivePendingRevocation, v.StandbyPendingRevocation, v.WarmupPendingRevocation = taskLists(p.revoked, element)
 	return encodeValue(&v)
@@ -81,8 +81,8 @@ func (g *streamsGroup) progressValue(p *progress) []byte {
 
 // streamsProgressOf returns the progress in a record. Active tasks without an epoch of their own, as
 // Kafka 4.1 wrote them, get that of the member.
-func streamsProgressOf(v *schema.StreamsGroupAssignmentValue) progress {
-	add := func(list []slot, r role, t *schema.StreamsGroupAssignmentValueTasks) []slot {
+func streamsProgressOf(v *topicrecords.StreamsGroupAssignmentValue) progress {
+	add := func(list []slot, r role, t *topicrecords.StreamsGroupAssignmentValueTasks) []slot {
 		if r != activeRole {
 			return appendSlots(list, slot{set: t.SubtopologyID, role: r}, t.Partitions, nil)
 		}
@@ -96,9 +96,9 @@ func streamsProgressOf(v *schema.StreamsGroupAssignmentValue) progress {
 func (g *streamsGroup) apply(k *recordKey, value []byte) error {
 	if value == nil {
 		switch k.recordType {
-		case schema.TypeStreamsTopology:
+		case topicrecords.TypeStreamsTopology:
 			g.setTopology(nil)
-		case schema.TypeStreamsMember:
+		case topicrecords.TypeStreamsMember:
 			g.setReport(k.name, taskReport{})
 		}
 		g.endpoints = nil
@@ -108,17 +108,17 @@ func (g *streamsGroup) apply(k *recordKey, value []byte) error {
 		return err
 	}
 	switch v := decoded.(type) {
-	case *schema.StreamsGroupMetadataValue:
+	case *topicrecords.StreamsGroupMetadataValue:
 		g.setEpoch(v.Epoch, v.MetadataHash)
-	case *schema.StreamsGroupTopologyValue:
+	case *topicrecords.StreamsGroupTopologyValue:
 		g.setTopology(streams.NewTopology(*v))
-	case *schema.StreamsGroupMemberValue:
+	case *topicrecords.StreamsGroupMemberValue:
 		g.applyMember(k.name, v)
-	case *schema.StreamsGroupTargetValue:
-		g.setTarget(k.name, taskSlots(v.Active, v.Standby, v.Warmup, func(list []slot, r role, t *schema.StreamsGroupTargetValueTasks) []slot {
+	case *topicrecords.StreamsGroupTargetValue:
+		g.setTarget(k.name, taskSlots(v.Active, v.Standby, v.Warmup, func(list []slot, r role, t *topicrecords.StreamsGroupTargetValueTasks) []slot {
 			return appendSlots(list, slot{set: t.SubtopologyID, role: r}, t.Partitions, nil)
 		}))
-	case *schema.StreamsGroupAssignmentValue:
+	case *topicrecords.StreamsGroupAssignmentValue:
 		p := streamsProgressOf(v)
 		if m := g.members[k.name]; m != nil && m.data.endpoint != nil && !m.assigned.same(p.assigned) {
 			g.endpoints = nil
@@ -140,7 +140,7 @@ func (g *streamsGroup) setTopology(t *streams.Topology) {
 	g.topology, g.resolved, g.topicsHash, g.endpoints = t, nil, 0, nil
 }
 
-func (g *streamsGroup) applyMember(id string, v *schema.StreamsGroupMemberValue) {
+func (g *streamsGroup) applyMember(id string, v *topicrecords.StreamsGroupMemberValue) {
 	info := memberInfo{instance: v.InstanceID, rack: v.RackID, clientID: v.ClientID, clientHost: v.ClientHost, rebalanceTimeoutMs: v.RebalanceTimeoutMs}
 	data := streamsData{topologyEpoch: v.TopologyEpoch, process: v.ProcessID, endpoint: v.UserEndpoint, tags: sortTags(v.ClientTags)}
 	hash := hashOf(uint64(data.topologyEpoch), data.process, info.rack.Value)
@@ -151,8 +151,8 @@ func (g *streamsGroup) applyMember(id string, v *schema.StreamsGroupMemberValue)
 	g.endpoints = nil
 }
 
-func sortTags(tags []schema.StreamsGroupMemberValueKeyValue) []schema.StreamsGroupMemberValueKeyValue {
-	slices.SortStableFunc(tags, func(a, b schema.StreamsGroupMemberValueKeyValue) int { return strings.Compare(a.Key, b.Key) })
+func sortTags(tags []topicrecords.StreamsGroupMemberValueKeyValue) []topicrecords.StreamsGroupMemberValueKeyValue {
+	slices.SortStableFunc(tags, func(a, b topicrecords.StreamsGroupMemberValueKeyValue) int { return strings.Compare(a.Key, b.Key) })
 	return tags
 }
 
@@ -175,6 +175,6 @@ func (d *streamsData) equal(other *streamsData) bool {
 func (g *streamsGroup) forget(*streamsMember) {}
 
 func (g *streamsGroup) emitTombstones() {
-	g.emitRecord(schema.TypeStreamsTopology, "", nil)
+	g.emitRecord(topicrecords.TypeStreamsTopology, "", nil)
 	g.epochGroup.emitTombstones()
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -127,8 +127,8 @@ func TestStreamsTaskIsOnceInAProcess(t *testing.T) {
 	a.beat("b1", "", owns(nil, []int32{0}))
 	a.beat("b2", "active [] standby []")
 	g := find[*streamsGroup](a.shard, "g")
-	g.write(schema.TypeStreamsTarget, "b1", g.targetValue(nil))
-	g.write(schema.TypeStreamsTarget, "b2", g.targetValue(slots{{set: "0", role: standbyRole}}))
+	g.write(topicrecords.TypeStreamsTarget, "b1", g.targetValue(nil))
+	g.write(topicrecords.TypeStreamsTarget, "b2", g.targetValue(slots{{set: "0", role: standbyRole}}))
 	g.writeEpoch(g.epoch+1, g.hash)
 	g.writeTargetEpoch(a.now, g.epoch)
 	a.beat("b2", "")

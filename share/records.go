@@ -3,7 +3,7 @@ package share
 import (
 	"fmt"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // Record is one record for __share_group_state, in Kafka's format. A nil Value is a tombstone.
@@ -14,28 +14,28 @@ type Record struct{ Key, Value []byte }
 func (r Record) bytes() int { return len(r.Key) + len(r.Value) + 64 }
 
 func recordKey(kind int16, k Key) []byte {
-	key := schema.ShareStateKey{Group: k.Group, TopicID: k.Topic, Partition: k.Index}
-	return key.Append(0, schema.AppendInt16(make([]byte, 0, 24+len(k.Group)), kind))
+	key := topicrecords.ShareStateKey{Group: k.Group, TopicID: k.Topic, Partition: k.Index}
+	return key.Append(0, topicrecords.AppendInt16(make([]byte, 0, 24+len(k.Group)), kind))
 }
 
 // valueBuffer returns the beginning of a value of version 0, with room for its ranges.
 func valueBuffer(ranges []Range) []byte {
-	return schema.AppendInt16(make([]byte, 0, 48+20*len(ranges)), 0)
+	return topicrecords.AppendInt16(make([]byte, 0, 48+20*len(ranges)), 0)
 }
 
-func tombstone(k Key) Record { return Record{Key: recordKey(schema.TypeShareSnapshot, k)} }
+func tombstone(k Key) Record { return Record{Key: recordKey(topicrecords.TypeShareSnapshot, k)} }
 
 func snapshotRecord(k Key, e *entry, wall int64) Record {
-	v := schema.ShareSnapshotValue{SnapshotEpoch: e.snapshotEpoch, StateEpoch: e.StateEpoch, LeaderEpoch: e.LeaderEpoch, StartOffset: e.Start,
-		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete, StateBatches: ToBatches[schema.ShareSnapshotValueBatch](e.Ranges),
+	v := topicrecords.ShareSnapshotValue{SnapshotEpoch: e.snapshotEpoch, StateEpoch: e.StateEpoch, LeaderEpoch: e.LeaderEpoch, StartOffset: e.Start,
+		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete, StateBatches: ToBatches[topicrecords.ShareSnapshotValueBatch](e.Ranges),
 		WithinLeaderEpoch: e.withinEpoch}
-	return Record{recordKey(schema.TypeShareSnapshot, k), v.Append(0, valueBuffer(e.Ranges))}
+	return Record{recordKey(topicrecords.TypeShareSnapshot, k), v.Append(0, valueBuffer(e.Ranges))}
 }
 
 func updateRecord(k Key, e *entry, change *State) Record {
-	v := schema.ShareUpdateValue{SnapshotEpoch: e.snapshotEpoch, LeaderEpoch: change.LeaderEpoch, StartOffset: change.Start,
-		DeliveryCompleteCount: change.Complete, StateBatches: ToBatches[schema.ShareUpdateValueBatch](change.Ranges), WithinLeaderEpoch: e.withinEpoch}
-	return Record{recordKey(schema.TypeShareUpdate, k), v.Append(0, valueBuffer(change.Ranges))}
+	v := topicrecords.ShareUpdateValue{SnapshotEpoch: e.snapshotEpoch, LeaderEpoch: change.LeaderEpoch, StartOffset: change.Start,
+		DeliveryCompleteCount: change.Complete, StateBatches: ToBatches[topicrecords.ShareUpdateValueBatch](change.Ranges), WithinLeaderEpoch: e.withinEpoch}
+	return Record{recordKey(topicrecords.TypeShareUpdate, k), v.Append(0, valueBuffer(change.Ranges))}
 }
 
 // StateBatch is the form of a Range in Kafka's records and requests.
@@ -74,18 +74,18 @@ type decoded struct {
 }
 
 func (r Record) decode() (d decoded, err error) {
-	kind, fields, err := schema.CutInt16(r.Key)
-	if err == nil && kind != schema.TypeShareSnapshot && kind != schema.TypeShareUpdate {
+	kind, fields, err := topicrecords.CutInt16(r.Key)
+	if err == nil && kind != topicrecords.TypeShareSnapshot && kind != topicrecords.TypeShareUpdate {
 		return d, nil
 	}
-	var key schema.ShareStateKey
+	var key topicrecords.ShareStateKey
 	if err == nil {
 		_, err = key.Decode(0, fields)
 	}
 	if err != nil {
 		return d, fmt.Errorf("share: a record's key: %w", err)
 	}
-	d = decoded{known: true, snapshot: kind == schema.TypeShareSnapshot, key: Key{key.Group, TopicPartition{key.TopicID, key.Partition}}}
+	d = decoded{known: true, snapshot: kind == topicrecords.TypeShareSnapshot, key: Key{key.Group, TopicPartition{key.TopicID, key.Partition}}}
 	if r.Value == nil {
 		return d, nil
 	}
@@ -97,17 +97,17 @@ func (r Record) decode() (d decoded, err error) {
 }
 
 func decodeValue(value []byte, snapshot bool) (*entry, error) {
-	version, fields, err := schema.CutInt16(value)
+	version, fields, err := topicrecords.CutInt16(value)
 	if err != nil {
 		return nil, err
 	}
 	if snapshot {
-		var v schema.ShareSnapshotValue
+		var v topicrecords.ShareSnapshotValue
 		_, err = v.Decode(version, fields)
 		state := State{v.StateEpoch, v.LeaderEpoch, max(v.StartOffset, NoOffset), v.DeliveryCompleteCount, FromBatches(v.StateBatches)}
 		return &entry{State: state, snapshotEpoch: v.SnapshotEpoch, created: v.CreateTimestamp, withinEpoch: v.WithinLeaderEpoch}, err
 	}
-	var v schema.ShareUpdateValue
+	var v topicrecords.ShareUpdateValue
 	_, err = v.Decode(version, fields)
 	state := State{0, v.LeaderEpoch, max(v.StartOffset, NoOffset), v.DeliveryCompleteCount, FromBatches(v.StateBatches)}
 	return &entry{State: state, snapshotEpoch: v.SnapshotEpoch, withinEpoch: v.WithinLeaderEpoch}, err

@@ -4,14 +4,14 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 )
 
 // The records have Kafka's format, so that tools can read __transaction_state. Package schema has
 // their layouts.
 const (
 	keyVersion      = 0
-	maxValueVersion = schema.MaxTransactionLogValueVersion
+	maxValueVersion = topicrecords.MaxTransactionLogValueVersion
 
 	// valueOverhead is an upper limit for the size of key and value without the transactional id
 	// and the partitions.
@@ -36,35 +36,35 @@ type value struct {
 }
 
 func appendKey(dst []byte, id string) []byte {
-	k := schema.TransactionLogKey{TransactionalID: id}
-	return k.Append(keyVersion, schema.AppendInt16(dst, keyVersion))
+	k := topicrecords.TransactionLogKey{TransactionalID: id}
+	return k.Append(keyVersion, topicrecords.AppendInt16(dst, keyVersion))
 }
 
 func appendValue(dst []byte, v *value, version int16) []byte {
-	stored := schema.TransactionLogValue{
+	stored := topicrecords.TransactionLogValue{
 		ProducerID: v.producerID, ProducerEpoch: v.producerEpoch, TimeoutMs: v.timeoutMs, State: int8(v.state),
 		UpdatedAt: v.updatedAt, StartedAt: v.startedAt, ClientVersion: v.version,
 		PreviousProducerID: v.previousID, NextProducerID: v.nextID, NextProducerEpoch: -1,
 	}
 	if v.partitions != nil {
-		topics := make([]schema.TransactionLogValueTopic, 0, 8) // a few topics fit on the stack
+		topics := make([]topicrecords.TransactionLogValueTopic, 0, 8) // a few topics fit on the stack
 		for _, t := range v.partitions {
-			topics = append(topics, schema.TransactionLogValueTopic(t))
+			topics = append(topics, topicrecords.TransactionLogValueTopic(t))
 		}
 		stored.Topics = topics
 	}
-	return stored.Append(version, schema.AppendInt16(dst, version))
+	return stored.Append(version, topicrecords.AppendInt16(dst, version))
 }
 
 // decodeKey reads a transactional id. ok is false for keys of other versions.
 func decodeKey(b []byte) (id string, ok bool, err error) {
-	var k schema.TransactionLogKey
-	version, fields, err := schema.CutInt16(b)
+	var k topicrecords.TransactionLogKey
+	version, fields, err := topicrecords.CutInt16(b)
 	if err == nil {
 		_, err = k.Decode(version, fields)
 	}
 	switch {
-	case errors.Is(err, schema.ErrVersion):
+	case errors.Is(err, topicrecords.ErrVersion):
 		return "", false, nil
 	case err != nil:
 		return "", false, fmt.Errorf("txn: a record's key: %w", err)
@@ -73,13 +73,13 @@ func decodeKey(b []byte) (id string, ok bool, err error) {
 }
 
 func decodeValue(b []byte) (value, error) {
-	var stored schema.TransactionLogValue
-	version, fields, err := schema.CutInt16(b)
+	var stored topicrecords.TransactionLogValue
+	version, fields, err := topicrecords.CutInt16(b)
 	if err == nil {
 		_, err = stored.Decode(version, fields)
 	}
 	switch {
-	case errors.Is(err, schema.ErrVersion):
+	case errors.Is(err, topicrecords.ErrVersion):
 		return value{}, fmt.Errorf("txn: a record has version %d; this build knows 0 to %d", version, maxValueVersion)
 	case err != nil:
 		return value{}, fmt.Errorf("txn: a record: %w", err)

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	releases "github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
@@ -34,7 +34,7 @@ func TestTelemetryOnAndOff(t *testing.T) {
 	commands.Must(cli.ExitOK, "telemetry on", "every 10 s")
 
 	cl := server.Client(kgo.ClientID("app\x1b[2J"))
-	pushtest.Push(t, cl, pushtest.Gauge(verdict.QueueMetric, 200), pushtest.Gauge(verdict.RetriesMetric, 0))
+	pushtest.Push(t, cl, pushtest.Gauge(diagnosis.QueueMetric, 200), pushtest.Gauge(diagnosis.RetriesMetric, 0))
 	for _, line := range []string{"telemetry status", "top"} {
 		out := commands.Must(cli.ExitOK, line)
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), "200 ms - - - - 0 - client") || strings.Contains(out, "\x1b") {

@@ -48,7 +48,7 @@ var targetsOf = [][2]string{
 	{"internal/storage/fields/", "FileValues | DirectoryDamage"},
 	{"internal/storage/direct/", "WriterDurability | Directory"},
 	{"internal/storage/kraft/", "KraftRecord KraftLog |"},
-	{"internal/storage/schema/", "GroupRecord TxnRecord KraftRecord |"},
+	{"internal/storage/topicrecords/", "GroupRecord TxnRecord KraftRecord |"},
 	{"meta/", "MetaRecord MetaSnapshot |"},
 	{"quorum/", "Entries Messages |"},
 	{"internal/peer/", "PeerFrame |"},

@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
-	"github.com/millrace/millrace/internal/node/verdict"
 )
 
 const (
@@ -23,7 +23,7 @@ func (s *scrape) clients(out *sink, node int32) {
 	if stats == nil {
 		return
 	}
-	var rows []verdict.Row
+	var rows []diagnosis.Row
 	if stats.Instances > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), telemetryPatience)
 		defer cancel()
@@ -62,7 +62,7 @@ func (s *scrape) clients(out *sink, node int32) {
 }
 
 // clientRow writes the values that are not missing.
-func clientRow(out *sink, r *verdict.Row) {
+func clientRow(out *sink, r *diagnosis.Row) {
 	labels := []string{"client_id", r.ID, "client_instance", r.Push.Instance, "client_host", r.Host, "role", r.Role}
 	seconds := func(name, help string, d *time.Duration) {
 		if d != nil {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/testing/pushtest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -18,9 +18,9 @@ func (s *shown) pushEverything(t *testing.T, topic, clientID string) {
 	if err := cl.ProduceSync(within(t), &kgo.Record{Topic: topic}).FirstErr(); err != nil || cl.PollFetches(within(t)).Err() != nil {
 		t.Fatal("the client has failed", err)
 	}
-	pushtest.Push(t, cl, pushtest.Gauge(verdict.QueueMetric, 3_600_000), pushtest.Gauge(verdict.BatchSizeMetric, 900), pushtest.Gauge(verdict.RetriesMetric, 0),
-		pushtest.Gauge(verdict.ProducerLatencyMetric, 3, "node_id=1"), pushtest.Gauge(verdict.ConsumerLatencyMetric, 4, "node_id=1"),
-		pushtest.Gauge(verdict.BetweenPollsMetric, 5), pushtest.Gauge("a} 1\nup", 6, "topic=\"\n"), pushtest.Delta("sent", 7))
+	pushtest.Push(t, cl, pushtest.Gauge(diagnosis.QueueMetric, 3_600_000), pushtest.Gauge(diagnosis.BatchSizeMetric, 900), pushtest.Gauge(diagnosis.RetriesMetric, 0),
+		pushtest.Gauge(diagnosis.ProducerLatencyMetric, 3, "node_id=1"), pushtest.Gauge(diagnosis.ConsumerLatencyMetric, 4, "node_id=1"),
+		pushtest.Gauge(diagnosis.BetweenPollsMetric, 5), pushtest.Gauge("a} 1\nup", 6, "topic=\"\n"), pushtest.Delta("sent", 7))
 }
 
 func TestMetricsOfClients(t *testing.T) {
@@ -31,7 +31,7 @@ func TestMetricsOfClients(t *testing.T) {
 		t.Error("a node without a subscription has metrics of telemetry")
 	}
 	s.pushEverything(t, "orders", "a\"} 1\nup{b=\"")
-	pushtest.Push(t, s.client(kgo.ClientID("sparse")), pushtest.Gauge(verdict.ProducerLatencyMetric, 3, "node_id=1"))
+	pushtest.Push(t, s.client(kgo.ClientID("sparse")), pushtest.Gauge(diagnosis.ProducerLatencyMetric, 3, "node_id=1"))
 	var series map[string]float64
 	find := func(parts ...string) (values []float64) {
 	next:
@@ -68,7 +68,7 @@ func TestTheSlowestClientsFitIntoTheLimit(t *testing.T) {
 	s := show(t, Options{Series: 2 * seriesOfClient})
 	pushtest.Subscribe(t, s.client(), "all", "metrics=*")
 	for i, id := range []string{"fast", "slow", "slower"} {
-		pushtest.Push(t, s.client(kgo.ClientID(id)), pushtest.Gauge(verdict.QueueMetric, float64(i)))
+		pushtest.Push(t, s.client(kgo.ClientID(id)), pushtest.Gauge(diagnosis.QueueMetric, float64(i)))
 	}
 	_, text := get(t, s.server, "/metrics")
 	if strings.Contains(text, `"fast"`) || !strings.Contains(text, `"slow"`) || !strings.Contains(text, "\nmillrace_telemetry_clients_left_out 1\n") {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 )
 
@@ -64,7 +64,7 @@ func checkMistakes(t *testing.T, s *s3Server) {
 	if err == nil {
 		_, err = missing.Get(t.Context(), "x", nil, 1)
 	}
-	if err == nil || errors.Is(err, store.ErrNotFound) {
+	if err == nil || errors.Is(err, objstore.ErrNotFound) {
 		t.Errorf("an object in a missing bucket gives %v", err)
 	}
 }

@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -133,7 +133,7 @@ func (s *s3Server) kill() {
 func (s *s3Server) url(prefix string) string { return "s3://" + storetest.Bucket + "/" + prefix }
 
 // open returns the store of a prefix.
-func (s *s3Server) open(prefix string) store.Store {
+func (s *s3Server) open(prefix string) objstore.Store {
 	s.t.Helper()
 	objects, err := bucket.Open(s.t.Context(), bucket.Options{URL: s.url(prefix), Endpoint: s.endpoint})
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/pushtest"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -135,7 +135,7 @@ func TestConsoleNamesTheCauseOfLatency(t *testing.T) {
 }
 
 // valuesOf names the values that a row has from its client.
-func valuesOf(r verdict.Row) string {
+func valuesOf(r diagnosis.Row) string {
 	var names []string
 	for name, has := range map[string]bool{
 		"queue": r.Queue != nil, "latency": r.Latency != nil, "batch": r.BatchBytes != nil, "retries": r.Retries != nil, "polls": r.BetweenPolls != nil,
@@ -177,23 +177,23 @@ func TestTelemetryOfRealClients(t *testing.T) {
 
 	for id, want := range map[string]struct {
 		values string
-		cause  verdict.Cause
+		cause  diagnosis.Cause
 	}{
-		"java-producer": {"batch latency queue retries", verdict.InNetwork}, "java-consumer": {"latency polls", verdict.InNetwork},
-		"java-worker": {"latency polls", verdict.InClient},
+		"java-producer": {"batch latency queue retries", diagnosis.InNetwork}, "java-consumer": {"latency polls", diagnosis.InNetwork},
+		"java-worker": {"latency polls", diagnosis.InClient},
 		// The ready-made subscription has a metric of each of these two (librdkafka 4833).
-		"rd-producer": {"latency queue", verdict.InNetwork}, "rd-consumer": {"latency", verdict.InNetwork},
-		"go-producer": {"latency", verdict.InNetwork}, "go-consumer": {"latency", verdict.InNetwork},
+		"rd-producer": {"latency queue", diagnosis.InNetwork}, "rd-consumer": {"latency", diagnosis.InNetwork},
+		"go-producer": {"latency", diagnosis.InNetwork}, "go-consumer": {"latency", diagnosis.InNetwork},
 	} {
 		wait.ForNoError(t, "the row of "+id, func() error {
 			time.Sleep(200 * time.Millisecond) // each look starts a process
-			var status struct{ Clients []verdict.Row }
+			var status struct{ Clients []diagnosis.Row }
 			out, _ := commands.Succeed("", "telemetry", "status", "-o", "json")
 			if err := json.Unmarshal([]byte(out), &status); err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(status.Clients, func(r verdict.Row) bool {
-				return r.ID == id && valuesOf(r) == want.values && r.Cause == want.cause && (r.Cause != verdict.InNetwork || *r.Network > delay/2)
+			if !slices.ContainsFunc(status.Clients, func(r diagnosis.Row) bool {
+				return r.ID == id && valuesOf(r) == want.values && r.Cause == want.cause && (r.Cause != diagnosis.InNetwork || *r.Network > delay/2)
 			}) {
 				return fmt.Errorf("the status is\n%s", out)
 			}
@@ -214,9 +214,9 @@ func TestTelemetryOfRealClients(t *testing.T) {
 		}
 	}
 	wait.For(t, "a push without metrics", func() bool {
-		var status struct{ Clients []verdict.Row }
+		var status struct{ Clients []diagnosis.Row }
 		out, _ := commands.Succeed("", "telemetry", "status", "-o", "json")
 		return json.Unmarshal([]byte(out), &status) == nil &&
-			slices.ContainsFunc(status.Clients, func(r verdict.Row) bool { return r.ID == "rd-unmatched" && r.Push != nil && valuesOf(r) == "" })
+			slices.ContainsFunc(status.Clients, func(r diagnosis.Row) bool { return r.ID == "rd-unmatched" && r.Push != nil && valuesOf(r) == "" })
 	})
 }

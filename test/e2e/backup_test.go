@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/testing/testfile"
@@ -145,7 +145,7 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stranger.Close()
-	if _, err := export.Ask(stranger, -1); err == nil {
+	if _, err := backupapi.Ask(stranger, -1); err == nil {
 		t.Error("a client without a login gets the metadata")
 	}
 	dir := filepath.Join(root, "backup")

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -34,7 +34,7 @@ func startWithBucket(b *testing.B, s3 *storetest.Server) *broker {
 
 // withoutParts drops the records, so that the server needs little of the processors that it shares
 // with the broker.
-type withoutParts struct{ store.Store }
+type withoutParts struct{ objstore.Store }
 
 func (s withoutParts) Put(ctx context.Context, name string, data []byte) error {
 	if strings.HasSuffix(name, ".log") {

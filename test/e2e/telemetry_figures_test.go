@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	otlp "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	program "github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
@@ -56,11 +56,11 @@ func (p *pusher) Request(_ context.Context, req kmsg.Request) (kmsg.Response, er
 // pushOfJava returns the ready-made metrics as a Java producer with three brokers pushes them.
 func pushOfJava(t *testing.T) []byte {
 	metrics := []*otlp.Metric{
-		pushtest.Gauge(verdict.QueueMetric, 5.31), pushtest.Gauge(verdict.BatchSizeMetric, 1523.7), pushtest.Gauge(verdict.RetriesMetric, 0),
-		pushtest.Gauge(verdict.ProduceLatencyMetric, 2.17),
+		pushtest.Gauge(diagnosis.QueueMetric, 5.31), pushtest.Gauge(diagnosis.BatchSizeMetric, 1523.7), pushtest.Gauge(diagnosis.RetriesMetric, 0),
+		pushtest.Gauge(diagnosis.ProduceLatencyMetric, 2.17),
 	}
 	for _, node := range []string{"-1", "1", "2", "3"} {
-		metrics = append(metrics, pushtest.Gauge(verdict.ProducerLatencyMetric, 2.17, "node_id=node-"+node))
+		metrics = append(metrics, pushtest.Gauge(diagnosis.ProducerLatencyMetric, 2.17, "node_id=node-"+node))
 	}
 	compressor, err := kgo.DefaultCompressor(kgo.ZstdCompression())
 	if err != nil {
@@ -82,7 +82,7 @@ func TestCostOfTelemetry(t *testing.T) {
 		t.Fatal(err)
 	}
 	brokertest.Produce(t, admin, &kgo.Record{Topic: "t"})
-	pushtest.Subscribe(t, admin, verdict.SubscriptionName, "metrics="+verdict.SubscriptionMetrics, "interval.ms=10000")
+	pushtest.Subscribe(t, admin, diagnosis.SubscriptionName, "metrics="+diagnosis.SubscriptionMetrics, "interval.ms=10000")
 	memoryBefore := brokertest.Status(t, node.Pid(), "VmRSS")
 
 	// Each client writes once, so that the broker keeps its time for it, too.

@@ -3,7 +3,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/tiertest"
 )
 

@@ -2,7 +2,7 @@
 // of wire explains the notation. Run it with go generate in the directory wire. From
 // messages/00_produce.msg it writes zz_00_produce.go. From all definitions together it writes
 // zz_apis.go, and the table for the tests in wiretest/zz_messages.go. It also writes the codecs of
-// stored records in internal/storage/schema.
+// stored records in internal/storage/topicrecords.
 package main
 
 import (

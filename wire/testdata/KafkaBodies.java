@@ -2,7 +2,7 @@
 //
 //	java -cp kafka-clients-4.4.0.jar:slf4j-api.jar KafkaBodies.java KEY... >> kafka-4.4.0.txt     (and keep the file sorted by key)
 //
-// With the argument "records" and the jars of the coordinators, it writes internal/storage/schema/testdata/group-records-4.4.0.txt.
+// With the argument "records" and the jars of the coordinators, it writes internal/storage/topicrecords/testdata/group-records-4.4.0.txt.
 
 import java.nio.ByteBuffer;
 import java.util.HexFormat;

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/bucketflags"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/internal/tools/backup"
 )
 

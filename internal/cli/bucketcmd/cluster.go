@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/export"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
+	"github.com/millrace/millrace/internal/node/backupapi"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -28,7 +28,7 @@ func readImage(ctx context.Context, cl *client.Cluster) (*meta.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	var newest *export.Response
+	var newest *backupapi.Response
 	failed := errors.New("the cluster has no running broker")
 	for _, b := range cluster.Brokers {
 		known := int64(-1)
@@ -60,7 +60,7 @@ func readImage(ctx context.Context, cl *client.Cluster) (*meta.Image, error) {
 	return im, nil
 }
 
-func askForImage(ctx context.Context, cl *client.Cluster, address string, known int64) (*export.Response, error) {
+func askForImage(ctx context.Context, cl *client.Cluster, address string, known int64) (*backupapi.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	conn, err := cmp.Or(cl.Security, new(client.Security)).Connect(ctx, address)
@@ -68,7 +68,7 @@ func askForImage(ctx context.Context, cl *client.Cluster, address string, known 
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // also ends the wait for the response
-	r, err := export.Ask(conn, known)
+	r, err := backupapi.Ask(conn, known)
 	return r, cmp.Or(ctx.Err(), err)
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 )
 
 // Flags are the options of a bucket apart from its URL.
@@ -41,16 +41,16 @@ func (f *Flags) Given() bool { return f.options != bucket.Options{} }
 
 // Open returns the store at a URL. It sends no request. Its errors have the exit code for wrong
 // usage.
-func (f *Flags) Open(ctx context.Context, url string) (store.Store, error) {
+func (f *Flags) Open(ctx context.Context, url string) (objstore.Store, error) {
 	return f.OpenWith(ctx, bucket.Options{URL: url})
 }
 
 // OpenWith is Open for the settings of a server. The flags have precedence.
-func (f *Flags) OpenWith(ctx context.Context, o bucket.Options) (store.Store, error) {
+func (f *Flags) OpenWith(ctx context.Context, o bucket.Options) (objstore.Store, error) {
 	o.Endpoint, o.Region = cmp.Or(f.options.Endpoint, o.Endpoint), cmp.Or(f.options.Region, o.Region)
 	o.Credentials, o.Checksum = cmp.Or(f.options.Credentials, o.Credentials), cmp.Or(f.options.Checksum, o.Checksum)
 	s, err := bucket.Open(ctx, o)
-	if e, ok := errors.AsType[*store.Error](err); ok {
+	if e, ok := errors.AsType[*objstore.Error](err); ok {
 		return nil, cli.NewFailure(cli.ExitUsage, "bucket", e.Problem, e.Remedy)
 	}
 	return s, err
@@ -58,7 +58,7 @@ func (f *Flags) OpenWith(ctx context.Context, o bucket.Options) (store.Store, er
 
 // Explain gives an error of a store its exit code and its hint. It returns other errors unchanged.
 func Explain(err error) error {
-	e, ok := errors.AsType[*store.Error](err)
+	e, ok := errors.AsType[*objstore.Error](err)
 	if !ok {
 		return err
 	}

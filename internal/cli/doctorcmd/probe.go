@@ -16,8 +16,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/bucketflags"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/tier"
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 )
 
 // probeRequests is the number of requests of bucket.Probe.
@@ -68,7 +68,7 @@ func addProbe(c *cobra.Command) func(ctx context.Context, timeout time.Duration)
 	}
 }
 
-func probeCheck(s store.Store, f bucket.Finding) check {
+func probeCheck(s objstore.Store, f bucket.Finding) check {
 	c := check{"bucket: " + f.Step, healthy, s.String() + ", in " + text.Duration(f.Took), ""}
 	if f.Err == nil {
 		if f.Step == "checksum" {

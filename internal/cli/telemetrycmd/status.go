@@ -19,8 +19,8 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 )
 
 func newStatus() *cobra.Command {
@@ -63,9 +63,9 @@ func newStatus() *cobra.Command {
 type statusDocument struct {
 	Schema string `json:"schema"`
 	// Subscriptions is null if the user may not list them.
-	Subscriptions []subscription `json:"subscriptions"`
-	Clients       []verdict.Row  `json:"clients"`
-	Notes         []string       `json:"notes"`
+	Subscriptions []subscription  `json:"subscriptions"`
+	Clients       []diagnosis.Row `json:"clients"`
+	Notes         []string        `json:"notes"`
 }
 
 type subscription struct {
@@ -92,7 +92,7 @@ func (s *subscription) mistakes() (notes []string) {
 }
 
 func readStatus(ctx context.Context, cl *client.Cluster) (*statusDocument, error) {
-	d := &statusDocument{Schema: "millrace.telemetry.status/v1", Clients: []verdict.Row{}, Notes: []string{}}
+	d := &statusDocument{Schema: "millrace.telemetry.status/v1", Clients: []diagnosis.Row{}, Notes: []string{}}
 	observer := cl.Observer()
 	defer observer.Close()
 	report, err := observer.Ask(ctx, observe.Query{Telemetry: true})
@@ -119,7 +119,7 @@ func readStatus(ctx context.Context, cl *client.Cluster) (*statusDocument, error
 	switch {
 	case !report.Subscribed && len(d.Subscriptions) == 0:
 		d.Notes = append(d.Notes, "telemetry is off; millrace telemetry on switches it on")
-	case !slices.ContainsFunc(d.Clients, func(r verdict.Row) bool { return r.Push != nil }):
+	case !slices.ContainsFunc(d.Clients, func(r diagnosis.Row) bool { return r.Push != nil }):
 		d.Notes = append(d.Notes, "no client has pushed yet; restart Java and franz-go clients that ran before the first subscription")
 		if slices.ContainsFunc(d.Subscriptions, func(s subscription) bool { return len(s.Match) > 0 }) {
 			d.Notes = append(d.Notes, "an expression of match must cover the whole value, as client_id=billing-.* does for billing-1")
@@ -178,10 +178,10 @@ func readSubscriptions(ctx context.Context, cl *client.Cluster, broker kmsg.Requ
 
 func (d *statusDocument) print() error {
 	subscriptions := [][]string{{"SUBSCRIPTION", "INTERVAL", "CLIENTS", "METRICS"}}
-	clients := [][]string{append([]string{"CLIENT", "HOST", "ROLE"}, verdict.Headings()...)}
+	clients := [][]string{append([]string{"CLIENT", "HOST", "ROLE"}, diagnosis.Headings()...)}
 	for _, s := range d.Subscriptions {
 		metrics := cmp.Or(strings.Join(s.Metrics, ","), "none")
-		if metrics == verdict.SubscriptionMetrics {
+		if metrics == diagnosis.SubscriptionMetrics {
 			metrics = "the ready-made list"
 		}
 		subscriptions = append(subscriptions,
@@ -189,7 +189,7 @@ func (d *statusDocument) print() error {
 	}
 	var sentences []string
 	for _, r := range d.Clients {
-		clients = append(clients, append([]string{cmp.Or(r.ID, "-"), r.Host, r.Role}, verdict.Cells(&r)...))
+		clients = append(clients, append([]string{cmp.Or(r.ID, "-"), r.Host, r.Role}, diagnosis.Cells(&r)...))
 		if r.Cause.Slow() {
 			sentences = append(sentences, cli.Printable(cmp.Or(r.ID, r.Host))+": "+cli.Printable(r.Sentence))
 		}

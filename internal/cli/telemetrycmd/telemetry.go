@@ -22,8 +22,8 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 )
 
 // New returns the command telemetry.
@@ -41,7 +41,7 @@ func newOn() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "on [--interval 10s] [--match NAME=EXPRESSION...]",
 		Short: "Ask clients to push their latency, queue time, batch size, retries and polls",
-		Long: `The command creates the subscription "` + verdict.SubscriptionName + `" (KIP-714), or replaces it. The results are in millrace telemetry status,
+		Long: `The command creates the subscription "` + diagnosis.SubscriptionName + `" (KIP-714), or replaces it. The results are in millrace telemetry status,
 millrace top, the console and /metrics.
 
 Brokers offer telemetry only while a subscription exists. So restart Java and franz-go clients that ran before the first one.
@@ -78,7 +78,7 @@ client_source_address or client_source_port. The regular expression must match t
 		}
 		cli.Tell("note: if no subscription existed before, restart running Java and franz-go clients; librdkafka begins at its next connection")
 		if *output == "json" {
-			return cli.PrintJSON(os.Stdout, changeDocument{"millrace.telemetry.on/v1", verdict.SubscriptionName, true})
+			return cli.PrintJSON(os.Stdout, changeDocument{"millrace.telemetry.on/v1", diagnosis.SubscriptionName, true})
 		}
 		clients := "clients"
 		if len(*match) > 0 {
@@ -110,7 +110,7 @@ func settingsOf(interval time.Duration, match []string) (map[string]*string, err
 		}
 		names = append(names, name)
 	}
-	values := map[string]*string{"metrics": new(verdict.SubscriptionMetrics), "interval.ms": new(strconv.FormatInt(interval.Milliseconds(), 10)), "match": nil}
+	values := map[string]*string{"metrics": new(diagnosis.SubscriptionMetrics), "interval.ms": new(strconv.FormatInt(interval.Milliseconds(), 10)), "match": nil}
 	if len(match) > 0 {
 		values["match"] = new(strings.Join(match, ","))
 	}
@@ -166,12 +166,12 @@ reconnected in between needs a restart.`,
 			return err
 		}
 		if *output == "json" {
-			return cli.PrintJSON(os.Stdout, changeDocument{"millrace.telemetry.off/v1", verdict.SubscriptionName, false})
+			return cli.PrintJSON(os.Stdout, changeDocument{"millrace.telemetry.off/v1", diagnosis.SubscriptionName, false})
 		}
-		line := fmt.Sprintf("the subscription %s is off", verdict.SubscriptionName)
+		line := fmt.Sprintf("the subscription %s is off", diagnosis.SubscriptionName)
 		// The list only adds to the result, and may need a right that the user lacks.
 		others, _ := subscriptionNames(c.Context(), cl.Raw)
-		if others = slices.DeleteFunc(others, func(name string) bool { return name == verdict.SubscriptionName }); len(others) > 0 {
+		if others = slices.DeleteFunc(others, func(name string) bool { return name == diagnosis.SubscriptionName }); len(others) > 0 {
 			line += "; clients still push for " + cli.Printable(strings.Join(others, ", "))
 		}
 		return cli.PrintLine(line)
@@ -185,7 +185,7 @@ func subscriptionResource(name string) client.Resource {
 
 // change sets the settings of the ready-made subscription, and deletes those that are nil.
 func change(ctx context.Context, cl *client.Cluster, values map[string]*string) error {
-	r, request := subscriptionResource(verdict.SubscriptionName), kmsg.NewPtrIncrementalAlterConfigsRequest()
+	r, request := subscriptionResource(diagnosis.SubscriptionName), kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, client.SettingsChange(r, values))
 	response, err := request.RequestWith(ctx, cl.Raw)
 	if err != nil {

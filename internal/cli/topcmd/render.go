@@ -10,8 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -144,9 +144,9 @@ func (d *document) clients() section {
 
 func (d *document) telemetry() section {
 	w := []int{-18, 6, 7, 6, 6, 9, 5, 6, -7}
-	s := section{heading: cells(w, append([]string{"TELEMETRY"}, verdict.Headings()...)...)}
+	s := section{heading: cells(w, append([]string{"TELEMETRY"}, diagnosis.Headings()...)...)}
 	for _, r := range d.Telemetry {
-		s.rows = append(s.rows, row{cells(w, append([]string{cmp.Or(r.ID, r.Host)}, verdict.Cells(&r)...)...), r.Cause.Slow()})
+		s.rows = append(s.rows, row{cells(w, append([]string{cmp.Or(r.ID, r.Host)}, diagnosis.Cells(&r)...)...), r.Cause.Slow()})
 	}
 	return s
 }

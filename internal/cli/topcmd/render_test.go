@@ -7,8 +7,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -26,7 +26,7 @@ func TestTheViewFitsTheTerminal(t *testing.T) {
 			Partitions: []observe.Committed{{Lag: 1 << 62, Age: 1 << 62}}, Recent: observe.Flow{In: 1e6, Out: 1, Over: time.Minute},
 		}}})
 		now.Telemetry = append(now.Telemetry,
-			verdict.Row{Client: verdict.Client{ID: name}, Queue: new(time.Duration(1 << 60)), BatchBytes: new(1e300), Retries: new(1e300), Cause: verdict.InNetwork})
+			diagnosis.Row{Client: diagnosis.Client{ID: name}, Queue: new(time.Duration(1 << 60)), BatchBytes: new(1e300), Retries: new(1e300), Cause: diagnosis.InNetwork})
 		now.Slow = append(now.Slow, recorder.Slow{API: "Produce", Topic: strings.Repeat("t", 249), Cause: recorder.Follower})
 	}
 	d := newDocument(before, now)

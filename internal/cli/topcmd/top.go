@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -97,7 +97,7 @@ type document struct {
 	Notes   []string             `json:"notes"`
 
 	Controllers []client.ControllerState `json:"controllers"` // nodes with only the controller role
-	Telemetry   []verdict.Row            `json:"telemetry"`   // the slowest first
+	Telemetry   []diagnosis.Row          `json:"telemetry"`   // the slowest first
 }
 
 type brokerRow struct {
@@ -138,7 +138,7 @@ func newDocument(before, now *observe.Report) *document {
 	d := &document{
 		Schema: "millrace.top/v1", At: now.At, Total: rates.Total, Brokers: []brokerRow{}, Topics: []topicRow{}, Groups: []groupRow{}, Slow: []slowRow{},
 		Clients: append([]observe.ClientRate{}, rates.Clients...), Silent: append([]int32{},
-			now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...), Telemetry: append([]verdict.Row{}, now.Telemetry...),
+			now.Silent...), Notes: append([]string{}, client.ReportGaps(now)...), Telemetry: append([]diagnosis.Row{}, now.Telemetry...),
 	}
 	for _, n := range now.Nodes {
 		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated,

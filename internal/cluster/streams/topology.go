@@ -8,26 +8,26 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/wire"
 )
 
 // The parts of a topology have the form of its record.
 type (
-	Subtopology   = schema.StreamsGroupTopologyValueSubtopology
-	InternalTopic = schema.StreamsGroupTopologyValueTopic
+	Subtopology   = topicrecords.StreamsGroupTopologyValueSubtopology
+	InternalTopic = topicrecords.StreamsGroupTopologyValueTopic
 )
 
 // Topology describes which topics the parts of an application read and write. It is immutable.
 type Topology struct {
-	record  schema.StreamsGroupTopologyValue // subtopologies in ascending order of their ids
-	readers map[string]int                   // index of the subtopology that reads a topic
+	record  topicrecords.StreamsGroupTopologyValue // subtopologies in ascending order of their ids
+	readers map[string]int                         // index of the subtopology that reads a topic
 	err     error
 }
 
 // NewTopology takes ownership of a record. It also accepts an invalid topology, because a stored
 // record must stay readable.
-func NewTopology(record schema.StreamsGroupTopologyValue) *Topology {
+func NewTopology(record topicrecords.StreamsGroupTopologyValue) *Topology {
 	// Kafka Streams numbers its subtopologies, so a shorter id comes first.
 	slices.SortStableFunc(record.Subtopologies, func(a, b Subtopology) int { return compareIDs(a.SubtopologyID, b.SubtopologyID) })
 	t := &Topology{record: record, readers: map[string]int{}}
@@ -39,14 +39,14 @@ func compareIDs(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), st
 
 // FromRequest copies the topology of a heartbeat.
 func FromRequest(r *wire.StreamsGroupHeartbeatRequestTopology) *Topology {
-	record := schema.StreamsGroupTopologyValue{Epoch: r.Epoch}
+	record := topicrecords.StreamsGroupTopologyValue{Epoch: r.Epoch}
 	for i := range r.Subtopologies {
 		from := &r.Subtopologies[i]
 		s := Subtopology{SubtopologyID: from.SubtopologyID, SourceTopics: slices.Clone(from.SourceTopics),
 			SourceTopicRegex: slices.Clone(from.SourceTopicRegex), RepartitionSinkTopics: slices.Clone(from.RepartitionSinkTopics),
 			StateChangelogTopics: internalTopics(from.StateChangelogTopics), RepartitionSourceTopics: internalTopics(from.RepartitionSourceTopics)}
 		for _, g := range from.CopartitionGroups {
-			s.CopartitionGroups = append(s.CopartitionGroups, schema.StreamsGroupTopologyValueCopartitionGroup{SourceTopics: slices.Clone(g.SourceTopics),
+			s.CopartitionGroups = append(s.CopartitionGroups, topicrecords.StreamsGroupTopologyValueCopartitionGroup{SourceTopics: slices.Clone(g.SourceTopics),
 				SourceTopicRegex: slices.Clone(g.SourceTopicRegex), RepartitionSourceTopics: slices.Clone(g.RepartitionSourceTopics)})
 		}
 		record.Subtopologies = append(record.Subtopologies, s)
@@ -58,7 +58,7 @@ func internalTopics(from []wire.StreamsGroupHeartbeatRequestTopicInfo) (topics [
 	for _, t := range from {
 		topic := InternalTopic{Name: t.Name, Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 		for _, c := range t.TopicConfigs {
-			topic.Configs = append(topic.Configs, schema.StreamsGroupTopologyValueKeyValue(c))
+			topic.Configs = append(topic.Configs, topicrecords.StreamsGroupTopologyValueKeyValue(c))
 		}
 		topics = append(topics, topic)
 	}
@@ -126,7 +126,7 @@ func (t *Topology) Err() error { return t.err }
 func (t *Topology) Epoch() int32 { return t.record.Epoch }
 
 // Record returns the stored form. The caller must not change it.
-func (t *Topology) Record() *schema.StreamsGroupTopologyValue { return &t.record }
+func (t *Topology) Record() *topicrecords.StreamsGroupTopologyValue { return &t.record }
 
 // Equal reports whether both topologies have the same epoch and content.
 func (t *Topology) Equal(u *Topology) bool {

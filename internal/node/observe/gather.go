@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -118,14 +118,14 @@ func (r *Report) add(other *Report) {
 
 // joinTelemetry replaces the parts of the nodes by the rows that are made from them.
 func (r *Report) joinTelemetry() {
-	var parts []verdict.Part
+	var parts []diagnosis.Part
 	for _, encoded := range r.TelemetryParts {
-		var part verdict.Part
+		var part diagnosis.Part
 		if json.Unmarshal(encoded, &part) == nil { // otherwise the times of that node are shown as missing
 			parts = append(parts, part)
 		}
 	}
-	r.Subscribed, r.Telemetry, r.TelemetryParts = len(r.TelemetryParts) > 0, verdict.Join(parts), nil
+	r.Subscribed, r.Telemetry, r.TelemetryParts = len(r.TelemetryParts) > 0, diagnosis.Join(parts), nil
 }
 
 func (r *Report) sort() {

@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/metric"
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -88,7 +88,7 @@ type Report struct {
 	// slowest first.
 	TelemetryParts []json.RawMessage `json:"telemetry_parts,omitempty"`
 	Subscribed     bool              `json:"subscribed,omitempty"`
-	Telemetry      []verdict.Row     `json:"telemetry,omitempty"`
+	Telemetry      []diagnosis.Row   `json:"telemetry,omitempty"`
 }
 
 // Traffic counts the records of clients since the start of a broker.

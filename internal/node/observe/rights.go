@@ -3,7 +3,7 @@ package observe
 import (
 	"slices"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -32,7 +32,7 @@ func (r *Report) restrict(user Rights) {
 		return s.Principal != user.Principal && (!user.Cluster || s.Topic != "" && hidden(s.Topic))
 	})
 	r.Clients = slices.DeleteFunc(r.Clients, func(c Client) bool { return c.Principal != user.Principal && !user.Cluster })
-	r.Telemetry = slices.DeleteFunc(r.Telemetry, func(c verdict.Row) bool { return c.Principal != user.Principal && !user.Cluster })
+	r.Telemetry = slices.DeleteFunc(r.Telemetry, func(c diagnosis.Row) bool { return c.Principal != user.Principal && !user.Cluster })
 	r.GroupsHidden = slices.ContainsFunc(r.Groups, func(g Group) bool { return g.Members > 0 && !user.Group(g.Name) })
 	r.Groups = slices.DeleteFunc(r.Groups, func(g Group) bool { return !user.Group(g.Name) })
 	for i := range r.Slow {

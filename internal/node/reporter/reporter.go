@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
@@ -42,7 +42,7 @@ type Options struct {
 	Clients   func(ctx context.Context) []observe.Client
 	Groups    func(ctx context.Context, q *observe.Query, r *observe.Report)
 	Bucket    func(ctx context.Context, check bool) observe.Bucket
-	Telemetry func() *verdict.Part // nil without a subscription
+	Telemetry func() *diagnosis.Part // nil without a subscription
 }
 
 // A Reporter makes reports on goroutines of its own. Any goroutine may call its methods.

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -54,7 +54,7 @@ type Series struct {
 // Decoded is the content of a push.
 type Decoded struct {
 	Size    int // bytes that were decompressed
-	Values  verdict.Values
+	Values  diagnosis.Values
 	Series  []Series // all other numbers, sorted by name and labels
 	Dropped int      // metrics and numbers that exceed a limit, are not valid, or are histograms
 }
@@ -157,26 +157,26 @@ func (d *Decoded) addValue(name string, labels []*common.KeyValue, value float64
 		duration = new(time.Duration(value * float64(time.Millisecond)))
 	}
 	switch v := &d.Values; name {
-	case verdict.QueueMetric:
+	case diagnosis.QueueMetric:
 		v.Queue = duration
-	case verdict.BatchSizeMetric:
+	case diagnosis.BatchSizeMetric:
 		v.BatchBytes = number
-	case verdict.RetriesMetric:
+	case diagnosis.RetriesMetric:
 		v.Retries = number
-	case verdict.BetweenPollsMetric:
+	case diagnosis.BetweenPollsMetric:
 		v.BetweenPolls = duration
-	case verdict.PollIdleMetric:
+	case diagnosis.PollIdleMetric:
 		v.PollIdle = number
-	case verdict.ProduceLatencyMetric:
+	case diagnosis.ProduceLatencyMetric:
 		// librdkafka sends 0 for no requests. Java also has a latency for each broker, which may be
 		// 0.
 		if value > 0 {
-			d.addLatency(verdict.Producer, verdict.AllNodes, duration)
+			d.addLatency(diagnosis.Producer, diagnosis.AllNodes, duration)
 		}
-	case verdict.ProducerLatencyMetric, verdict.ConsumerLatencyMetric:
-		role := verdict.Producer
-		if name == verdict.ConsumerLatencyMetric {
-			role = verdict.Consumer
+	case diagnosis.ProducerLatencyMetric, diagnosis.ConsumerLatencyMetric:
+		role := diagnosis.Producer
+		if name == diagnosis.ConsumerLatencyMetric {
+			role = diagnosis.Consumer
 		}
 		if node, ok := nodeOf(labels, value); ok {
 			d.addLatency(role, node, duration)
@@ -201,18 +201,18 @@ func nodeOf(labels []*common.KeyValue, latency float64) (node int32, ok bool) {
 
 // addLatency adds the latency for a node. Of two for one node the lower one stays, because
 // librdkafka has a second connection to a coordinator, whose requests wait for rebalances.
-func (d *Decoded) addLatency(role verdict.Role, node int32, mean *time.Duration) {
+func (d *Decoded) addLatency(role diagnosis.Role, node int32, mean *time.Duration) {
 	if mean == nil {
 		return
 	}
 	all := d.Values.Latencies[role]
-	if i := slices.IndexFunc(all, func(l verdict.Latency) bool { return l.Node == node }); i >= 0 {
+	if i := slices.IndexFunc(all, func(l diagnosis.Latency) bool { return l.Node == node }); i >= 0 {
 		all[i].Mean = min(all[i].Mean, *mean)
 		return
 	}
-	if all = append(all, verdict.Latency{Node: node, Mean: *mean}); len(all) > mostBrokers {
-		shortest := slices.MinFunc(all, func(a, b verdict.Latency) int { return cmp.Compare(a.Mean, b.Mean) })
-		all = slices.DeleteFunc(all, func(l verdict.Latency) bool { return l == shortest })
+	if all = append(all, diagnosis.Latency{Node: node, Mean: *mean}); len(all) > mostBrokers {
+		shortest := slices.MinFunc(all, func(a, b diagnosis.Latency) int { return cmp.Compare(a.Mean, b.Mean) })
+		all = slices.DeleteFunc(all, func(l diagnosis.Latency) bool { return l == shortest })
 	}
 	d.Values.Latencies[role] = all
 }

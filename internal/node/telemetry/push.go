@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
-	"github.com/millrace/millrace/internal/node/verdict"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -28,9 +28,9 @@ const (
 
 // kept is a push that was accepted. It is immutable.
 type kept struct {
-	verdict.Push // without Age
-	at           int64
-	series       []Series // sorted by compareSeries
+	diagnosis.Push // without Age
+	at             int64
+	series         []Series // sorted by compareSeries
 }
 
 func (k *kept) expired(now int64) bool {
@@ -63,8 +63,8 @@ func (c *Collector) Admit(who *Caller, req *wire.PushTelemetryRequest) (*Push, w
 	if code != wire.None || !in.wanted {
 		return nil, c.countLocked(code)
 	}
-	client := verdict.Client{ID: strings.Clone(observe.ShortClientID(who.ClientID)), Principal: who.Principal, Host: who.Address.Addr().Unmap().String()}
-	push := verdict.Push{Client: client, Instance: in.key.id.String(), Software: who.software(), Interval: in.interval, Closed: req.Terminating}
+	client := diagnosis.Client{ID: strings.Clone(observe.ShortClientID(who.ClientID)), Principal: who.Principal, Host: who.Address.Addr().Unmap().String()}
+	push := diagnosis.Push{Client: client, Instance: in.key.id.String(), Software: who.software(), Interval: in.interval, Closed: req.Terminating}
 	return &Push{c: c, in: in, codec: record.Codec(req.CompressionType), kept: kept{Push: push, at: now}}, wire.None
 }
 

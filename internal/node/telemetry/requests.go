@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -31,8 +31,8 @@ type tallies struct {
 }
 
 type tallyKey struct {
-	verdict.Client
-	role verdict.Role
+	diagnosis.Client
+	role diagnosis.Role
 }
 
 // tally has the recent requests of one client in one role. The connections of the client share it.
@@ -43,29 +43,29 @@ type tally struct {
 	mu      sync.Mutex
 	removed bool  // from the table; the connections look the client up again
 	newest  int64 // number of the newest step, which is steps[newest%keptSteps]
-	steps   [keptSteps]verdict.Step
+	steps   [keptSteps]diagnosis.Step
 }
 
 // Connection remembers the tallies of one connection. Its event loop owns it.
 type Connection struct {
-	tallies [verdict.NumRoles]*tally
+	tallies [diagnosis.NumRoles]*tally
 	retryAt int64 // the table was full
 }
 
 // Count counts a request whose response has left. clientID is an observe.ShortClientID, and no view
 // of the request. Only the first request of a connection allocates.
-func (c *Collector) Count(conn *Connection, clientID, principal string, host netip.Addr, role verdict.Role, trace *recorder.Trace) {
-	request := verdict.Step{
+func (c *Collector) Count(conn *Connection, clientID, principal string, host netip.Addr, role diagnosis.Role, trace *recorder.Trace) {
+	request := diagnosis.Step{
 		Count: 1, Total: time.Duration(max(trace.Left-trace.Read, 0)), Throttle: time.Duration(slices.Max(trace.Throttles[:])) * time.Millisecond,
 	}
-	if role == verdict.Consumer {
+	if role == diagnosis.Consumer {
 		request.Wait = min(time.Duration(max(trace.Finished-trace.Handled-trace.Disk, 0)), request.Total)
 	}
 	t := conn.tallies[role]
 	if t != nil && t.key.ID == clientID && t.key.Principal == principal && t.add(trace.Left, request) || trace.Left < conn.retryAt {
 		return
 	}
-	t = c.tallies.get(tallyKey{verdict.Client{ID: clientID, Principal: principal, Host: host.Unmap().String()}, role}, trace.Left)
+	t = c.tallies.get(tallyKey{diagnosis.Client{ID: clientID, Principal: principal, Host: host.Unmap().String()}, role}, trace.Left)
 	if conn.tallies[role] = t; t == nil {
 		conn.retryAt = trace.Left + int64(sweepEvery)
 		return
@@ -74,13 +74,13 @@ func (c *Collector) Count(conn *Connection, clientID, principal string, host net
 }
 
 // add reports false if the tally was removed.
-func (t *tally) add(now int64, request verdict.Step) bool {
+func (t *tally) add(now int64, request diagnosis.Step) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// Another event loop may have read the clock later, and have begun the next step.
 	for number := now / int64(t.step); t.newest < number; {
 		t.newest = max(t.newest+1, number-keptSteps+1)
-		t.steps[t.newest%keptSteps] = verdict.Step{}
+		t.steps[t.newest%keptSteps] = diagnosis.Step{}
 	}
 	t.steps[t.newest%keptSteps].Add(request)
 	return !t.removed
@@ -129,7 +129,7 @@ func (ts *tallies) removeLocked(unwanted func(*tally) bool) {
 }
 
 // addTo adds the requests of all clients to the part of this node.
-func (ts *tallies) addTo(part *verdict.Part, now int64) {
+func (ts *tallies) addTo(part *diagnosis.Part, now int64) {
 	ts.mu.Lock()
 	step, all := ts.step, slices.Collect(maps.Values(ts.all))
 	ts.mu.Unlock()
@@ -145,7 +145,7 @@ func (ts *tallies) addTo(part *verdict.Part, now int64) {
 		var packed []byte
 		used := 0
 		for number := current; number > max(current, newest)-keptSteps && number >= 0; number-- {
-			var s verdict.Step
+			var s diagnosis.Step
 			if number <= newest {
 				s = steps[number%keptSteps]
 			}
@@ -154,7 +154,7 @@ func (ts *tallies) addTo(part *verdict.Part, now int64) {
 			}
 		}
 		if used > 0 {
-			part.Requests = append(part.Requests, verdict.Requests{Client: t.key.Client, Role: t.key.role, Steps: packed[:used]})
+			part.Requests = append(part.Requests, diagnosis.Requests{Client: t.key.Client, Role: t.key.role, Steps: packed[:used]})
 		}
 	}
 }

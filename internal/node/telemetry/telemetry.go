@@ -17,7 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -154,9 +154,9 @@ func (c *Collector) pushes(now int64) []*kept {
 }
 
 // Part returns the part of this node for verdict.Join, without its pauses.
-func (c *Collector) Part() verdict.Part {
+func (c *Collector) Part() diagnosis.Part {
 	now := c.o.Now()
-	part := verdict.Part{Node: c.o.NodeID}
+	part := diagnosis.Part{Node: c.o.NodeID}
 	for _, k := range c.pushes(now) {
 		push := k.Push
 		push.Age = time.Duration(max(now-k.at, 0))

@@ -14,7 +14,7 @@ import (
 
 	otlp "go.opentelemetry.io/proto/slim/otlp/metrics/v1"
 
-	"github.com/millrace/millrace/internal/node/verdict"
+	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/pushtest"
@@ -78,7 +78,7 @@ func (w *world) expect(want wire.Code, req *wire.PushTelemetryRequest) {
 	}
 }
 
-func (w *world) request(conn *Connection, id string, role verdict.Role, took time.Duration) {
+func (w *world) request(conn *Connection, id string, role diagnosis.Role, took time.Duration) {
 	w.Count(conn, id, w.who.Principal, w.who.Address.Addr(), role, &recorder.Trace{Read: int64(w.now - took), Left: int64(w.now)})
 }
 
@@ -100,7 +100,7 @@ func TestAClientGetsAllSubscriptionsThatMatch(t *testing.T) {
 // Kafka refuses all further pushes of such a client (KAFKA-20898).
 func TestARefusedLastPushCanBeRepeated(t *testing.T) {
 	w := newWorld(t, tenSeconds)
-	req := w.join(pushtest.Gauge(verdict.QueueMetric, 1))
+	req := w.join(pushtest.Gauge(diagnosis.QueueMetric, 1))
 	req.Terminating = true
 	req.SubscriptionID++
 	w.expect(wire.UnknownSubscriptionID, req)
@@ -115,7 +115,7 @@ func TestALongClientIDIsCutBetweenCharacters(t *testing.T) {
 	} {
 		w := newWorld(t, tenSeconds)
 		w.who.ClientID = id
-		w.expect(wire.None, w.join(pushtest.Gauge(verdict.QueueMetric, 1)))
+		w.expect(wire.None, w.join(pushtest.Gauge(diagnosis.QueueMetric, 1)))
 		if got := w.Part().Pushes[0].ID; got != want {
 			t.Errorf("%q is cut to %q, want %q", id, got, want)
 		}
@@ -124,7 +124,7 @@ func TestALongClientIDIsCutBetweenCharacters(t *testing.T) {
 
 func TestTheConversation(t *testing.T) {
 	w := newWorld(t, tenSeconds)
-	req := w.join(pushtest.Gauge(verdict.QueueMetric, 1))
+	req := w.join(pushtest.Gauge(diagnosis.QueueMetric, 1))
 	ask := func(want wire.Code) {
 		t.Helper()
 		s := w.Subscribe(&w.who, req.ClientInstanceID)
@@ -169,18 +169,18 @@ func TestNothingIsKeptWithoutASubscription(t *testing.T) {
 	w, conn := newWorld(t, tenSeconds), new(Connection)
 	req := w.join(pushtest.Gauge("a", 1))
 	w.expect(wire.None, req)
-	w.request(conn, "app", verdict.Producer, time.Millisecond)
+	w.request(conn, "app", diagnosis.Producer, time.Millisecond)
 	w.set()
 	w.expect(wire.UnknownSubscriptionID, req)
 	w.expect(wire.None, w.join(pushtest.Gauge("a", 1)))
-	w.request(conn, "app", verdict.Producer, time.Millisecond)
+	w.request(conn, "app", diagnosis.Producer, time.Millisecond)
 	if s, part := w.Stats(), w.Part(); w.Active() || s.Instances+s.Series+len(part.Pushes)+len(part.Requests) > 0 {
 		t.Errorf("%+v, %+v", s, part)
 	}
 	w.set("metrics=* match=client_id=other")
 	w.expect(wire.None, w.join(pushtest.Gauge("a", 1)))
 	w.now += sweepEvery
-	w.request(conn, "app", verdict.Producer, time.Millisecond)
+	w.request(conn, "app", diagnosis.Producer, time.Millisecond)
 	if part := w.Part(); len(part.Pushes) != 0 || len(part.Requests) != 1 {
 		t.Errorf("with a subscription for another client: %+v", part)
 	}
@@ -189,7 +189,7 @@ func TestNothingIsKeptWithoutASubscription(t *testing.T) {
 func TestSilentClientsAreForgotten(t *testing.T) {
 	w := newWorld(t, tenSeconds)
 	w.expect(wire.None, w.join(pushtest.Gauge("a", 1)))
-	w.request(new(Connection), "app", verdict.Producer, time.Millisecond)
+	w.request(new(Connection), "app", diagnosis.Producer, time.Millisecond)
 	w.now += 59 * time.Second
 	if w.Tick(); len(w.Part().Pushes) != 1 {
 		t.Error("the push is gone within a minute")
@@ -202,16 +202,16 @@ func TestSilentClientsAreForgotten(t *testing.T) {
 
 func TestValuesOfEachKindOfClient(t *testing.T) {
 	ofNode := func(label string, ms float64) *otlp.Metric {
-		return pushtest.Gauge(verdict.ProducerLatencyMetric, ms, label)
+		return pushtest.Gauge(diagnosis.ProducerLatencyMetric, ms, label)
 	}
 	d, err := Decode(0, pushtest.Encode(
 		ofNode("node_id=node-1", 0), ofNode("node_id=node--1", 9), ofNode("node_id=node-2", math.NaN()), // Java
 		ofNode("node.id=3", 0), ofNode("node.id=4", 3000), ofNode("node.id=4", 1.5), ofNode("node.id=-1", 9), // librdkafka
-		pushtest.Gauge(verdict.QueueMetric, math.NaN()), pushtest.Gauge(verdict.BatchSizeMetric, -1), pushtest.Gauge(verdict.RetriesMetric, 0),
-		pushtest.Gauge(verdict.BetweenPollsMetric, 1e300),
+		pushtest.Gauge(diagnosis.QueueMetric, math.NaN()), pushtest.Gauge(diagnosis.BatchSizeMetric, -1), pushtest.Gauge(diagnosis.RetriesMetric, 0),
+		pushtest.Gauge(diagnosis.BetweenPollsMetric, 1e300),
 	), 1<<20)
 	v := d.Values
-	if err != nil || !slices.Equal(v.Latencies[verdict.Producer], []verdict.Latency{{Node: 1}, {Node: 4, Mean: 1500 * time.Microsecond}}) ||
+	if err != nil || !slices.Equal(v.Latencies[diagnosis.Producer], []diagnosis.Latency{{Node: 1}, {Node: 4, Mean: 1500 * time.Microsecond}}) ||
 		v.Queue != nil || v.BatchBytes != nil || v.BetweenPolls != nil || v.Retries == nil || len(d.Series) > 0 {
 		t.Errorf("%+v, %v", d, err)
 	}
@@ -249,7 +249,7 @@ func TestLimitsOfSeriesAndBrokers(t *testing.T) {
 		metrics = append(metrics, pushtest.Gauge(fmt.Sprint(i), 1))
 	}
 	for i := range mostBrokers + 8 {
-		metrics = append(metrics, pushtest.Gauge(verdict.ProducerLatencyMetric, float64(i), fmt.Sprint("node_id=", i)))
+		metrics = append(metrics, pushtest.Gauge(diagnosis.ProducerLatencyMetric, float64(i), fmt.Sprint("node_id=", i)))
 	}
 	const instances = mostSeries/mostSeriesOfInstance + 1
 	for range instances {
@@ -260,7 +260,7 @@ func TestLimitsOfSeriesAndBrokers(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	for _, p := range w.Part().Pushes { // also of the instance without room for its series
-		if l := p.Latencies[verdict.Producer]; len(l) != mostBrokers || l[0].Node != 8 {
+		if l := p.Latencies[diagnosis.Producer]; len(l) != mostBrokers || l[0].Node != 8 {
 			t.Fatalf("%+v", l)
 		}
 	}
@@ -275,7 +275,7 @@ func TestLimitsOfInstancesAndClients(t *testing.T) {
 			w.expect(wire.None, steady)
 		}
 		w.Subscribe(&w.who, wire.UUID{})
-		w.request(new(Connection), fmt.Sprint(i), verdict.Producer, 0)
+		w.request(new(Connection), fmt.Sprint(i), diagnosis.Producer, 0)
 	}
 	if s := w.Stats(); s.Instances != mostInstances || s.EvictedInstances != 3 || s.Series != 0 || s.UncountedClients != 1 {
 		t.Errorf("%+v", s)
@@ -302,22 +302,22 @@ func TestANodeDecodesOnlySoMuchEachSecond(t *testing.T) {
 
 func TestRequestsAreCountedInSteps(t *testing.T) {
 	w, conn := newWorld(t, tenSeconds), new(Connection)
-	w.request(conn, "app", verdict.Producer, time.Minute) // it is overwritten
+	w.request(conn, "app", diagnosis.Producer, time.Minute) // it is overwritten
 	w.now += keptSteps*shortestStep - 2*shortestStep
-	w.request(conn, "app", verdict.Producer, 3*time.Millisecond)
-	w.request(new(Connection), "app", verdict.Producer, 5*time.Millisecond)
+	w.request(conn, "app", diagnosis.Producer, 3*time.Millisecond)
+	w.request(new(Connection), "app", diagnosis.Producer, 5*time.Millisecond)
 	w.now += 2 * shortestStep
-	w.request(conn, "app", verdict.Producer, time.Millisecond)
+	w.request(conn, "app", diagnosis.Producer, time.Millisecond)
 	w.now += shortestStep
 	var want []byte
-	for _, s := range []verdict.Step{{}, {Count: 1, Total: time.Millisecond}, {}, {Count: 2, Total: 8 * time.Millisecond}} {
+	for _, s := range []diagnosis.Step{{}, {Count: 1, Total: time.Millisecond}, {}, {Count: 2, Total: 8 * time.Millisecond}} {
 		want = s.Append(want)
 	}
 	if r := w.Part().Requests; len(r) != 1 || !bytes.Equal(r[0].Steps, want) {
 		t.Errorf("%+v", r)
 	}
 	trace := recorder.Trace{Left: int64(w.now)}
-	if n := testing.AllocsPerRun(100, func() { w.Count(conn, "app", w.who.Principal, netip.Addr{}, verdict.Producer, &trace) }); n > 0 {
+	if n := testing.AllocsPerRun(100, func() { w.Count(conn, "app", w.who.Principal, netip.Addr{}, diagnosis.Producer, &trace) }); n > 0 {
 		t.Errorf("a request allocates %v times", n)
 	}
 }
@@ -325,6 +325,6 @@ func TestRequestsAreCountedInSteps(t *testing.T) {
 func BenchmarkCount(b *testing.B) {
 	w, conn, trace := newWorld(b, tenSeconds), new(Connection), recorder.Trace{Left: 1}
 	for b.Loop() {
-		w.Count(conn, "app", w.who.Principal, netip.Addr{}, verdict.Producer, &trace)
+		w.Count(conn, "app", w.who.Principal, netip.Addr{}, diagnosis.Producer, &trace)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
-	"github.com/millrace/millrace/internal/storage/store"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -41,7 +41,7 @@ type bucket struct {
 	ctx context.Context // ends with the service
 
 	opening  sync.Mutex
-	store    store.Store
+	store    objstore.Store
 	openedAt int64 // ms
 
 	uploaded, downloaded, deleted, requests, errors atomic.Int64
@@ -60,7 +60,7 @@ type failure struct {
 	since, at, warnedAt int64 // ms
 }
 
-func (b *bucket) open(ctx context.Context) (s store.Store, err error) {
+func (b *bucket) open(ctx context.Context) (s objstore.Store, err error) {
 	b.opening.Lock()
 	defer b.opening.Unlock()
 	if b.store == nil {
@@ -81,7 +81,7 @@ func (b *bucket) reloadKeys() {
 }
 
 // do runs a request that transfers about this many bytes.
-func (b *bucket) do(k kind, bytes int, request func(context.Context, store.Store) error) error {
+func (b *bucket) do(k kind, bytes int, request func(context.Context, objstore.Store) error) error {
 	ctx, cancel := context.WithTimeout(b.ctx, leastPatience+time.Duration(bytes/slowestRate)*time.Second)
 	defer cancel()
 	s, err := b.open(b.ctx)
@@ -89,7 +89,7 @@ func (b *bucket) do(k kind, bytes int, request func(context.Context, store.Store
 		b.requests.Add(1)
 		err = request(ctx, s)
 	}
-	if e, ok := errors.AsType[*store.Error](err); ok && e.Denied {
+	if e, ok := errors.AsType[*objstore.Error](err); ok && e.Denied {
 		b.reloadKeys()
 	}
 	if isLost(err) {
@@ -102,7 +102,7 @@ func (b *bucket) do(k kind, bytes int, request func(context.Context, store.Store
 
 // isLost reports whether an object is missing or damaged, in a bucket that works.
 func isLost(err error) bool {
-	return errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrTooLarge) || errors.Is(err, remote.ErrDamaged)
+	return errors.Is(err, objstore.ErrNotFound) || errors.Is(err, objstore.ErrTooLarge) || errors.Is(err, remote.ErrDamaged)
 }
 
 // note records the result of a request, and logs the begin and the end of failures.
@@ -133,7 +133,7 @@ func (b *bucket) note(k kind, err error) {
 }
 
 func (b *bucket) put(name string, data []byte) error {
-	err := b.do(writing, len(data), func(ctx context.Context, s store.Store) error { return s.Put(ctx, name, data) })
+	err := b.do(writing, len(data), func(ctx context.Context, s objstore.Store) error { return s.Put(ctx, name, data) })
 	if err == nil {
 		b.uploaded.Add(int64(len(data)))
 	}
@@ -142,7 +142,7 @@ func (b *bucket) put(name string, data []byte) error {
 
 // get appends an object to dst. expected is its likely size.
 func (b *bucket) get(name string, dst []byte, expected, limit int) (data []byte, err error) {
-	err = b.do(reading, expected, func(ctx context.Context, s store.Store) (err error) {
+	err = b.do(reading, expected, func(ctx context.Context, s objstore.Store) (err error) {
 		data, err = s.Get(ctx, name, dst, limit)
 		return err
 	})
@@ -192,15 +192,15 @@ func (b *bucket) checkMark(im *meta.Image) (exists bool, err error) {
 	if name == "" {
 		name = remote.MarkName(im.ClusterID(), 0)
 	}
-	err = b.do(reading, 0, func(ctx context.Context, s store.Store) error {
+	err = b.do(reading, 0, func(ctx context.Context, s objstore.Store) error {
 		_, err := s.Get(ctx, name, nil, 1<<20)
 		switch exists = err == nil; {
-		case !errors.Is(err, store.ErrNotFound):
+		case !errors.Is(err, objstore.ErrNotFound):
 			return err
 		case im.RemoteSegments() == 0:
 			return nil
 		}
-		return &store.Error{
+		return &objstore.Error{
 			Problem: fmt.Sprintf("%s is not the bucket in which this cluster has its segments: it lacks the object %s", s, name),
 			Remedy:  "give all nodes the same millrace.bucket, and share a directory between them; if only that object was deleted, create it again, empty",
 		}

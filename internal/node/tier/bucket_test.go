@@ -5,15 +5,15 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 )
 
 func TestRefusedKeysAreReadAgain(t *testing.T) {
 	withOldKeys := storetest.NewFaulty(storetest.NewMemory())
-	withOldKeys.Fail(&store.Error{Denied: true})
+	withOldKeys.Fail(&objstore.Error{Denied: true})
 	now, opened := int64(1), 0
-	s := New(Options{Log: slog.New(slog.DiscardHandler), Now: func() int64 { return now }, Open: func(context.Context) (store.Store, error) {
+	s := New(Options{Log: slog.New(slog.DiscardHandler), Now: func() int64 { return now }, Open: func(context.Context) (objstore.Store, error) {
 		if opened++; opened == 1 {
 			return withOldKeys, nil
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
 // backupManifest is the object that millrace backup writes last, below the id of the cluster.
@@ -62,7 +62,7 @@ func (s *Service) findBackup() *Backup {
 	name, found := s.image.Load().ClusterID()+backupManifest, &Backup{}
 	objects, err := s.bucket.open(s.bucket.ctx)
 	if err == nil {
-		err = objects.List(ctx, name, func(o store.Object) error {
+		err = objects.List(ctx, name, func(o objstore.Object) error {
 			if o.Name == name {
 				found.At = max(o.Modified.UnixMilli(), 1)
 			}

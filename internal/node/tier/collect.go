@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
-	"github.com/millrace/millrace/internal/storage/store"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -124,8 +124,8 @@ func (c *collector) deleteObjects(d *deletion) error {
 	folder := remote.PartitionFolder(c.s.image.Load().ClusterID(), d.list, d.Generation)
 	for {
 		var names []string
-		err := b.do(deleting, listBytes, func(ctx context.Context, s store.Store) error {
-			err := s.List(ctx, remote.PrefixOf(folder, d.From, d.Before), func(o store.Object) error {
+		err := b.do(deleting, listBytes, func(ctx context.Context, s objstore.Store) error {
+			err := s.List(ctx, remote.PrefixOf(folder, d.From, d.Before), func(o objstore.Object) error {
 				if base, _, ok := remote.SegmentOf(folder, o.Name); ok && base < d.Before {
 					names = append(names, o.Name)
 				}
@@ -143,7 +143,7 @@ func (c *collector) deleteObjects(d *deletion) error {
 			return err
 		}
 		for _, name := range names {
-			if err := b.do(deleting, 0, func(ctx context.Context, s store.Store) error { return s.Delete(ctx, name) }); err != nil {
+			if err := b.do(deleting, 0, func(ctx context.Context, s objstore.Store) error { return s.Delete(ctx, name) }); err != nil {
 				return err
 			}
 			b.deleted.Add(1)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/storage/store"
-	stores "github.com/millrace/millrace/internal/storage/store/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	stores "github.com/millrace/millrace/internal/storage/objstore/bucket"
 )
 
 // BucketOf returns the settings of the bucket in a configuration.
@@ -33,7 +33,7 @@ func NewOnNode(o Options) *Service {
 	var jobs sync.WaitGroup
 	var mu sync.Mutex
 	stopped := false
-	o.Open = func(ctx context.Context) (store.Store, error) { return stores.Open(ctx, BucketOf(o.Config)) }
+	o.Open = func(ctx context.Context) (objstore.Store, error) { return stores.Open(ctx, BucketOf(o.Config)) }
 	o.Go = func(job func()) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -23,7 +23,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -33,7 +33,7 @@ import (
 // Options of a Service.
 type Options struct {
 	// Open returns the store. A job calls it at the first request, and again after an error.
-	Open   func(context.Context) (store.Store, error)
+	Open   func(context.Context) (objstore.Store, error)
 	Config *config.Config
 	FS     vfs.FS
 	Dirs   engine.Dirs // the first one that works gets the files of the cache

@@ -8,8 +8,8 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
-	"github.com/millrace/millrace/internal/storage/store"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/segment"
@@ -321,7 +321,7 @@ func (u *upload) confirmBucket(a *meta.RemoteAddition) {
 	switch err := u.s.bucket.confirm(u.mark); {
 	case err == nil:
 		u.commit(a)
-	case store.Temporary(err) && u.isCurrent():
+	case objstore.Temporary(err) && u.isCurrent():
 		u.repeat(func() { u.confirmBucket(a) })
 	default:
 		u.end(outcome{})

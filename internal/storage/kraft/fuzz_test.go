@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -32,8 +32,8 @@ func FuzzKraftRecord(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	f.Add(withHeader(removeTopicRecord, 0, &schema.RemoveTopicRecord{TopicID: id}))
-	f.Add(withHeader(partitionChangeRecord, 2, &schema.PartitionChangeRecord{TopicID: id, Leader: 2, ISR: []int32{2}, ELR: []int32{1}}))
+	f.Add(withHeader(removeTopicRecord, 0, &topicrecords.RemoveTopicRecord{TopicID: id}))
+	f.Add(withHeader(partitionChangeRecord, 2, &topicrecords.PartitionChangeRecord{TopicID: id, Leader: 2, ISR: []int32{2}, ELR: []int32{1}}))
 	blind.Fuzz(f, func(t testing.TB, b []byte) {
 		r, _, err := decode(b)
 		if r == nil || err != nil {

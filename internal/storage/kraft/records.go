@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -32,13 +32,13 @@ const (
 
 // newest has the latest version of each kind that this package reads, which is that of Kafka 4.4.
 var newest = map[uint64]uint64{
-	topicRecord:           schema.MaxTopicRecordVersion,
-	partitionRecord:       schema.MaxPartitionRecordVersion,
-	configRecord:          schema.MaxConfigRecordVersion,
-	partitionChangeRecord: schema.MaxPartitionChangeRecordVersion,
-	removeTopicRecord:     schema.MaxRemoveTopicRecordVersion,
-	featureLevelRecord:    schema.MaxFeatureLevelRecordVersion,
-	producerIDsRecord:     schema.MaxProducerIDsRecordVersion,
+	topicRecord:           topicrecords.MaxTopicRecordVersion,
+	partitionRecord:       topicrecords.MaxPartitionRecordVersion,
+	configRecord:          topicrecords.MaxConfigRecordVersion,
+	partitionChangeRecord: topicrecords.MaxPartitionChangeRecordVersion,
+	removeTopicRecord:     topicrecords.MaxRemoveTopicRecordVersion,
+	featureLevelRecord:    topicrecords.MaxFeatureLevelRecordVersion,
+	producerIDsRecord:     topicrecords.MaxProducerIDsRecordVersion,
 }
 
 // skipped has the kinds that a user would miss, and how each changes the number of such things.
@@ -96,11 +96,11 @@ func decode(value []byte) (m meta.Record, kind uint64, err error) {
 func decodeFields(kind uint64, version int16, b []byte) (m meta.Record, rest []byte, err error) {
 	switch kind {
 	case topicRecord:
-		var r schema.TopicRecord
+		var r topicrecords.TopicRecord
 		rest, err = r.Decode(version, b)
 		m = meta.TopicRecord{Name: r.Name, ID: r.TopicID}
 	case partitionRecord:
-		var r schema.PartitionRecord
+		var r topicrecords.PartitionRecord
 		rest, err = r.Decode(version, b)
 		// The ids of directories are dropped, because the new cluster has its own.
 		p := meta.Partition{Replicas: r.Replicas, ISR: r.ISR, ELR: r.ELR, LastKnownELR: r.LastKnownELR, Leader: r.Leader,
@@ -110,26 +110,26 @@ func decodeFields(kind uint64, version int16, b []byte) (m meta.Record, rest []b
 		}
 		m = meta.PartitionRecord{Number: r.Partition, TopicID: r.TopicID, Partition: p}
 	case configRecord:
-		var r schema.ConfigRecord
+		var r topicrecords.ConfigRecord
 		rest, err = r.Decode(version, b)
 		m = meta.ConfigRecord{Resource: meta.Resource{Type: meta.ResourceType(r.ResourceType), Name: r.ResourceName},
 			Name: r.Name, Value: r.Value.Value, Remove: !r.Value.Valid}
 	case partitionChangeRecord:
-		var r schema.PartitionChangeRecord
+		var r topicrecords.PartitionChangeRecord
 		rest, err = r.Decode(version, b)
 		m = meta.PartitionChangeRecord{Number: r.Partition, TopicID: r.TopicID, Leader: r.Leader, Replicas: r.Replicas,
 			ISR: r.ISR, ELR: r.ELR, LastKnownELR: r.LastKnownELR, Removing: r.Removing, Adding: r.Adding,
 			Unclean: r.RecoveryState == 1, Recovered: r.RecoveryState == 0}
 	case removeTopicRecord:
-		var r schema.RemoveTopicRecord
+		var r topicrecords.RemoveTopicRecord
 		rest, err = r.Decode(version, b)
 		m = meta.RemoveTopicRecord{ID: r.TopicID}
 	case featureLevelRecord:
-		var r schema.FeatureLevelRecord
+		var r topicrecords.FeatureLevelRecord
 		rest, err = r.Decode(version, b)
 		m = meta.FeatureLevelRecord{Name: r.Name, Level: r.Level}
 	case producerIDsRecord:
-		var r schema.ProducerIDsRecord
+		var r topicrecords.ProducerIDsRecord
 		rest, err = r.Decode(version, b)
 		m = meta.ProducerIDsRecord{Broker: r.Broker, BrokerEpoch: r.BrokerEpoch, Next: r.Next}
 	}
@@ -140,17 +140,17 @@ func decodeFields(kind uint64, version int16, b []byte) (m meta.Record, rest []b
 func encode(m meta.Record) ([]byte, error) {
 	switch m := m.(type) {
 	case meta.TopicRecord:
-		return withHeader(topicRecord, 0, &schema.TopicRecord{Name: m.Name, TopicID: m.ID}), nil
+		return withHeader(topicRecord, 0, &topicrecords.TopicRecord{Name: m.Name, TopicID: m.ID}), nil
 	case meta.ConfigRecord:
-		return withHeader(configRecord, 0, &schema.ConfigRecord{ResourceType: int8(m.Resource.Type), ResourceName: m.Resource.Name,
+		return withHeader(configRecord, 0, &topicrecords.ConfigRecord{ResourceType: int8(m.Resource.Type), ResourceName: m.Resource.Name,
 			Name: m.Name, Value: wire.Str(m.Value)}), nil
 	case meta.FeatureLevelRecord:
-		return withHeader(featureLevelRecord, 0, &schema.FeatureLevelRecord{Name: m.Name, Level: m.Level}), nil
+		return withHeader(featureLevelRecord, 0, &topicrecords.FeatureLevelRecord{Name: m.Name, Level: m.Level}), nil
 	case meta.ProducerIDsRecord:
-		return withHeader(producerIDsRecord, 0, &schema.ProducerIDsRecord{Broker: m.Broker, BrokerEpoch: m.BrokerEpoch, Next: m.Next}), nil
+		return withHeader(producerIDsRecord, 0, &topicrecords.ProducerIDsRecord{Broker: m.Broker, BrokerEpoch: m.BrokerEpoch, Next: m.Next}), nil
 	case meta.PartitionRecord:
 		p := &m.Partition
-		return withHeader(partitionRecord, 1, &schema.PartitionRecord{Partition: m.Number, TopicID: m.TopicID, Replicas: p.Replicas,
+		return withHeader(partitionRecord, 1, &topicrecords.PartitionRecord{Partition: m.Number, TopicID: m.TopicID, Replicas: p.Replicas,
 			ISR: p.ISR, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, Directories: p.Dirs}), nil
 	}
 	return nil, fmt.Errorf("kraft: %T is no record of Kafka's", m)

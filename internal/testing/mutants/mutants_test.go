@@ -55,7 +55,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a report has the rights of its client", "broker TestAQuotaIsNamedToThoseWhoMaySeeIt", "internal/node/reporter/reporter.go",
 		"\tuser := p.rightsOf(who)\n",
 		"\tuser := observe.Rights{Principal: p.rightsOf(who).Principal, Cluster: true, Topic: observe.AllRights().Topic}\n"},
-	{"a deposed leader of _schemas confirms its role", "broker TestADeposedLeaderDeniesNoSchema", "internal/cluster/registry/decide.go",
+	{"a deposed leader of _schemas confirms its role", "broker TestADeposedLeaderDeniesNoSchema", "internal/cluster/schemaleader/decide.go",
 		"err == nil && len(o.records) == 0 && !o.isFinal(q) {",
 		"false {"},
 	{"a decision of the registry needs an unchanged log", "broker TestNoIDIsGivenTwiceBesideAProducer", "replica/partition.go",

@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
 // A Bucket holds the backups of clusters, each in the folder CLUSTER_ID/backup.
 type Bucket struct {
-	Store store.Store
+	Store objstore.Store
 	// Cluster is the id of the cluster whose backup is read. "" means the only one. Save ignores it.
 	Cluster string
 	// Timeout is the time for which a request that fails is repeated, and the time that a small
@@ -74,7 +74,7 @@ func openObjects(ctx context.Context, b *Bucket) (_ *folder, begun bool, err err
 // chooseCluster returns the wanted cluster, or the only one that has begun a backup. It never takes
 // the newest of several, which may be an empty cluster that has replaced the lost one.
 func chooseCluster(r *requests, wanted string) (string, error) {
-	if wanted != "" && store.CheckName(wanted) == nil {
+	if wanted != "" && objstore.CheckName(wanted) == nil {
 		if found, err := r.has(wanted + "/" + backupFolder + "/"); found || err != nil {
 			return wanted, err
 		}

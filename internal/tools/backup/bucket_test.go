@@ -19,8 +19,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -32,7 +32,7 @@ import (
 type testBucket struct {
 	*storetest.Faulty
 	t       *testing.T
-	objects store.Store // without the faults
+	objects objstore.Store // without the faults
 	timeout time.Duration
 	notes   sync.Map
 }
@@ -278,7 +278,7 @@ func TestADirectoryThatWasCopiedToABucketIsOnlyRead(t *testing.T) {
 	n.create("t", 1)
 	n.write("t", 0, "a=1")
 	n.mustSave(dir)
-	b.Faulty = storetest.NewFaulty(store.NewDir(vfs.OS, dir))
+	b.Faulty = storetest.NewFaulty(objstore.NewDir(vfs.OS, dir))
 	b.restored("", noProgress, n.read())
 	_, err := b.restore("other", noProgress)
 	wantProblem(t, err, "which_cluster")
@@ -289,7 +289,7 @@ func TestADirectoryThatWasCopiedToABucketIsOnlyRead(t *testing.T) {
 func TestLocksInABucket(t *testing.T) {
 	t.Parallel()
 	dir, b := t.TempDir(), newBucket(t)
-	b.Faulty = storetest.NewFaulty(store.NewDir(vfs.OS, dir))
+	b.Faulty = storetest.NewFaulty(objstore.NewDir(vfs.OS, dir))
 	first, err := createObjects(t.Context(), b.of(""), "id")
 	must(t, err)
 	defer first.close()
@@ -336,7 +336,7 @@ func TestTheLockIsRenewedAndRequestsEnd(t *testing.T) {
 
 // discard is a store that counts the bytes of its objects, and forgets them.
 type discard struct {
-	store.Store
+	objstore.Store
 	bytes atomic.Int64
 }
 
@@ -394,7 +394,7 @@ func FuzzManifestAndMergedFile(f *testing.F) {
 			}
 			for _, one := range p.Files {
 				part := partOf(batches, &one)
-				if store.CheckName(p.nameOf(&one)) != nil || part != nil && (!bytes.Contains(batches, part) || record.CRC32C(part) != one.CRC) {
+				if objstore.CheckName(p.nameOf(&one)) != nil || part != nil && (!bytes.Contains(batches, part) || record.CRC32C(part) != one.CRC) {
 					t.Errorf("the file %+v of %s gives %x", one, p, part)
 				}
 			}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -46,7 +46,7 @@ func (s *saver) cut(ctx context.Context) error {
 		return err
 	}
 	// The pause only makes a certain cut likely. The check does not rely on it.
-	limit := min(minPause+3*time.Since(began), export.MaxPause)
+	limit := min(minPause+3*time.Since(began), backupapi.MaxPause)
 	s.source.pauseTransactions(ctx, limit)
 	defer s.source.pauseTransactions(ctx, 0)
 	for until := time.Now().Add(limit); ; {

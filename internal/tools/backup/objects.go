@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -193,7 +193,7 @@ func (o *objects) merge(p *partition, files []file, added []byte, bytes int64) (
 		}
 		at := len(data)
 		data, err = o.get(p.nameOf(&one), data, one.Bytes, one.Bytes)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, store.ErrTooLarge) || err == nil && record.CRC32C(data[at:]) != one.CRC {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) || err == nil && record.CRC32C(data[at:]) != one.CRC {
 			o.bucket.Note(fmt.Sprintf("%s/%s is damaged; delete it, and the next backup copies its partition again", o.store, p.nameOf(&one)))
 			return file{}, nil, nil
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire/record"
@@ -71,12 +71,12 @@ type storedOffset struct {
 // openOffsets are the offsets in the open transaction of a producer.
 type openOffsets struct {
 	epoch   int16
-	offsets map[schema.OffsetCommitKey]storedOffset
+	offsets map[topicrecords.OffsetCommitKey]storedOffset
 }
 
 // correctOffsets replays a partition of __consumer_offsets, as the restored coordinator will.
 func (r *restorer) correctOffsets(p *partition) (list []correction, err error) {
-	valid, open := map[schema.OffsetCommitKey]storedOffset{}, map[int64]*openOffsets{}
+	valid, open := map[topicrecords.OffsetCommitKey]storedOffset{}, map[int64]*openOffsets{}
 	end := func(producerID int64, commit bool) {
 		if o := open[producerID]; o != nil && commit {
 			for key, stored := range o.offsets {
@@ -98,13 +98,13 @@ func (r *restorer) correctOffsets(p *partition) (list []correction, err error) {
 		into := valid
 		if b.Transactional() {
 			if open[b.ProducerID()] == nil {
-				open[b.ProducerID()] = &openOffsets{offsets: map[schema.OffsetCommitKey]storedOffset{}}
+				open[b.ProducerID()] = &openOffsets{offsets: map[topicrecords.OffsetCommitKey]storedOffset{}}
 			}
 			open[b.ProducerID()].epoch, into = b.ProducerEpoch(), open[b.ProducerID()].offsets
 		}
 		return b.Iterate(record.Limits{}, func(rec record.Record) error {
-			var key schema.OffsetCommitKey
-			if kind, fields, err := schema.CutInt16(rec.Key); err == nil && (kind == 0 || kind == 1) {
+			var key topicrecords.OffsetCommitKey
+			if kind, fields, err := topicrecords.CutInt16(rec.Key); err == nil && (kind == 0 || kind == 1) {
 				if _, err := key.Decode(0, fields); err == nil {
 					into[key] = storedOffset{rec.Offset, r.lowerOffset(&key, rec.Value)}
 				}
@@ -125,9 +125,9 @@ func (r *restorer) correctOffsets(p *partition) (list []correction, err error) {
 
 // lowerOffset returns the correction of a committed offset, or nil if it needs none. A value that
 // cannot be read is left to the coordinator, which reports it.
-func (r *restorer) lowerOffset(key *schema.OffsetCommitKey, value []byte) *correction {
-	var v schema.OffsetCommitValue
-	version, fields, err := schema.CutInt16(value)
+func (r *restorer) lowerOffset(key *topicrecords.OffsetCommitKey, value []byte) *correction {
+	var v topicrecords.OffsetCommitValue
+	version, fields, err := topicrecords.CutInt16(value)
 	if err == nil {
 		_, err = v.Decode(version, fields)
 	}
@@ -140,7 +140,7 @@ func (r *restorer) lowerOffset(key *schema.OffsetCommitKey, value []byte) *corre
 	}
 	c := &correction{Lowered: Lowered{Group: key.Group, Topic: key.Topic, Partition: key.Partition, From: v.Offset, To: end}}
 	v.Offset, v.LeaderEpoch = end, -1
-	c.key, c.value = key.Append(0, schema.AppendInt16(nil, 1)), v.Append(version, schema.AppendInt16(nil, version))
+	c.key, c.value = key.Append(0, topicrecords.AppendInt16(nil, 1)), v.Append(version, topicrecords.AppendInt16(nil, version))
 	return c
 }
 
@@ -149,19 +149,19 @@ func (r *restorer) lowerOffset(key *schema.OffsetCommitKey, value []byte) *corre
 func (r *restorer) correctShares(p *partition) (list []correction, err error) {
 	now := r.shape.backup.Moment.UnixMilli()
 	shard := share.NewShard(share.Options{Exists: func(share.TopicPartition) bool { return true }, Wall: func() int64 { return now }})
-	snapshots := map[schema.ShareStateKey]schema.ShareSnapshotValue{} // the last one of each state
+	snapshots := map[topicrecords.ShareStateKey]topicrecords.ShareSnapshotValue{} // the last one of each state
 	err = r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		return b.Iterate(record.Limits{}, func(rec record.Record) error {
-			kind, fields, _ := schema.CutInt16(rec.Key)
+			kind, fields, _ := topicrecords.CutInt16(rec.Key)
 			// A record that cannot be read is left to the coordinator, which reports it.
-			if shard.Replay(rec.Key, rec.Value) != nil || kind != schema.TypeShareSnapshot {
+			if shard.Replay(rec.Key, rec.Value) != nil || kind != topicrecords.TypeShareSnapshot {
 				return nil
 			}
-			var key schema.ShareStateKey
-			var v schema.ShareSnapshotValue
+			var key topicrecords.ShareStateKey
+			var v topicrecords.ShareSnapshotValue
 			_, _ = key.Decode(0, fields) // Replay has read key and value
 			delete(snapshots, key)
-			if version, fields, err := schema.CutInt16(rec.Value); err == nil {
+			if version, fields, err := topicrecords.CutInt16(rec.Value); err == nil {
 				_, _ = v.Decode(version, fields)
 				snapshots[key] = v
 			}
@@ -190,9 +190,9 @@ func (r *restorer) correctShares(p *partition) (list []correction, err error) {
 				v.DeliveryCompleteCount += int32(one.Last - one.First + 1)
 			}
 		}
-		v.StateBatches = share.ToBatches[schema.ShareSnapshotValueBatch](ranges)
+		v.StateBatches = share.ToBatches[topicrecords.ShareSnapshotValueBatch](ranges)
 		list = append(list, correction{Lowered{key.Group, true, t.Name, key.Partition, reached, end},
-			key.Append(0, schema.AppendInt16(nil, schema.TypeShareSnapshot)), v.Append(0, schema.AppendInt16(nil, 0))})
+			key.Append(0, topicrecords.AppendInt16(nil, topicrecords.TypeShareSnapshot)), v.Append(0, topicrecords.AppendInt16(nil, 0))})
 	}
 	return list, err
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -77,7 +77,7 @@ func (s *saver) cutDecisions(ctx context.Context) {
 		// Two equal rounds at the end need no look at the records.
 		if r.working() && rounds == maxRounds {
 			r.failure = s.source.scan(ctx, r, c.ends[0], c.ends[rounds-1], func(b record.Batch) error {
-				return eachState(b, func(_ string, v *schema.TransactionLogValue) {
+				return eachState(b, func(_ string, v *topicrecords.TransactionLogValue) {
 					if v != nil && txn.State(v.State) == txn.PrepareCommit {
 						c.commits = append(c.commits, b.BaseOffset())
 					}

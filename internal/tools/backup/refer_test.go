@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/storage/store"
-	"github.com/millrace/millrace/internal/storage/store/storetest"
+	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -34,7 +34,7 @@ type ownBucket struct {
 
 func newOwnBucket(t *testing.T) *ownBucket {
 	b := &ownBucket{newBucket(t), t.TempDir()}
-	b.objects = store.NewDir(vfs.OS, b.dir)
+	b.objects = objstore.NewDir(vfs.OS, b.dir)
 	b.Faulty = storetest.NewFaulty(b.objects)
 	return b
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 
 // requests sends requests to a folder of a bucket, with deadlines and retries.
 type requests struct {
-	store store.Store
+	store objstore.Store
 	*session
 }
 
@@ -48,7 +48,7 @@ func newRequests(ctx context.Context, b *Bucket) *requests {
 
 // in returns the requests to a folder below this one.
 func (r *requests) in(folder string) *requests {
-	return &requests{store.Sub(r.store, folder), r.session}
+	return &requests{objstore.Sub(r.store, folder), r.session}
 }
 
 // try repeats a request that moves about so many bytes. The request may call progressed to get its
@@ -66,10 +66,10 @@ func (r *requests) try(bytes int64, request func(ctx context.Context, progressed
 		case err != nil && r.ctx.Err() != nil:
 			return context.Cause(r.ctx)
 		case late:
-			err = &store.Error{Problem: fmt.Sprintf("%s has not responded within %v", r.bucket.Store, limit),
+			err = &objstore.Error{Problem: fmt.Sprintf("%s has not responded within %v", r.bucket.Store, limit),
 				Remedy: "check the endpoint, the network and the server, or raise --timeout"}
 			limit *= 2 // the size of a manifest is not known
-		case !store.Temporary(err):
+		case !objstore.Temporary(err):
 			r.responded.Store(true)
 			return err
 		}
@@ -77,7 +77,7 @@ func (r *requests) try(bytes int64, request func(ctx context.Context, progressed
 			r.cancel(err)
 			break
 		}
-		if e, ok := errors.AsType[*store.Error](err); ok && (late || attempt == firstAttempts) {
+		if e, ok := errors.AsType[*objstore.Error](err); ok && (late || attempt == firstAttempts) {
 			r.noted.Do(func() { r.bucket.Note(e.Problem + "; trying again") })
 		}
 		_ = clock.Sleep(r.ctx, backOff) // the loop checks the context
@@ -96,7 +96,7 @@ func (r *requests) get(name string, dst []byte, expected, limit int64) (whole []
 		whole, err = r.store.Get(ctx, name, dst, int(limit))
 		return err
 	})
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objstore.ErrNotFound) {
 		err = fs.ErrNotExist
 	}
 	return whole, err
@@ -107,10 +107,10 @@ func (r *requests) remove(name string) error {
 }
 
 // list returns the objects with a prefix, by name.
-func (r *requests) list(prefix string) (objects map[string]store.Object, err error) {
+func (r *requests) list(prefix string) (objects map[string]objstore.Object, err error) {
 	err = r.try(0, func(ctx context.Context, progressed func()) error {
-		objects = map[string]store.Object{}
-		return r.store.List(ctx, prefix, func(o store.Object) error {
+		objects = map[string]objstore.Object{}
+		return r.store.List(ctx, prefix, func(o objstore.Object) error {
 			objects[o.Name] = o
 			progressed()
 			return nil
@@ -122,7 +122,7 @@ func (r *requests) list(prefix string) (objects map[string]store.Object, err err
 // has reports whether the name of an object begins with a prefix.
 func (r *requests) has(prefix string) (bool, error) {
 	err := r.try(0, func(ctx context.Context, _ func()) error {
-		return r.store.List(ctx, prefix, func(store.Object) error { return errFound })
+		return r.store.List(ctx, prefix, func(objstore.Object) error { return errFound })
 	})
 	if err == errFound {
 		return true, nil
@@ -132,7 +132,7 @@ func (r *requests) has(prefix string) (bool, error) {
 
 func (r *requests) folders() (names []string, err error) {
 	err = r.try(0, func(ctx context.Context, _ func()) (err error) {
-		names, err = store.Folders(ctx, r.store, "")
+		names, err = objstore.Folders(ctx, r.store, "")
 		return err
 	})
 	return names, err

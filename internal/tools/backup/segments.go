@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
-	"github.com/millrace/millrace/internal/storage/store"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -31,7 +31,7 @@ func (r *requests) brokenSegments(l *meta.RemoteList, first, end int) (broken []
 		var indexed []bool
 		err := r.try(0, func(ctx context.Context, progressed func()) error {
 			bytes, indexed = make([]int64, n), make([]bool, n)
-			return r.store.List(ctx, remote.PrefixOf(folder, l.At(first).Base, l.At(first+n-1).Base+1), func(o store.Object) error {
+			return r.store.List(ctx, remote.PrefixOf(folder, l.At(first).Base, l.At(first+n-1).Base+1), func(o objstore.Object) error {
 				progressed()
 				base, name, ok := remote.SegmentOf(folder, o.Name)
 				switch i := l.Find(base) - first; {
@@ -67,7 +67,7 @@ func (r *requests) locate(l *meta.RemoteList, i int) string {
 func (r *requests) producersOf(p *partition) ([]byte, error) {
 	last := p.list.At(p.list.Find(p.TieredTo - 1))
 	data, err := r.get(remote.IndexName(remote.Folder(p.list, last)), nil, 2<<20, remote.MaxIndexBytes)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, store.ErrTooLarge) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

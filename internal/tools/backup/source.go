@@ -20,7 +20,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/fetch"
-	"github.com/millrace/millrace/internal/node/export"
+	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -104,7 +104,7 @@ func (s *source) refresh(ctx context.Context) error {
 		address string
 		conn    net.Conn
 		fresh   bool
-		*export.Response
+		*backupapi.Response
 		err error
 	}
 	responses := make([]response, len(cluster.Brokers))
@@ -179,7 +179,7 @@ func (s *source) unseen() (list []string) {
 
 // export asks one broker for its metadata. conn is an open connection to it, or nil. After an error
 // the connection is closed.
-func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ net.Conn, r *export.Response, err error) {
+func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ net.Conn, r *backupapi.Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	if conn == nil {
@@ -187,7 +187,7 @@ func (s *source) export(ctx context.Context, address string, conn net.Conn) (_ n
 			return nil, nil, fmt.Errorf("connect: %w", err)
 		}
 	}
-	err = exchange(ctx, conn, func() (err error) { r, err = export.Ask(conn, s.index); return err })
+	err = exchange(ctx, conn, func() (err error) { r, err = backupapi.Ask(conn, s.index); return err })
 	return conn, r, err
 }
 
@@ -207,13 +207,13 @@ func exchange(ctx context.Context, conn net.Conn, ask func() error) error {
 // pauseTransactions asks the brokers to end no transaction for a time. 0 ends the pause. A broker
 // of an earlier release does not pause, and closes the connection.
 func (s *source) pauseTransactions(ctx context.Context, d time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, min(s.timeout, export.MaxPause))
+	ctx, cancel := context.WithTimeout(ctx, min(s.timeout, backupapi.MaxPause))
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for address, conn := range maps.Clone(s.conns) {
 		asking.Go(func() {
-			if exchange(ctx, conn, func() error { return export.Pause(conn, d) }) != nil {
+			if exchange(ctx, conn, func() error { return backupapi.Pause(conn, d) }) != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				delete(s.conns, address)

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -31,13 +31,13 @@ import (
 const epochPerTransaction = 2
 
 // eachState calls each for the records in a batch of __transaction_state. v is nil for a tombstone.
-func eachState(b record.Batch, each func(id string, v *schema.TransactionLogValue)) error {
+func eachState(b record.Batch, each func(id string, v *topicrecords.TransactionLogValue)) error {
 	if b.Control() {
 		return nil
 	}
 	return b.Iterate(record.Limits{}, func(r record.Record) error {
-		var key schema.TransactionLogKey
-		version, fields, err := schema.CutInt16(r.Key)
+		var key topicrecords.TransactionLogKey
+		version, fields, err := topicrecords.CutInt16(r.Key)
 		if err != nil || version != 0 {
 			return err // the coordinator skips other types of keys, too
 		}
@@ -48,8 +48,8 @@ func eachState(b record.Batch, each func(id string, v *schema.TransactionLogValu
 			each(key.TransactionalID, nil)
 			return nil
 		}
-		v := new(schema.TransactionLogValue)
-		if version, fields, err = schema.CutInt16(r.Value); err == nil {
+		v := new(topicrecords.TransactionLogValue)
+		if version, fields, err = topicrecords.CutInt16(r.Value); err == nil {
 			_, err = v.Decode(version, fields)
 		}
 		if err == nil {
@@ -96,7 +96,7 @@ type window struct {
 // one. It commits that of the older protocol if the backup has its marker.
 func (w *window) unordered() bool { return w.older && w.several }
 
-func (w *window) add(id string, v *schema.TransactionLogValue) {
+func (w *window) add(id string, v *topicrecords.TransactionLogValue) {
 	if v != nil && txn.State(v.State) == txn.PrepareCommit {
 		decision := fmt.Sprintf("%q %v", id, v.Topics)
 		w.first = cmp.Or(w.first, decision)
@@ -125,14 +125,14 @@ type decisions struct {
 	epochs map[int64]int16  // the highest epoch by producer id
 	owners map[string]int64 // the producer id by transactional id
 	// committing has the decisions whose markers may be missing, by producer id.
-	committing map[int64]*schema.TransactionLogValue
+	committing map[int64]*topicrecords.TransactionLogValue
 }
 
 func newDecisions() *decisions {
-	return &decisions{map[int64]int16{}, map[string]int64{}, map[int64]*schema.TransactionLogValue{}}
+	return &decisions{map[int64]int16{}, map[string]int64{}, map[int64]*topicrecords.TransactionLogValue{}}
 }
 
-func (d *decisions) add(id string, v *schema.TransactionLogValue) {
+func (d *decisions) add(id string, v *topicrecords.TransactionLogValue) {
 	if before, ok := d.owners[id]; ok {
 		delete(d.committing, before)
 	}

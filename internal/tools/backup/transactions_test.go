@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/storage/schema"
+	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/txn"
 )
@@ -81,15 +81,15 @@ func TestOnlyTransactionsThatWereDecidedBeforeTheCutAreCommitted(t *testing.T) {
 	wait.For(t, "the new transaction", func() bool { return strings.Contains(r.read(), "after") })
 }
 
-func state(s txn.State, version, epoch int16, partitions ...int32) *schema.TransactionLogValue {
-	return &schema.TransactionLogValue{ProducerID: 7, PreviousProducerID: 7, ProducerEpoch: epoch, State: int8(s), ClientVersion: version,
-		Topics: []schema.TransactionLogValueTopic{{Topic: "t", Partitions: partitions}}}
+func state(s txn.State, version, epoch int16, partitions ...int32) *topicrecords.TransactionLogValue {
+	return &topicrecords.TransactionLogValue{ProducerID: 7, PreviousProducerID: 7, ProducerEpoch: epoch, State: int8(s), ClientVersion: version,
+		Topics: []topicrecords.TransactionLogValueTopic{{Topic: "t", Partitions: partitions}}}
 }
 
 func TestOutcomeOfATransactionWithoutItsMarker(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		last    *schema.TransactionLogValue
+		last    *topicrecords.TransactionLogValue
 		commits bool
 	}{
 		{"decided", state(txn.PrepareCommit, 2, 6), true},
@@ -112,7 +112,7 @@ func TestOutcomeOfATransactionWithoutItsMarker(t *testing.T) {
 }
 
 func TestTransactionsThatACutMayDivide(t *testing.T) {
-	type records = []*schema.TransactionLogValue
+	type records = []*topicrecords.TransactionLogValue
 	for _, c := range []struct {
 		name      string
 		window    records

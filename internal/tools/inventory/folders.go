@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/tools/backup"
 	"github.com/millrace/millrace/meta"
 )
@@ -39,13 +39,13 @@ type Folder struct {
 func (b *Bucket) Folders(ctx context.Context, im *meta.Image) ([]Folder, error) {
 	var names []string
 	if err := b.try(ctx, func(ctx context.Context, _ func()) (err error) {
-		names, err = store.Folders(ctx, b.Store, "")
+		names, err = objstore.Folders(ctx, b.Store, "")
 		return err
 	}); err != nil {
 		return nil, err
 	}
 	if len(names) > maxFolders {
-		return nil, &store.Error{Problem: fmt.Sprintf("%s has %d folders, and the limit is %d", b.Store, len(names), maxFolders),
+		return nil, &objstore.Error{Problem: fmt.Sprintf("%s has %d folders, and the limit is %d", b.Store, len(names), maxFolders),
 			Remedy: "give the cluster a prefix of its own"}
 	}
 	byID := map[string]*Folder{}

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/meta"
 )
 
 // A Bucket is a store with the limits of a command.
 type Bucket struct {
-	Store store.Store
+	Store objstore.Store
 	// Timeout is the time that a request may take. A list gets it anew with each object.
 	Timeout time.Duration
 	Note    func(text string) // gets sentences about requests that are repeated
@@ -38,9 +38,9 @@ func (b *Bucket) try(ctx context.Context, request func(ctx context.Context, prog
 		case err == nil || ctx.Err() != nil:
 			return ctx.Err()
 		case late:
-			return &store.Error{Problem: fmt.Sprintf("%s has not responded within %v", b.Store, b.Timeout),
+			return &objstore.Error{Problem: fmt.Sprintf("%s has not responded within %v", b.Store, b.Timeout),
 				Remedy: "check the endpoint, the network and the server, or raise --timeout"}
-		case !store.Temporary(err) || attempt == attempts:
+		case !objstore.Temporary(err) || attempt == attempts:
 			return err
 		}
 		_ = clock.Sleep(ctx, retryAfter) // the next attempt checks the context
@@ -48,10 +48,10 @@ func (b *Bucket) try(ctx context.Context, request func(ctx context.Context, prog
 }
 
 // list calls each for the objects with a prefix. It calls reset before each attempt.
-func (b *Bucket) list(ctx context.Context, prefix string, reset func(), each func(store.Object)) error {
+func (b *Bucket) list(ctx context.Context, prefix string, reset func(), each func(objstore.Object)) error {
 	return b.try(ctx, func(ctx context.Context, progressed func()) error {
 		reset()
-		return b.Store.List(ctx, prefix, func(o store.Object) error {
+		return b.Store.List(ctx, prefix, func(o objstore.Object) error {
 			progressed()
 			each(o)
 			return nil
@@ -77,7 +77,7 @@ func (b *Bucket) CheckMark(ctx context.Context, im *meta.Image) error {
 		return nil
 	}
 	_, err := b.get(ctx, im.BucketMark(), 1<<20)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objstore.ErrNotFound) {
 		return fmt.Errorf("%s lacks the object %s, so %w", b.Store, im.BucketMark(), ErrNoMark)
 	}
 	return err

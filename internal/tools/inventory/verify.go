@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
-	"github.com/millrace/millrace/internal/storage/store"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -72,7 +72,7 @@ func (b *Bucket) Verify(ctx context.Context, before *meta.Image, reread func() (
 	eachSegment(before, func(l *meta.RemoteList, s meta.RemoteSegment) { writers[l.Writer(s.Base)] = true })
 	for id := range writers {
 		var found map[string]sum
-		if err := b.list(ctx, remote.TopicsFolder(id), func() { found = map[string]sum{} }, func(o store.Object) {
+		if err := b.list(ctx, remote.TopicsFolder(id), func() { found = map[string]sum{} }, func(o objstore.Object) {
 			folder, _ := path.Split(o.Name)
 			found[folder] = sum{found[folder].objects + 1, found[folder].bytes + o.Size}
 		}); err != nil {
@@ -140,10 +140,10 @@ func (b *Bucket) checkSegment(ctx context.Context, l *meta.RemoteList, s meta.Re
 		x, err = remote.ParseIndexOf(s, data)
 	}
 	switch {
-	case errors.Is(err, store.ErrNotFound):
+	case errors.Is(err, objstore.ErrNotFound):
 		fault(remote.IndexName(folder), Missing, s.Base, s.End, "")
 		return faults, nil, nil
-	case errors.Is(err, remote.ErrDamaged), errors.Is(err, store.ErrTooLarge):
+	case errors.Is(err, remote.ErrDamaged), errors.Is(err, objstore.ErrTooLarge):
 		fault(remote.IndexName(folder), Damaged, s.Base, s.End, err.Error())
 		return faults, nil, nil
 	case err != nil:
@@ -157,7 +157,7 @@ func (b *Bucket) checkSegment(ctx context.Context, l *meta.RemoteList, s meta.Re
 		return nil, nil, nil
 	}
 	var sizes map[string]int64
-	if err := b.list(ctx, folder, func() { sizes = map[string]int64{} }, func(o store.Object) { sizes[o.Name] = o.Size }); err != nil {
+	if err := b.list(ctx, folder, func() { sizes = map[string]int64{} }, func(o objstore.Object) { sizes[o.Name] = o.Size }); err != nil {
 		return nil, nil, err
 	}
 	delete(sizes, remote.IndexName(folder))

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
 // bucket is the object store of a cluster. It delays and fails requests, loses responses and has
@@ -105,20 +105,20 @@ func (c bucketClient) Get(_ context.Context, name string, dst []byte, limit int)
 		return dst, errBucket
 	case !exists:
 		c.of.metDeleted = c.of.metDeleted || c.deleted[name]
-		return dst, store.ErrNotFound
+		return dst, objstore.ErrNotFound
 	case len(data) > limit:
-		return dst, store.ErrTooLarge
+		return dst, objstore.ErrTooLarge
 	}
 	return append(dst, data...), nil
 }
 
-func (c bucketClient) List(_ context.Context, prefix string, f func(store.Object) error) error {
+func (c bucketClient) List(_ context.Context, prefix string, f func(objstore.Object) error) error {
 	ok, names := c.travel(), c.names(prefix)
 	for _, i := range c.w.r.Perm(len(names)) {
 		if !ok && c.w.r.IntN(2) == 0 {
 			break
 		}
-		if err := f(store.Object{Name: names[i], Size: int64(len(c.objects[names[i]]))}); err != nil {
+		if err := f(objstore.Object{Name: names[i], Size: int64(len(c.objects[names[i]]))}); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -211,7 +211,7 @@ func (a *alarm) WithGroup(string) slog.Handler                { return a }
 func (a *alarm) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(x slog.Attr) bool { text += " " + x.String(); return true })
-	if a.n.tier != nil && a.n.tier.metDeleted && strings.Contains(text, store.ErrNotFound.Error()) {
+	if a.n.tier != nil && a.n.tier.metDeleted && strings.Contains(text, objstore.ErrNotFound.Error()) {
 		a.n.w.tell("broker %d says: %s", a.n.id, text)
 		return nil
 	}

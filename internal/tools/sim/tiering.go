@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/tier"
-	"github.com/millrace/millrace/internal/storage/store"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -182,7 +182,7 @@ type tierNode struct {
 func newTierNode(n *node, c *config.Config, log *slog.Logger) *tierNode {
 	w, x := n.w, &tierNode{n: n}
 	x.service = tier.New(tier.Options{
-		Open:   func(context.Context) (store.Store, error) { return bucketClient{&w.tiering.bucket, x}, nil },
+		Open:   func(context.Context) (objstore.Store, error) { return bucketClient{&w.tiering.bucket, x}, nil },
 		Config: c, FS: n.disk, Dirs: engine.Dirs{n.dir}, Log: log, Wall: n.wall, Rand: w.r.Uint64, PartBytes: 700,
 		Commit: func(change *meta.RemoteChange, done func(error)) {
 			w.tiering.checkExpiry(n, change.Trim)

@@ -1,0 +1,99 @@
+package bucket_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
+)
+
+func TestCheck(t *testing.T) {
+	type options = bucket.Options
+	for o, want := range map[options]string{
+		{}: "",
+		{Credentials: "default", Checksum: "crc32c"}: "",
+		{URL: "s3://name"}:                           "",
+		{URL: "file:///mnt/a b@c"}:                   "",
+		{URL: "S3://name/a@b/c/", Endpoint: "http://[::1]:9000/", Region: "auto", Credentials: "instance", Checksum: "md5"}: "",
+
+		{URL: "name/prefix"}:                                   "write it like s3://name/prefix",
+		{URL: "gs://name"}:                                     "not the URL of a bucket",
+		{URL: "https://s3.example.com/name"}:                   "set the server as the endpoint",
+		{URL: "s3://"}:                                         "not the name of a bucket",
+		{URL: "s3://host:9000/name"}:                           "belong in the endpoint",
+		{URL: "s3://name/a/../b"}:                              "not a prefix",
+		{URL: "s3://name/" + strings.Repeat("x", 513)}:         "the limit is 512",
+		{URL: "s3://key:hunter2/x@name"}:                       "a password",
+		{URL: "s3://name?secret=hunter2"}:                      "a query",
+		{URL: "file://dir"}:                                    "three slashes",
+		{URL: "file:///dir", Region: "auto"}:                   "only on a bucket in S3",
+		{Endpoint: "http://host"}:                              "only on a bucket in S3",
+		{URL: "s3://name", Endpoint: "s3://name"}:              "the URL of a bucket, not that of a server",
+		{URL: "s3://name", Endpoint: "host:9000"}:              "http://127.0.0.1:9000",
+		{URL: "s3://name", Endpoint: "http://host:90000"}:      "65535",
+		{URL: "s3://name", Endpoint: "http://key:hunter2@h/x"}: "a password",
+		{URL: "s3://name", Region: "EU (Frankfurt)"}:           "such as eu-central-1",
+		{URL: "s3://name", Credentials: "key:hunter2"}:         "neither default nor instance",
+		{URL: "s3://name", Checksum: "sha1"}:                   "crc32c or md5",
+	} {
+		if err := o.Check(); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || strings.Contains(fmt.Sprint(err), "hunter2") {
+			t.Errorf("%+v gives %v, want %q", o, err, want)
+		}
+	}
+}
+
+func TestIsURL(t *testing.T) {
+	for argument, want := range map[string]bool{"s3://a": true, "gs://a": true, "s3:/a": true, "file:/a": true, "/a": false, "a:b": false, "./s3://a": false} {
+		if bucket.IsURL(argument) != want {
+			t.Errorf("%q: want %t", argument, want)
+		}
+	}
+}
+
+func TestProbe(t *testing.T) {
+	storetest.SetEnv(t)
+	server := storetest.NewServer(t, nil)
+	probe := func(o bucket.Options) string {
+		s, err := bucket.Open(t.Context(), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var steps []string
+		for _, f := range bucket.Probe(t.Context(), s) {
+			if steps = append(steps, f.Step); f.Err != nil {
+				steps = append(steps, "failed")
+			}
+		}
+		return strings.Join(steps, " ")
+	}
+	remote := bucket.Options{URL: server.URL("prefix"), Endpoint: server.Endpoint}
+	if got := probe(bucket.Options{URL: "file://" + t.TempDir()}); got != "put get list delete" {
+		t.Errorf("a directory: %s", got)
+	}
+	if got := probe(remote); got != "put get list checksum delete" || len(storetest.Sizes(t, server, "")) > 0 {
+		t.Errorf("S3: %s; it leaves %v", got, storetest.Sizes(t, server, ""))
+	}
+	server.SetHook(func(kind storetest.Kind, _ string) error {
+		if kind == storetest.List {
+			return storetest.ErrInjected
+		}
+		return nil
+	})
+	if got := probe(remote); got != "put get list failed checksum delete" {
+		t.Errorf("S3 without lists: %s", got)
+	}
+	if server.LoseAnswers(true); probe(remote) != "put failed" {
+		t.Error("the probe goes on after a failed put")
+	}
+}
+
+// A blank at the end of the URL must not choose another prefix.
+func TestBlanksAroundSettingsAreIgnored(t *testing.T) {
+	storetest.SetEnv(t)
+	s, err := bucket.Open(t.Context(), bucket.Options{URL: " s3://name/prefix ", Endpoint: "http://127.0.0.1:1\r", Region: "auto\n"})
+	if err != nil || s.String() != "s3://name/prefix" {
+		t.Errorf("got %q, %v", s, err)
+	}
+}

@@ -1,0 +1,27 @@
+package objstore
+
+import (
+	"context"
+	"errors"
+	"syscall"
+)
+
+// An Error is a failure of a store, with its remedy. Its texts contain no secret.
+type Error struct {
+	Problem string
+	Remedy  string
+	// Temporary means that the same request may succeed soon, without an action of the operator.
+	Temporary bool
+	Denied    bool // the store has refused the credentials, or their permissions
+}
+
+func (e *Error) Error() string { return e.Problem + "; " + e.Remedy }
+
+// Temporary reports whether a request that has failed may succeed soon. A command gives up at once
+// after other errors. A server retries those too, because the operator may remove their cause.
+func Temporary(err error) bool {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Temporary
+	}
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, syscall.ESTALE) || errors.Is(err, syscall.ETIMEDOUT)
+}

@@ -1,0 +1,223 @@
+package s3
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/storage/objstore"
+)
+
+// A command and a server have different names for each option.
+const (
+	endpointSetting    = "the endpoint (--bucket-endpoint, millrace.bucket.endpoint or AWS_ENDPOINT_URL)"
+	regionSetting      = "the region (--bucket-region, millrace.bucket.region or AWS_REGION)"
+	credentialsSetting = "--bucket-credentials or millrace.bucket.credentials"
+	checksumSetting    = "--bucket-checksum or millrace.bucket.checksum"
+)
+
+// maxClockSkew is the difference between the clocks from which S3 refuses a signature.
+const maxClockSkew = 15 * time.Minute
+
+// ErrChecksum is in the chain of the error of a PUT whose body did not match its checksum.
+var ErrChecksum = &objstore.Error{Problem: "the object did not match its checksum when it arrived",
+	Remedy: "check the network and the proxies on the way", Temporary: true}
+
+var (
+	errNotS3 = errors.New("the response is not one of S3")
+	// With such an endpoint the name of the bucket becomes a part of each key, and only lists fail.
+	errBucketInEndpoint = errors.New("the endpoint names a bucket")
+)
+
+// server names the other side in a message.
+func (s *Store) server() string {
+	if s.options.Endpoint == "" {
+		return "Amazon S3 in " + s.options.Region
+	}
+	return s.options.Endpoint
+}
+
+// errorCode returns the code in the server's response, or "".
+func errorCode(err error) string {
+	if e, ok := errors.AsType[smithy.APIError](err); ok {
+		return e.ErrorCode()
+	}
+	return ""
+}
+
+// explain returns the error for a request that has failed. what describes the request.
+func (s *Store) explain(what string, err error, keys aws.Credentials) error {
+	var e *objstore.Error
+	response, responded := errors.AsType[*smithyhttp.ResponseError](err)
+	switch code := errorCode(err); {
+	case errors.Is(err, objstore.ErrTooLarge):
+		return fmt.Errorf("%s: %w", what, err)
+	case errors.Is(err, errBucketInEndpoint):
+		e = &objstore.Error{Problem: fmt.Sprintf("%s takes the bucket for an object, so this address has the name of a bucket", s.server()),
+			Remedy: "remove that name from the host or the path of " + endpointSetting}
+	case code == "NoSuchKey":
+		return fmt.Errorf("%s: %w", what, objstore.ErrNotFound)
+	case code == "BadDigest" || code == "InvalidDigest" || code == "XAmzContentChecksumMismatch":
+		return fmt.Errorf("%s: %w", what, ErrChecksum)
+	case responded && response.HTTPStatusCode() >= 300:
+		e = s.explainResponse(response.Response.Response, err, keys)
+	case errors.Is(err, errNotS3) || responded && response.HTTPStatusCode() > 0 && isSyntaxError(err):
+		e = s.notS3("its response has another format")
+	default:
+		e = s.explainConnection(err, keys)
+	}
+	e.Problem = what + ": " + e.Problem
+	return e
+}
+
+// isSyntaxError reports whether a body has arrived that the SDK cannot decode.
+func isSyntaxError(err error) bool {
+	return errors.As(err, new(*smithy.DeserializationError)) && !errors.As(err, new(net.Error)) && !strings.Contains(err.Error(), "EOF")
+}
+
+func (s *Store) notS3(evidence string) *objstore.Error {
+	return &objstore.Error{Problem: fmt.Sprintf("%s does not respond like an S3 server: %s", s.server(), evidence),
+		Remedy: "check " + endpointSetting + ": it needs the port of the S3 API, the right one of http:// and https://, and no name of a bucket"}
+}
+
+func (s *Store) explainResponse(r *http.Response, err error, keys aws.Credentials) *objstore.Error {
+	code, message, server := errorCode(err), "", s.server()
+	if e, ok := errors.AsType[smithy.APIError](err); ok {
+		message = e.ErrorMessage()
+	}
+	status := fmt.Sprintf("HTTP status %d", r.StatusCode)
+	// Without a document of S3, the SDK makes up a code from the status.
+	isS3 := code != "" && code != "UnknownError" && code != strings.ReplaceAll(http.StatusText(r.StatusCode), " ", "")
+	if isS3 {
+		status = clean(fmt.Sprintf("%s, %s: %s", status, code, strings.TrimSuffix(message, ".")), keys)
+	}
+	region := r.Header.Get("X-Amz-Bucket-Region")
+	date, dateErr := http.ParseTime(r.Header.Get("Date"))
+	skew := time.Since(date).Abs().Round(time.Second)
+	fail := func(remedy, format string, args ...any) *objstore.Error {
+		return &objstore.Error{Problem: fmt.Sprintf(format, args...), Remedy: remedy}
+	}
+	deny := func(remedy, format string, args ...any) *objstore.Error {
+		return &objstore.Error{Problem: fmt.Sprintf(format, args...), Remedy: remedy, Denied: true}
+	}
+	switch {
+	case code == "NoSuchBucket" || code == "InvalidBucketName":
+		return fail("create the bucket, or correct its name or the endpoint", "%s has no bucket %q", server, s.options.Bucket)
+	case dateErr == nil && skew > maxClockSkew && (r.StatusCode == http.StatusForbidden || code == "RequestTimeTooSkewed"):
+		return fail("set both clocks, for example with NTP", "the clocks of this machine and of %s differ by %v", server, skew)
+	case code == "RequestTimeTooSkewed":
+		return fail("set both clocks, for example with NTP", "the clocks of this machine and of %s differ too much", server)
+	case region != "" && region != s.options.Region && CheckRegion(region) == nil && r.StatusCode <= http.StatusBadRequest:
+		return fail("set "+regionSetting+" to "+region, "the bucket is in the region %s, not in %s", region, s.options.Region)
+	case code == "AuthorizationHeaderMalformed" || code == "PermanentRedirect" || code == "InvalidRegion" || code == "IllegalLocationConstraintException":
+		return fail("correct "+regionSetting, "%s refuses the region %s (%s)", server, s.options.Region, status)
+	case code == "InvalidAccessKeyId":
+		return deny("correct AWS_ACCESS_KEY_ID or the profile, and check "+endpointSetting, "%s does not know the access key id", server)
+	case code == "SignatureDoesNotMatch":
+		return deny("correct AWS_SECRET_ACCESS_KEY or the profile", "%s refuses the signature, so the secret access key is wrong", server)
+	case code == "ExpiredToken" || code == "InvalidToken" || code == "TokenRefreshRequired":
+		return deny("renew AWS_SESSION_TOKEN and its keys, or remove it", "%s refuses the session token (%s)", server, code)
+	case code == "InvalidObjectState":
+		return fail("restore the object, and remove the bucket's rules that archive objects", "the object is archived")
+	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
+		return deny("check the keys, and allow them s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket", "%s denies the access (%s)", server, status)
+	case code == "NotImplemented" || !s.options.MD5 && r.StatusCode == http.StatusBadRequest && strings.Contains(strings.ToLower(message), "checksum"):
+		return fail("if the server lacks CRC-32C, set "+checksumSetting+" to md5", "%s refuses the request (%s)", server, status)
+	case r.StatusCode >= 500 && r.StatusCode != http.StatusNotImplemented || r.StatusCode == http.StatusTooManyRequests ||
+		r.StatusCode == http.StatusRequestTimeout || code == "RequestTimeout" || code == "OperationAborted" || code == "TemporaryRedirect":
+		return &objstore.Error{Problem: fmt.Sprintf("%s has failed (%s)", server, status),
+			Remedy: "if that lasts, look at the state of the server", Temporary: true}
+	case r.StatusCode == http.StatusRequestEntityTooLarge:
+		return fail("raise the limit of the server or of its proxy to 128 MiB", "%s refuses an object of this size", server)
+	case !isS3:
+		return s.notS3(status)
+	}
+	return fail("look at the settings of the bucket and at the log of the server", "%s refuses the request (%s)", server, status)
+}
+
+func (s *Store) explainConnection(err error, keys aws.Credentials) *objstore.Error {
+	server, check := s.server(), "check "+endpointSetting
+	if s.options.Endpoint == "" {
+		check = "check " + regionSetting
+	}
+	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		remedy := "name the file with the certificate of its authority in AWS_CA_BUNDLE"
+		if errors.As(err, new(x509.HostnameError)) {
+			remedy = "use a name from the certificate in " + endpointSetting
+		} else if errors.As(err, new(x509.CertificateInvalidError)) {
+			remedy = "check the clock of this machine, or renew the certificate"
+		}
+		return &objstore.Error{Problem: fmt.Sprintf("the certificate of %s is not accepted: %s", server, clean(e.Err.Error(), keys)), Remedy: remedy}
+	}
+	if errors.As(err, new(tls.RecordHeaderError)) {
+		return &objstore.Error{Problem: server + " does not use TLS", Remedy: "begin " + endpointSetting + " with http://, or use the port for HTTPS"}
+	}
+	e := &objstore.Error{Remedy: check + ", the network, and that the server runs", Temporary: true}
+	if dns, ok := errors.AsType[*net.DNSError](err); ok {
+		e.Problem, e.Remedy = fmt.Sprintf("the address of %s is not found: %s", text.Printable(dns.Name), clean(dns.Err, keys)), check+" and the DNS"
+	} else if errors.Is(err, syscall.ECONNREFUSED) {
+		e.Problem = server + " refuses the connection"
+	} else {
+		e.Problem = fmt.Sprintf("the connection to %s has failed: %s", server, clean(rootCause(err).Error(), keys))
+	}
+	return e
+}
+
+func (s *Store) explainCredentials(err error) error {
+	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+	e := &objstore.Error{Denied: true}
+	switch {
+	case errors.Is(err, errNoKeys):
+		e.Problem = fmt.Sprintf("there are no credentials for %s", s)
+		e.Remedy = cmp.Or(encodingRemedy(), setKeys+"; for the role of this machine, set "+credentialsSetting+" to instance")
+	case errors.Is(err, errNoContainer):
+		e.Problem = fmt.Sprintf("the only credentials for %s are those at the metadata address of the container", s)
+		e.Remedy = "set " + credentialsSetting + " to instance, or " + setKeys
+	case errors.As(err, new(*processcreds.ProviderError)): // its text has the output of the program
+		e.Problem, e.Remedy = "the credential_process of the AWS profile has given no credentials", "run that program to see its error"
+	default:
+		e.Problem = fmt.Sprintf("the credentials for %s cannot be fetched: %s", s, clean(rootCause(err).Error(), aws.Credentials{}))
+		e.Remedy, e.Denied, e.Temporary = "check the role or the profile, or "+setKeys, false, true
+	}
+	return e
+}
+
+func rootCause(err error) error {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
+}
+
+// secretLike matches the user and password of a URL, signatures, and tokens in any encoding.
+var secretLike = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[^\s/]+@|[A-Za-z0-9+/=%]{40,}`) })
+
+// clean makes a text of the server or the SDK fit for a message: short, printable and without
+// secrets.
+func clean(s string, keys aws.Credentials) string {
+	const maxBytes = 300
+	for _, secret := range []string{keys.SessionToken, keys.SecretAccessKey, keys.AccessKeyID} {
+		if secret != "" {
+			s = strings.ReplaceAll(s, secret, "[hidden]")
+		}
+	}
+	if s = secretLike().ReplaceAllLiteralString(s, "[hidden]"); len(s) > maxBytes {
+		s = strings.ToValidUTF8(s[:maxBytes], "") + "..."
+	}
+	return text.Printable(strings.Join(strings.Fields(s), " "))
+}
