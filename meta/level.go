@@ -14,12 +14,13 @@ import "github.com/millrace/millrace/wire"
 //	5  requests of the schema registry between nodes
 //	6  nodes with only the controller role, replication over the listener between brokers, delegation
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
+//	7  release 0.5.0
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 6
+	NewestLevel int16 = 7
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.
