@@ -27,7 +27,8 @@ func tombstone(k Key) Record { return Record{Key: recordKey(topicrecords.TypeSha
 
 func snapshotRecord(k Key, e *entry, wall int64) Record {
 	v := topicrecords.ShareSnapshotValue{SnapshotEpoch: e.snapshotEpoch, StateEpoch: e.StateEpoch, LeaderEpoch: e.LeaderEpoch, StartOffset: e.Start,
-		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete, StateBatches: ToBatches[topicrecords.ShareSnapshotValueBatch](e.Ranges),
+		CreateTimestamp: e.created, WriteTimestamp: wall, DeliveryCompleteCount: e.Complete,
+		StateBatches:      ToBatches[topicrecords.ShareSnapshotValueBatch](e.Ranges),
 		WithinLeaderEpoch: e.withinEpoch}
 	return Record{recordKey(topicrecords.TypeShareSnapshot, k), v.Append(0, valueBuffer(e.Ranges))}
 }

@@ -41,7 +41,8 @@ func newOn() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "on [--interval 10s] [--match NAME=EXPRESSION...]",
 		Short: "Ask clients to push their latency, queue time, batch size, retries and polls",
-		Long: `The command creates the subscription "` + diagnosis.SubscriptionName + `" (KIP-714), or replaces it. The results are in millrace telemetry status,
+		Long: `The command creates the subscription "` + diagnosis.SubscriptionName +
+			`" (KIP-714), or replaces it. The results are in millrace telemetry status,
 millrace top, the console and /metrics.
 
 Brokers offer telemetry only while a subscription exists. So restart Java and franz-go clients that ran before the first one.
@@ -110,7 +111,8 @@ func settingsOf(interval time.Duration, match []string) (map[string]*string, err
 		}
 		names = append(names, name)
 	}
-	values := map[string]*string{"metrics": new(diagnosis.SubscriptionMetrics), "interval.ms": new(strconv.FormatInt(interval.Milliseconds(), 10)), "match": nil}
+	intervalMs := strconv.FormatInt(interval.Milliseconds(), 10)
+	values := map[string]*string{"metrics": new(diagnosis.SubscriptionMetrics), "interval.ms": &intervalMs, "match": nil}
 	if len(match) > 0 {
 		values["match"] = new(strings.Join(match, ","))
 	}
