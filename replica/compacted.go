@@ -35,14 +35,14 @@ import (
 // Brokers of earlier releases ignore the report, and send none. They get no frame of the kind
 // Compacted, and the rule does not apply between them and this release.
 
-// reportCompactionLocked adds the state of a follower's log to its subscription.
-func (p *Partition) reportCompactionLocked(at *peer.Position) error {
-	m, err := p.Log().CompactionMarks()
+// reportCompaction adds the state of a follower's log to its subscription.
+func reportCompaction(log *engine.Log, at *peer.Position) error {
+	m, err := log.CompactionMarks()
 	at.Compaction = peer.Compaction{Reported: true, RemovedTo: m.RemovedTo, CompactedTo: m.CompactedTo}
 	if err != nil || m.CompactedTo <= at.LogEnd {
 		return err // the leader needs the transactions only of an incomplete copy
 	}
-	producers, err := p.Log().Producers()
+	producers, err := log.Producers()
 	for i := range producers {
 		if first := producers[i].TxnFirst; first >= 0 {
 			at.Compaction.OpenTxns++
@@ -65,11 +65,11 @@ type compactionCheck struct {
 
 // checkCompaction compares the marks of a follower with those of this log. It may wait for the disk,
 // but only for an incomplete copy with an open transaction.
-func (p *Partition) checkCompaction(at *peer.Position) (c compactionCheck, err error) {
+func checkCompaction(log *engine.Log, at *peer.Position) (c compactionCheck, err error) {
 	if !at.Compaction.Reported {
 		return c, nil
 	}
-	log, theirs, end := p.Log(), at.Compaction, at.LogEnd
+	theirs, end := at.Compaction, at.LogEnd
 	c.reported, c.version = true, log.Version()
 	ours, err := log.CompactionMarks()
 	if err != nil {
@@ -81,7 +81,7 @@ func (p *Partition) checkCompaction(at *peer.Position) (c compactionCheck, err e
 	if !empty && end < ours.RemovedTo && end > log.LogStart() {
 		if c.outdated = theirs.CompactedTo < ours.RemovedTo || theirs.OpenTxns > 1; !c.outdated && theirs.OpenTxns == 1 {
 			// A marker stays as long as a batch of its transaction does.
-			has, err := p.hasBatchAt(theirs.OpenFrom)
+			has, err := hasBatchAt(log, theirs.OpenFrom)
 			if err != nil {
 				return c, err
 			}
@@ -105,8 +105,8 @@ func limitMarks(m engine.CompactionMarks, end int64) engine.CompactionMarks {
 }
 
 // hasBatchAt reports whether a batch of the log begins at an offset. It may wait for the disk.
-func (p *Partition) hasBatchAt(offset int64) (bool, error) {
-	s, err := p.Log().Read(offset, p.Log().LogEnd(), 0, true, true)
+func hasBatchAt(log *engine.Log, offset int64) (bool, error) {
+	s, err := log.Read(offset, log.LogEnd(), 0, true, true)
 	if errors.Is(err, wire.OffsetOutOfRange) {
 		return false, nil
 	} else if err != nil {
@@ -138,14 +138,15 @@ func (p *Partition) addCompactionLocked(f *follower, c *compactionCheck, respons
 }
 
 // compacted changes the log of a follower as a frame of the kind Compacted says.
-func (p *Partition) compacted(f *following, h *peer.Header) {
+func (f *following) compacted(h *peer.Header) {
+	p := f.p
 	if h.Code == wire.None {
-		p.changeLog(f, h, func(h *peer.Header) error {
+		f.changeLog(h, func(h *peer.Header) error {
 			return p.Log().SetCompactionMarks(engine.CompactionMarks{RemovedTo: h.LogStart, CompactedTo: h.HighWatermark})
 		}, asked)
 		return
 	}
-	p.changeLog(f, h, func(h *peer.Header) error {
+	f.changeLog(h, func(h *peer.Header) error {
 		p.mu.Lock()
 		self, m := p.table.o.NodeID, p.mu.state
 		wait := h.Code != wire.OffsetOutOfRange || p.mu.following != f || slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self)

@@ -10,10 +10,11 @@ import (
 
 // diverge cuts the log back to the offset below which both logs may be the same, as far as this
 // response shows. The next subscription continues from there (KIP-279).
-func (p *Partition) diverge(f *following, h *peer.Header) {
-	p.changeLog(f, h, func(h *peer.Header) error {
+func (f *following) diverge(h *peer.Header) {
+	p := f.p
+	f.changeLog(h, func(h *peer.Header) error {
 		p.mu.Lock()
-		to, err := p.agreementLocked(f, h)
+		to, err := f.agreementLocked(h)
 		p.mu.Unlock()
 		if err != nil || to < 0 {
 			return err
@@ -38,7 +39,8 @@ func (p *Partition) diverge(f *following, h *peer.Header) {
 // election since the last record of this log: the operator or the settings of the topic have
 // allowed the loss. Another exception is a leader that was copied from a compacted log. It does not
 // know the epochs whose records were all removed, and it has the records that replace them.
-func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error) {
+func (f *following) agreementLocked(h *peer.Header) (int64, error) {
+	p := f.p
 	_, end, err := p.Log().EpochEnd(h.Detail)
 	if err != nil {
 		return -1, err
@@ -78,13 +80,14 @@ func (p *Partition) agreementLocked(f *following, h *peer.Header) (int64, error)
 
 // restart empties the log and continues at the start of the leader's log, because the leader has
 // deleted the records that would come next. The high watermark moves there, too (KAFKA-9491).
-func (p *Partition) restart(f *following, h *peer.Header) {
-	p.changeLog(f, h, func(h *peer.Header) error {
+func (f *following) restart(h *peer.Header) {
+	p := f.p
+	f.changeLog(h, func(h *peer.Header) error {
 		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
 			return nil // the log has changed since the follower subscribed
 		}
 		if h.Code == wire.OffsetMovedToTieredStorage {
-			return p.followFromRemote(f, h.BaseOffset)
+			return f.followFromRemote(h.BaseOffset)
 		}
 		return p.resetTo(h.BaseOffset)
 	}, asked)
@@ -142,10 +145,11 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 // changeLog runs change, which cuts or empties the log, outside the event loops. Nothing is
 // appended meanwhile, even if this broker becomes the leader. change gets its own copy of the
 // header, because the stream reuses the memory.
-func (p *Partition) changeLog(f *following, h *peer.Header, change func(h *peer.Header) error, from ...followState) {
+func (f *following) changeLog(h *peer.Header, change func(h *peer.Header) error, from ...followState) {
+	p := f.p
 	header := *h
 	p.mu.Lock()
-	if !p.isCurrentLocked(f, &header, from...) || p.mu.cutting {
+	if !f.isCurrentLocked(&header, from...) || p.mu.cutting {
 		p.mu.Unlock()
 		return
 	}
@@ -191,6 +195,6 @@ func (p *Partition) logChanged(f *following, err error) {
 	done.finish()
 	wake.fire()
 	if now != nil && err == nil {
-		p.ask(now)
+		now.ask()
 	}
 }

@@ -17,8 +17,7 @@ func (p *Partition) unflushedLocked(c *config.TopicConfig) bool {
 	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync && !p.hasBuffered() || p.Log().FlushedTo() >= p.Log().LogEnd() {
 		return false
 	}
-	p.mu.again = p.mu.flushing // the running flush may have begun before the last append
-	return p.startFlushLocked()
+	return p.mu.flush.request()
 }
 
 // flushUnlocked queues a flush that was started under the lock.
@@ -32,6 +31,9 @@ func (p *Partition) flushUnlocked(started bool) {
 // no request waits for them. Partitions with the same load are due at the same moment, and four
 // flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {
+	if p.flushJob == nil { // only one flush of the partition is started at a time
+		p.flushJob = p.flush
+	}
 	switch {
 	case p.Log().SharesFlush():
 		p.flushBatch.Load().add(p)
@@ -48,50 +50,22 @@ func (p *Partition) queueFlush() {
 // for a flush now or later. Package engine sees to a flush.ms of a second or more.
 func (p *Partition) dirtyLocked(c *config.TopicConfig) (now, later bool) {
 	switch {
-	case c.Durability == config.Fsync, p.mu.unflushed >= osFlushBytes, p.Log().LogEnd()-p.Log().FlushedTo() >= c.FlushMessages,
+	case c.Durability == config.Fsync, p.mu.flush.unflushed >= osFlushBytes, p.Log().LogEnd()-p.Log().FlushedTo() >= c.FlushMessages,
 		p.hasBuffered(): // the log gets a new mode after the topic
-		p.mu.again = p.mu.flushing
-		return p.startFlushLocked(), false
+		return p.mu.flush.request(), false
 	// The running flush may have begun before this append.
-	case (c.Durability == config.Replicated || c.FlushMs < engine.TickMs) && !p.mu.lazy:
-		p.mu.lazy = true
+	case (c.Durability == config.Replicated || c.FlushMs < engine.TickMs) && !p.mu.flush.lazy:
+		p.mu.flush.lazy = true
 		return false, true
 	}
 	return false, false
 }
 
-func (p *Partition) startFlushLocked() bool {
-	if p.mu.flushing {
-		return false
-	}
-	if p.flushJob == nil {
-		p.flushJob = p.flush
-	}
-	p.mu.flushing = true
-	return true
-}
-
-// noteSlowDiskLocked notes that appends have come for AheadFor during one flush. From then on a
-// single replica acknowledges a batch after its flush, until the disk has caught up (see
-// ownLocked).
-func (p *Partition) noteSlowDiskLocked(now int64) {
-	switch {
-	case !p.mu.flushing:
-	case p.mu.aheadSince == 0:
-		p.mu.aheadSince = now
-	case now-p.mu.aheadSince >= AheadFor:
-		p.mu.behind = true
-	}
-}
-
 // flushSoon starts the flush of a partition that was on the flusher's list.
 func (p *Partition) flushSoon() {
 	p.mu.Lock()
-	p.mu.lazy = false
-	start := !p.removed() && p.startFlushLocked()
-	if !start && p.mu.flushing {
-		p.mu.again = true
-	}
+	p.mu.flush.lazy = false
+	start := !p.removed() && p.mu.flush.request()
 	p.mu.Unlock()
 	p.flushUnlocked(start)
 }
@@ -123,7 +97,7 @@ func (p *Partition) flush() {
 // beginFlush begins the only flush of the partition. Later appends need another one.
 func (p *Partition) beginFlush() {
 	p.mu.Lock()
-	p.mu.again, p.mu.unflushed = false, 0
+	p.mu.flush.begin()
 	p.mu.Unlock()
 }
 
@@ -138,17 +112,16 @@ func (p *Partition) endFlush(err error) {
 		done = p.mu.acks.takeAll(err, p.table.o.Flush.o.Clock())
 		p.wakeAllLocked(&wake)
 	} else if err == nil {
-		p.mu.aheadSince, p.mu.behind = 0, p.mu.behind && p.mu.again
+		p.mu.flush.noteSuccess()
 		done = p.advanceLocked(p.Topic.Config(), &wake)
 		if p.mu.leading != nil && p.Topic.Config().Durability == config.Fsync {
 			p.mu.acks.noteFlush(p.Log().FlushedTo(), p.table.o.Flush.o.Clock)
 		}
 		if f := p.mu.following; f != nil && f.state == streaming {
-			p.ackLocked(f)
+			f.ackLocked()
 		}
 	}
-	more := err == nil && p.mu.again && !p.removed()
-	p.mu.flushing = more
+	more := p.mu.flush.end(err == nil && !p.removed())
 	p.mu.Unlock()
 	if more {
 		p.queueFlush() // behind the other dirty partitions

@@ -82,7 +82,8 @@ const maxHeld = 2*partitionWindow + peer.MaxData
 
 // ask subscribes with the current end of the log. Without a stream it does nothing: the start of a
 // stream calls it again.
-func (p *Partition) ask(f *following) {
+func (f *following) ask() {
+	p := f.p
 	p.mu.Lock()
 	// replaceDamaged handles a damaged log.
 	if p.mu.following != f || f.state != waiting || p.mu.cutting || p.removed() || p.Log().Damaged() {
@@ -99,7 +100,7 @@ func (p *Partition) ask(f *following) {
 		}
 	}
 	if err == nil {
-		err = p.reportCompactionLocked(&at)
+		err = reportCompaction(p.Log(), &at)
 		f.incomplete = at.Compaction.CompactedTo > at.LogEnd
 	}
 	switch {
@@ -112,14 +113,14 @@ func (p *Partition) ask(f *following) {
 	p.mu.Unlock()
 	p.flushUnlocked(flush)
 	if errors.Is(err, ErrWait) {
-		p.Log().WhenReady(func() { p.ask(f) })
+		p.Log().WhenReady(f.ask)
 	}
 }
 
 // isCurrentLocked reports whether a frame belongs to the newest subscription and f is in one of the
 // states.
-func (p *Partition) isCurrentLocked(f *following, h *peer.Header, states ...followState) bool {
-	if p.mu.following != f || f.handle != h.Handle || f.leaderEpoch != h.LeaderEpoch || p.removed() {
+func (f *following) isCurrentLocked(h *peer.Header, states ...followState) bool {
+	if f.p.mu.following != f || f.handle != h.Handle || f.leaderEpoch != h.LeaderEpoch || f.p.removed() {
 		return false
 	}
 	return slices.Contains(states, f.state)
@@ -127,20 +128,21 @@ func (p *Partition) isCurrentLocked(f *following, h *peer.Header, states ...foll
 
 // subscribed handles the response that the log is a prefix of the leader's. The leader's high
 // watermark applies to this log only from here on (KAFKA-14704).
-func (p *Partition) subscribed(f *following, h *peer.Header) {
+func (f *following) subscribed(h *peer.Header) {
+	p := f.p
 	var wake woken
 	p.mu.Lock()
 	// A leader of an earlier release does not tell how far its log is compacted.
 	if f.incomplete && h.Detail != peer.CompactionChecked {
 		p.mu.Unlock()
-		p.changeLog(f, h, func(*peer.Header) error { return p.forgetSourceMarks() }, asked)
+		f.changeLog(h, func(*peer.Header) error { return p.forgetSourceMarks() }, asked)
 		return
 	}
 	flush := false
-	if p.isCurrentLocked(f, h, asked) {
+	if f.isCurrentLocked(h, asked) {
 		f.state, f.outdated, f.pendingReset = streaming, false, 0
-		p.followLocked(f, h.HighWatermark, h.LogStart, &wake)
-		p.ackLocked(f)
+		f.followLocked(h.HighWatermark, h.LogStart, &wake)
+		f.ackLocked()
 		flush = p.flushForLeaderLocked(h, p.Topic.Config())
 	}
 	p.mu.Unlock()
@@ -155,14 +157,14 @@ func (p *Partition) flushForLeaderLocked(h *peer.Header, c *config.TopicConfig) 
 	if h.Code != peer.AwaitsFlush || c.Durability == config.Fsync || p.Log().FlushedTo() >= p.Log().LogEnd() {
 		return false
 	}
-	p.mu.again = p.mu.flushing // the running flush may have begun before the last append
-	return p.startFlushLocked()
+	return p.mu.flush.request()
 }
 
 // again makes f subscribe again: at once, or with the next Tick of the receiver.
-func (p *Partition) again(f *following, h *peer.Header, atOnce bool) {
+func (f *following) again(h *peer.Header, atOnce bool) {
+	p := f.p
 	p.mu.Lock()
-	meant := p.isCurrentLocked(f, h, asked, streaming)
+	meant := f.isCurrentLocked(h, asked, streaming)
 	if meant {
 		f.state = waiting
 		f.held, f.heldBytes = nil, 0
@@ -172,7 +174,7 @@ func (p *Partition) again(f *following, h *peer.Header, atOnce bool) {
 	}
 	p.mu.Unlock()
 	if meant && atOnce {
-		p.ask(f)
+		f.ask()
 	}
 }
 
@@ -203,13 +205,14 @@ func checkData(h *peer.Header, body []byte) error {
 }
 
 // receive appends the records that the leader has sent. It does not keep body.
-func (p *Partition) receive(f *following, h *peer.Header, body []byte, now int64) {
+func (f *following) receive(h *peer.Header, body []byte, now int64) {
+	p := f.p
 	if err := checkData(h, body); err != nil {
-		p.refuse(f, h, wire.CorruptMessage, "refused records from the leader", err)
+		f.refuse(h, wire.CorruptMessage, "refused records from the leader", err)
 		return
 	}
 	p.mu.Lock()
-	if !p.isCurrentLocked(f, h, streaming) {
+	if !f.isCurrentLocked(h, streaming) {
 		p.mu.Unlock()
 		return
 	}
@@ -219,49 +222,51 @@ func (p *Partition) receive(f *following, h *peer.Header, body []byte, now int64
 		tooMuch := f.heldBytes > maxHeld
 		p.mu.Unlock()
 		if tooMuch {
-			p.again(f, h, false)
+			f.again(h, false)
 		}
 		return
 	}
 	var wake woken
-	flush, later, err := p.appendDataLocked(f, *h, body, now, &wake)
+	flush, later, err := f.appendDataLocked(*h, body, now, &wake)
 	p.mu.Unlock()
-	p.afterAppend(f, h, flush, later, err)
+	f.afterAppend(h, flush, later, err)
 	wake.fire()
 }
 
 // afterAppend does the work that follows appendDataLocked. The caller holds no lock.
-func (p *Partition) afterAppend(f *following, h *peer.Header, flush, later bool, err error) {
+func (f *following) afterAppend(h *peer.Header, flush, later bool, err error) {
+	p := f.p
 	p.flushUnlocked(flush)
 	if later {
 		p.table.o.Flush.later(p)
 	}
 	switch {
 	case errors.Is(err, ErrWait):
-		p.Log().WhenReady(func() { p.resume(f) })
+		p.Log().WhenReady(f.resume)
 	case errors.Is(err, errGap):
-		p.again(f, h, true)
+		f.again(h, true)
 	// Deleted records of another history are left in the first segment, and have a later leader
 	// epoch.
 	case errors.Is(err, wire.FencedLeaderEpoch) && p.Log().LogStart() == p.Log().LogEnd():
-		p.changeLog(f, h, func(*peer.Header) error { return p.resetTo(p.Log().LogEnd()) }, streaming)
+		f.changeLog(h, func(*peer.Header) error { return p.resetTo(p.Log().LogEnd()) }, streaming)
 	// The leader continues without this replica, so that acks=all requests do not wait for room on
 	// this disk.
 	case errors.Is(err, engine.ErrDiskFull):
-		p.refuse(f, h, wire.KafkaStorageError, "the disk is full: this replica is out of sync until there is room", err)
+		f.refuse(h, wire.KafkaStorageError, "the disk is full: this replica is out of sync until there is room", err)
 	case err != nil:
-		p.refuse(f, h, wire.None, "cannot append records from the leader", err)
+		f.refuse(h, wire.None, "cannot append records from the leader", err)
 	}
 }
 
 // refuse subscribes again for records that were not appended. It sends the code of the refusal to
 // the leader, except None. A lasting cause such as a damaged disk is logged once, and then the
 // follower subscribes less often.
-func (p *Partition) refuse(f *following, h *peer.Header, code wire.Code, what string, err error) {
+func (f *following) refuse(h *peer.Header, code wire.Code, what string, err error) {
+	p := f.p
 	reason := fmt.Sprint(what, h.BaseOffset, err)
 	p.mu.Lock()
 	// The leader sent these records before it knew of the refusal.
-	if !p.isCurrentLocked(f, h, streaming) {
+	if !f.isCurrentLocked(h, streaming) {
 		p.mu.Unlock()
 		return
 	}
@@ -275,7 +280,7 @@ func (p *Partition) refuse(f *following, h *peer.Header, code wire.Code, what st
 	if code != wire.None {
 		f.receiver.nack(h, code)
 	}
-	p.again(f, h, false)
+	f.again(h, false)
 }
 
 // errGap means that records between the end of the log and the received ones are missing.
@@ -283,7 +288,8 @@ var errGap = errors.New("replica: a gap")
 
 // appendDataLocked appends the batches of one Data frame. With ErrWait it keeps the rest of them in
 // f.held.
-func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, now int64, wake *woken) (flush, later bool, err error) {
+func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake *woken) (flush, later bool, err error) {
+	p := f.p
 	end := h.BaseOffset + int64(h.Detail)
 	switch logEnd := p.Log().LogEnd(); {
 	case end <= logEnd: // the records are in the log already
@@ -308,7 +314,7 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 	c := p.Topic.Config()
 	if bytesIn > 0 {
 		f.lastFailure, f.failedTwice = "", false
-		p.mu.unflushed += bytesIn
+		p.mu.flush.unflushed += bytesIn
 		f.unacked += bytesIn
 		flush, later = p.dirtyLocked(c)
 		flush = flush || p.flushForLeaderLocked(&h, c)
@@ -319,16 +325,17 @@ func (p *Partition) appendDataLocked(f *following, h peer.Header, body []byte, n
 		f.held = append([]held{{h, bytes.Clone(body), now}}, f.held...)
 		f.heldBytes += len(body)
 	}
-	p.followLocked(f, h.HighWatermark, h.LogStart, wake)
+	f.followLocked(h.HighWatermark, h.LogStart, wake)
 	// Otherwise the flush acknowledges the records.
 	if c.Durability != config.Fsync || f.unacked >= partitionWindow/4 || bytesIn == 0 {
-		p.ackLocked(f)
+		f.ackLocked()
 	}
 	return flush, later, err
 }
 
 // resume appends the records that were held during background work of the log.
-func (p *Partition) resume(f *following) {
+func (f *following) resume() {
+	p := f.p
 	for {
 		p.mu.Lock()
 		if p.mu.following != f || f.state != streaming || len(f.held) == 0 {
@@ -339,9 +346,9 @@ func (p *Partition) resume(f *following) {
 		f.held = f.held[1:]
 		f.heldBytes -= len(first.body)
 		var wake woken
-		flush, later, err := p.appendDataLocked(f, first.h, first.body, first.now, &wake)
+		flush, later, err := f.appendDataLocked(first.h, first.body, first.now, &wake)
 		p.mu.Unlock()
-		p.afterAppend(f, &first.h, flush, later, err)
+		f.afterAppend(&first.h, flush, later, err)
 		wake.fire()
 		if err != nil {
 			return
@@ -350,19 +357,21 @@ func (p *Partition) resume(f *following) {
 }
 
 // receiveHighWatermark handles a high watermark that came without records.
-func (p *Partition) receiveHighWatermark(f *following, e *peer.Entry) {
+func (f *following) receiveHighWatermark(e *peer.Entry) {
+	p := f.p
 	h := peer.Header{Handle: e.Handle, LeaderEpoch: e.LeaderEpoch}
 	var wake woken
 	p.mu.Lock()
-	if p.isCurrentLocked(f, &h, streaming) {
-		p.followLocked(f, e.End, e.Other, &wake)
+	if f.isCurrentLocked(&h, streaming) {
+		f.followLocked(e.End, e.Other, &wake)
 	}
 	p.mu.Unlock()
 	wake.fire()
 }
 
 // ackLocked reports the end of this log to the leader.
-func (p *Partition) ackLocked(f *following) {
+func (f *following) ackLocked() {
+	p := f.p
 	// The records may never reach the disk, so they do not count, whatever the durability of the
 	// topic.
 	if p.Log().Failed() {
@@ -376,20 +385,22 @@ func (p *Partition) ackLocked(f *following) {
 // followLocked applies the start of the leader's log, and then its high watermark, both as far as
 // this log goes. The order matters: records below the start of the leader's log cannot be compared
 // with it, so consumers must not see them.
-func (p *Partition) followLocked(f *following, highWatermark, logStart int64, wake *woken) {
+func (f *following) followLocked(highWatermark, logStart int64, wake *woken) {
+	p := f.p
 	f.leaderHighWatermark, f.leaderLogStart = max(f.leaderHighWatermark, highWatermark), max(f.leaderLogStart, logStart)
 	switch {
 	case f.trimming:
 	case min(f.leaderLogStart, p.Log().LogEnd()) > p.Log().LogStart():
 		f.trimming = true
-		p.table.o.Go(func() { p.trim(f) })
+		p.table.o.Go(f.trim)
 	default:
 		p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), wake)
 	}
 }
 
 // trim deletes the records that the leader has deleted. It may block.
-func (p *Partition) trim(f *following) {
+func (f *following) trim() {
+	p := f.p
 	for {
 		var wake woken
 		p.mu.Lock()

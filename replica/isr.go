@@ -46,22 +46,9 @@ func (p *Partition) extendISRLocked(c *config.TopicConfig, wake *woken) {
 		return
 	}
 	need := max(p.highWatermark.Load(), p.mu.epochStart)
-	for i := range l.followers {
-		f := &l.followers[i]
-		if f.subscribed && !f.refused && f.sub != nil && f.progress(c) >= need && !l.inSync(f.id) && p.table.eligible(f) {
-			// One follower at a time: a refusal then concerns only this one.
-			p.proposeLocked(append(slices.Clone(l.isr), meta.Member{ID: f.id, Epoch: f.brokerEpoch}), wake)
-			return
-		}
+	if isr := l.extendedISR(need, c, p.table.image.Load()); isr != nil {
+		p.proposeLocked(isr, wake)
 	}
-}
-
-// eligible reports whether the controller would accept the follower in an ISR, as far as the newest
-// image tells (KIP-841, KIP-903). A leader must not ask for a follower that is fenced or shutting
-// down: the high watermark would wait for it until the outcome of the request is known.
-func (t *Table) eligible(f *follower) bool {
-	b := t.image.Load().Broker(f.id)
-	return b == nil || !b.Fenced && b.ShutdownOffset == 0 && b.Epoch <= f.brokerEpoch
 }
 
 // proposeLocked asks for an ISR.
@@ -79,31 +66,14 @@ func (p *Partition) tick(now int64) {
 	var wake woken
 	p.mu.Lock()
 	c, o := p.Topic.Config(), &p.table.o
-	flush := !p.mu.flushing && !p.Log().Failed() && p.unflushedLocked(c)
+	flush := !p.mu.flush.running && !p.Log().Failed() && p.unflushedLocked(c)
 	defer p.flushUnlocked(flush)
 	l := p.mu.leading
 	if l == nil || !p.opened.Load() || !p.mu.epochStartSet {
 		p.mu.Unlock()
 		return
 	}
-	end := p.Log().LogEnd()
-	for i := range l.followers {
-		f := &l.followers[i]
-		f.refused = false
-		if f.subscribed && f.progress(c) >= end || f.caughtUp == 0 {
-			f.caughtUp = now
-		}
-	}
-	l.doubts = slices.DeleteFunc(l.doubts, func(d doubt) bool { return d.since > 0 && now-d.since > o.AskMax })
-	for i := range l.doubts {
-		if l.doubts[i].since == 0 {
-			l.doubts[i].since = now
-		}
-	}
-	stay := slices.DeleteFunc(slices.Clone(l.isr), func(m meta.Member) bool {
-		f := l.follower(m.ID) // nil: this broker
-		return f != nil && now-f.caughtUp > o.LagMax
-	})
+	stay := l.tick(now, p.Log().LogEnd(), c, o.LagMax, o.AskMax)
 	switch {
 	case l.change != nil && !l.change.waits:
 		l.change.waits, l.change.unsure = true, true
@@ -134,6 +104,60 @@ func (p *Partition) ISRAnswered(change *ISRChange, code wire.Code, known bool) {
 		return
 	}
 	var done *AckWaiter
+	if l.answered(code, known) {
+		p.extendISRLocked(c, &wake)
+		done = p.advanceLocked(c, &wake)
+	}
+	p.mu.Unlock()
+	done.finish()
+	wake.fire()
+}
+
+// extendedISR returns the ISR with one more follower that has the records below need, or nil. It adds
+// one follower at a time, so that a refusal concerns only this one.
+func (l *leading) extendedISR(need int64, c *config.TopicConfig, im *meta.Image) []meta.Member {
+	for i := range l.followers {
+		f := &l.followers[i]
+		if f.subscribed && !f.refused && f.sub != nil && f.progress(c) >= need && !l.inSync(f.id) && f.isEligible(im) {
+			return append(slices.Clone(l.isr), meta.Member{ID: f.id, Epoch: f.brokerEpoch})
+		}
+	}
+	return nil
+}
+
+// isEligible reports whether the controller would accept the follower in an ISR, as far as the image
+// tells (KIP-841, KIP-903). A leader must not ask for a follower that is fenced or shutting down:
+// the high watermark would wait for it until the outcome of the request is known.
+func (f *follower) isEligible(im *meta.Image) bool {
+	b := im.Broker(f.id)
+	return b == nil || (!b.Fenced && b.ShutdownOffset == 0 && b.Epoch <= f.brokerEpoch)
+}
+
+// tick ends the doubts that are older than askMax. It returns the members of the ISR that were caught
+// up within lagMax. end is the end of the leader's log, and all times are in ms.
+func (l *leading) tick(now, end int64, c *config.TopicConfig, lagMax, askMax int64) []meta.Member {
+	for i := range l.followers {
+		f := &l.followers[i]
+		f.refused = false
+		if f.subscribed && f.progress(c) >= end || f.caughtUp == 0 {
+			f.caughtUp = now
+		}
+	}
+	l.doubts = slices.DeleteFunc(l.doubts, func(d doubt) bool { return d.since > 0 && now-d.since > askMax })
+	for i := range l.doubts {
+		if l.doubts[i].since == 0 {
+			l.doubts[i].since = now
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(l.isr), func(m meta.Member) bool {
+		f := l.follower(m.ID) // nil: this broker
+		return f != nil && now-f.caughtUp > lagMax
+	})
+}
+
+// answered applies the outcome of l.change. It returns true if the change has ended with a refusal.
+func (l *leading) answered(code wire.Code, known bool) (refused bool) {
+	change := l.change
 	switch {
 	case !known:
 		change.waits = false // the next Tick asks again
@@ -149,12 +173,9 @@ func (p *Partition) ISRAnswered(change *ISRChange, code wire.Code, known bool) {
 			}
 		}
 		l.change = nil
-		p.extendISRLocked(c, &wake)
-		done = p.advanceLocked(c, &wake)
+		return true
 	default:
 		change.waits = false
 	}
-	p.mu.Unlock()
-	done.finish()
-	wake.fire()
+	return false
 }

@@ -34,9 +34,15 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 // in sync. That completes the produce requests below it and wakes the fetches that have enough
 // bytes.
 //
-// On a follower, receive appends the batches of the leader unchanged and acknowledges them. The
-// high watermark comes from the leader, and is never above the end of the log here. The type
-// following tells how a follower finds its place in the leader's log.
+// A follower appends the batches of the leader unchanged and acknowledges them. The high watermark
+// comes from the leader, and is never above the end of the log here.
+//
+// The partition has the state that all roles share. These parts have the rest:
+//
+//	flushState    whether a flush runs or is due
+//	leading       the progress of the followers, and the decisions about the ISR
+//	subscription  the leader's side of the protocol with one follower
+//	following     the follower's side of it, which finds its place in the leader's log
 //
 // mu is held for work in memory and for the pwrite of an append, which goes to the page cache. It
 // is never held for a sync. Flushes and callbacks run after unlock: the Done of produce requests (a
@@ -72,20 +78,14 @@ type Partition struct {
 		epochStart   int64
 		acks         ackQueue
 		reads        list.List[ReadWaiter]
-		unflushed    int64 // bytes appended since the last flush began
-		aheadSince   int64 // ms: the first append during the running flush; 0: none
+		flush        flushState
 		awaitedSince int64 // ms: the first WaitUntil since the high watermark moved; 0: none
 
-		// The flags stand together, so that they share one word.
 		epochStartSet bool
 		cutting       bool // the log is being cut or emptied: nothing may be appended
-		flushing      bool // a flush is queued or running
-		lazy          bool // on the list of Flusher.later
-		again         bool // another flush follows the one that is running
-		behind        bool // the disk is slow: see noteSlowDiskLocked
 	}
 	listed   bool   // under Table.mu: in Table.replicated
-	flushJob func() // p.flush as a value, made at the first append
+	flushJob func() // p.flush as a value, made for the first flush
 	metrics  metrics
 }
 
@@ -206,9 +206,9 @@ func (p *Partition) refuseAppend(err error, flush bool) error {
 func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, bytes int, o *AppendOptions, w *AckWaiter, flushNow bool) (pending bool) {
 	var flushLater bool
 	if !a.Duplicate {
-		p.mu.unflushed += int64(bytes)
+		p.mu.flush.unflushed += int64(bytes)
 		p.countAppendLocked(int64(bytes), a.LastOffset-a.BaseOffset+1)
-		p.noteSlowDiskLocked(o.Now)
+		p.mu.flush.noteAppend(o.Now)
 		now, later := p.dirtyLocked(c)
 		flushNow, flushLater = flushNow || now, later
 	} else if p.unflushedLocked(c) {
@@ -308,7 +308,7 @@ func (p *Partition) enterEpochLocked() {
 // topic that is the flushed part of the log. The same is true on a `replicated` topic while its
 // disk is slow and no other replica is in sync.
 func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
-	if c.Durability == config.Fsync || c.Durability == config.Replicated && p.mu.behind && len(p.mu.state.ISR) == 1 {
+	if c.Durability == config.Fsync || c.Durability == config.Replicated && p.mu.flush.behind && len(p.mu.state.ISR) == 1 {
 		return p.Log().FlushedTo()
 	}
 	return p.Log().WrittenTo() // below the end only just after a change from fsync
@@ -472,7 +472,7 @@ func (p *Partition) reevaluateLocked(wake *woken) (flush bool, done *AckWaiter) 
 	flush = p.unflushedLocked(c)
 	// The log may have flushed itself without a report, and the leader now counts flushed records.
 	if f := p.mu.following; f != nil && f.state == streaming && !flush && c.Durability == config.Fsync {
-		p.ackLocked(f)
+		f.ackLocked()
 	}
 	return flush, p.advanceLocked(c, wake)
 }

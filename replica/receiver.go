@@ -54,7 +54,7 @@ func (r *Receiver) Connected(id *peer.Identity, wake func()) {
 	all := append([]*following(nil), r.mu.following...)
 	r.mu.Unlock()
 	for _, f := range all {
-		f.p.ask(f)
+		f.ask()
 	}
 	wake()
 }
@@ -74,12 +74,13 @@ func (r *Receiver) Disconnected() {
 	all := append([]*following(nil), r.mu.following...)
 	r.mu.Unlock()
 	for _, f := range all {
-		f.p.streamLost(f)
+		f.streamLost()
 	}
 }
 
 // streamLost makes the partition wait for the next stream, which begins with a new subscription.
-func (p *Partition) streamLost(f *following) {
+func (f *following) streamLost() {
+	p := f.p
 	p.mu.Lock()
 	if f.state == asked || f.state == streaming {
 		f.state = waiting
@@ -104,7 +105,7 @@ func (r *Receiver) Tick() {
 	r.mu.later = rest
 	r.mu.Unlock()
 	for _, f := range due {
-		f.p.ask(f)
+		f.ask()
 	}
 }
 
@@ -131,7 +132,7 @@ func (r *Receiver) take(f *following) {
 	case r.More <- struct{}{}:
 	default:
 	}
-	f.p.ask(f)
+	f.ask()
 }
 
 // drop removes a partition.
@@ -234,7 +235,7 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		}
 		for i := range r.entries {
 			if f := r.find(r.entries[i].Handle); f != nil {
-				f.p.receiveHighWatermark(f, &r.entries[i])
+				f.receiveHighWatermark(&r.entries[i])
 			}
 		}
 		return nil
@@ -252,27 +253,27 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 	}
 	switch h.Kind {
 	case peer.Refused:
-		f.p.refused(f, h)
+		f.refused(h)
 	case peer.Subscribed:
-		f.p.subscribed(f, h)
+		f.subscribed(h)
 	case peer.Diverge:
-		f.p.diverge(f, h)
+		f.diverge(h)
 	case peer.OutOfRange:
-		f.p.restart(f, h)
+		f.restart(h)
 	case peer.Compacted:
-		f.p.compacted(f, h)
+		f.compacted(h)
 	case peer.Data:
-		f.p.receive(f, h, body, now)
+		f.receive(h, body, now)
 	}
 	return nil
 }
 
 // refused subscribes again later. One of the two brokers lacks the newest image. The header has the
 // leader epoch of the leader, not that of the subscription.
-func (p *Partition) refused(f *following, h *peer.Header) {
+func (f *following) refused(h *peer.Header) {
 	mine := *h
 	mine.LeaderEpoch = f.leaderEpoch
-	p.again(f, &mine, false)
+	f.again(&mine, false)
 }
 
 func (r *Receiver) find(handle uint32) *following {

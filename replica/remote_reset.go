@@ -54,11 +54,11 @@ func (p *Partition) placeInList(at *peer.Position, start int64) (verdict placeme
 // subscribes again and gets newer offsets. It keeps the first one, because otherwise a list that
 // grows fast would never let it begin. A lower offset replaces it, because the list has then begun
 // anew. The job that cuts the log owns f.pendingReset while it runs.
-func (p *Partition) followFromRemote(f *following, offset int64) error {
-	if l := p.RemoteList(); f.pendingReset > 0 && f.pendingReset < offset && (f.pendingReset > l.End() || l.EndsAt(f.pendingReset)) {
+func (f *following) followFromRemote(offset int64) error {
+	if l := f.p.RemoteList(); f.pendingReset > 0 && f.pendingReset < offset && (f.pendingReset > l.End() || l.EndsAt(f.pendingReset)) {
 		offset = f.pendingReset
 	}
-	err := p.resetToRemote(offset)
+	err := f.p.resetToRemote(offset)
 	if f.pendingReset = 0; errors.Is(err, errNotYet) {
 		f.pendingReset = offset
 	}

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
-	"github.com/millrace/millrace/wire/record"
 )
 
 // Limits of the records that are sent ahead of a follower's acknowledgements. A larger batch is
@@ -186,14 +184,14 @@ func (s *Sender) subscribe(h *peer.Header, at *peer.Position, now int64) {
 // trySubscribe asks the partition for the response to a subscription. It runs again after
 // background work of the log.
 func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
-	start, first, err := sub.p.firstBatch(at)
+	start, first, err := firstBatch(sub.p.Log(), at)
 	var response peer.Header
 	var ok bool
 	if err == nil {
-		sub.compaction, err = sub.p.checkCompaction(at)
+		sub.compaction, err = checkCompaction(sub.p.Log(), at)
 	}
 	if err == nil {
-		response, ok, err = sub.p.subscribe(sub, at, start, first, now)
+		response, ok, err = sub.subscribe(at, start, first, now)
 	}
 	switch {
 	case errors.Is(err, ErrWait):
@@ -235,7 +233,7 @@ func (s *Sender) respond(h *peer.Header, sub *subscription) {
 	s.wakeLocked(&wake)
 	s.mu.Unlock()
 	if accepted != sub {
-		accepted.p.leave(accepted)
+		accepted.leave()
 	}
 	wake.fire()
 }
@@ -324,7 +322,7 @@ func (s *Sender) acked(e *peer.Entry, buffered bool, now int64) error {
 	}
 	s.mu.Unlock()
 	wake.fire()
-	if !sub.p.acked(sub, e.End, e.Other, buffered, now) {
+	if !sub.acked(e.End, e.Other, buffered, now) {
 		return fmt.Errorf("%w: broker %d acknowledges offset %d of %s-%d, which is above the end of the log",
 			peer.ErrFrame, s.o.Follower, e.End, sub.p.Topic.Name, sub.p.Index)
 	}
@@ -342,7 +340,7 @@ func (s *Sender) refused(h *peer.Header, now int64) {
 		return
 	}
 	s.drop(sub)
-	sub.p.leave(sub)
+	sub.leave()
 	if h.Code == wire.KafkaStorageError {
 		sub.p.noteDiskFull(s.o.Follower, now)
 	} else if sub.p.noteDamaged(s.o.Follower, h.BaseOffset) {
@@ -524,7 +522,7 @@ func (s *Sender) Close() {
 	s.mu.ready, s.mu.due, s.mu.marks, s.mu.out = readyQueue{}, nil, nil, nil
 	s.mu.Unlock()
 	for _, sub := range subs {
-		sub.p.leave(sub)
+		sub.leave()
 	}
 }
 
@@ -546,7 +544,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		var length int
 		length, base, next, err = wholeBatches(slice)
 		if err == nil && length == 0 {
-			converted, base, next, err = p.legacyBatches(slice, room, wait)
+			converted, base, next, err = legacyBatches(p.Log(), slice, room, wait)
 			slice.Release()
 			slice, length = vfs.Slice{}, len(converted)
 		} else {
@@ -576,33 +574,6 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 	return h, slice, converted, nil
 }
 
-// wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
-// offset and end.
-func wholeBatches(s vfs.Slice) (length int, base, end int64, err error) {
-	var rest []byte
-	for len(rest) == 0 && length < s.Length {
-		loan := s.Borrow(length) // a buffer ends with a batch
-		if rest = loan.Bytes; rest == nil {
-			if rest, err = bytesOf(s.Part(length, s.Length-length)); err != nil {
-				return 0, 0, 0, err
-			}
-		}
-		for len(rest) > 0 {
-			b, more, err := record.Next(rest)
-			if err != nil {
-				break // an incomplete batch
-			}
-			if length == 0 {
-				base = b.BaseOffset()
-			}
-			length += len(b)
-			end, rest = b.NextOffset(), more
-		}
-		loan.Return()
-	}
-	return length, base, end, nil
-}
-
 // appendSlice appends the bytes of a slice to dst.
 func appendSlice(dst []byte, s vfs.Slice) ([]byte, error) {
 	if b := s.Bytes(); b != nil || s.Length == 0 {
@@ -611,86 +582,4 @@ func appendSlice(dst []byte, s vfs.Slice) ([]byte, error) {
 	dst = slices.Grow(dst, s.Length)
 	n, err := s.ReadAt(dst[len(dst):len(dst)+s.Length], 0)
 	return dst[:len(dst)+n], err
-}
-
-func bytesOf(s vfs.Slice) ([]byte, error) {
-	if b := s.Bytes(); b != nil {
-		return b, nil
-	}
-	b := make([]byte, s.Length)
-	if _, err := s.ReadAt(b, 0); err != nil && err != io.EOF {
-		return nil, err
-	}
-	return b, nil
-}
-
-// legacyBatches converts the entries of formats 0 and 1 at the start of a slice to batches of
-// format 2: as many as fit into room, but at least one. They get the leader epoch that the log has
-// for their offsets, because epochs must not go down in a log. Without wait it returns
-// segment.ErrCold, because the entries may have to be decompressed.
-func (p *Partition) legacyBatches(s vfs.Slice, room int, wait bool) (batches []byte, base, end int64, err error) {
-	if s.Length == 0 {
-		return nil, 0, 0, nil
-	}
-	if !wait {
-		return nil, 0, 0, segment.ErrCold
-	}
-	rest, err := bytesOf(s)
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	var u record.Upgrader
-	for {
-		entry, more, err := record.NextLegacy(rest)
-		if err != nil || len(batches) > 0 && len(batches)+len(entry) > room {
-			return batches, base, end, nil // the end, another format, or an incomplete entry
-		}
-		if err := entry.CheckSum(); err != nil {
-			p.Log().Changed(entry.LastOffset(), err)
-			return nil, 0, 0, err
-		}
-		out, b, err := u.Append(batches, entry, record.Limits{})
-		if err != nil {
-			return nil, 0, 0, err
-		}
-		epoch, err := p.Log().EpochAt(b.BaseOffset())
-		if err != nil {
-			return nil, 0, 0, err
-		}
-		b.Stamp(b.BaseOffset(), epoch)
-		if len(batches) == 0 {
-			base = b.BaseOffset()
-		}
-		batches, end, rest = out, b.NextOffset(), more
-	}
-}
-
-// firstBatch returns the start of the log, and the base offset of the first batch that a follower
-// may need. That batch holds the start of the log or, if the follower has no records, the end of
-// the follower's log. In an empty log it is the start.
-//
-// It may wait for the disk, but not if the follower continues behind the start of the log. After an
-// election that is true for nearly all followers, and the oldest records are seldom in memory.
-func (p *Partition) firstBatch(at *peer.Position) (start, first int64, err error) {
-	if err := p.Log().Ready(); err != nil {
-		return -1, -1, err
-	}
-	start = p.Log().LogStart()
-	first, end := start, p.Log().LogEnd()
-	if at.LastFetchedEpoch < 0 && at.LogEnd < end {
-		first = max(start, at.LogEnd)
-	}
-	if first == 0 || first == end || at.LastFetchedEpoch >= 0 && at.LogEnd > start {
-		return start, first, nil
-	}
-	s, err := p.Log().Read(first, end, 0, true, true)
-	if err != nil {
-		return -1, -1, err
-	}
-	defer s.Release()
-	length, first, _, err := wholeBatches(s)
-	if err == nil && length == 0 {
-		_, first, _, err = p.legacyBatches(s, 0, true)
-	}
-	return start, first, err
 }

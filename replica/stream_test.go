@@ -560,7 +560,7 @@ func TestSteadyLoadIsNoLag(t *testing.T) {
 	x.append(10)
 	for i := range int64(100) {
 		x.append(10)
-		p.acked(sub, i, i, false, 1000*i)
+		sub.acked(i, i, false, 1000*i)
 		x.tables[1].Tick(1000 * i)
 		if len(x.changes) > 0 {
 			t.Fatalf("after %d s the leader asks for %+v", i, x.changes[0])
@@ -655,7 +655,7 @@ func TestSubscriptionBesideRetention(t *testing.T) {
 	x.work()
 	p := x.partition(1)
 	at := &peer.Position{TopicID: pairTopic, LogEnd: 2, FlushedTo: 2}
-	start, first, err := p.firstBatch(at)
+	start, first, err := firstBatch(p.Log(), at)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -663,7 +663,7 @@ func TestSubscriptionBesideRetention(t *testing.T) {
 		t.Fatal(err)
 	}
 	sub := &subscription{p: p, sender: x.sender, handle: 9}
-	if answer, _, err := p.subscribe(sub, at, start, first, 1000); !errors.Is(err, ErrWait) {
+	if answer, _, err := sub.subscribe(at, start, first, 1000); !errors.Is(err, ErrWait) {
 		t.Errorf("the answer is %s, %v; want to look again", answer.Kind, err)
 	}
 	x.sender.trySubscribe(sub, at, 1000)
@@ -760,7 +760,7 @@ func TestRefusalInDoubt(t *testing.T) {
 	if len(x.changes) != 2 || x.changes[1] != x.changes[0] {
 		t.Fatalf("the leader asks for %+v", x.changes)
 	}
-	p.leave(p.mu.leading.followers[0].sub) // so that it is not asked for again
+	p.mu.leading.followers[0].sub.leave() // so that it is not asked for again
 	p.ISRAnswered(x.changes[1], wire.IneligibleReplica, true)
 	for _, step := range []struct {
 		at    int64
@@ -801,7 +801,7 @@ func TestLatestOffsetWhileTheLogIsCut(t *testing.T) {
 	x.append(10)
 	x.settle()
 	p := x.partition(2)
-	p.changeLog(p.mu.following, &peer.Header{Handle: p.mu.following.handle}, func(*peer.Header) error { return nil }, streaming)
+	p.mu.following.changeLog(&peer.Header{Handle: p.mu.following.handle}, func(*peer.Header) error { return nil }, streaming)
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: 2})
 	if at, err := p.OffsetFor(LatestTimestamp, -1, false, true); err != wire.OffsetNotAvailable {
 		t.Errorf("offset %d, %v", at.Offset, err)

@@ -104,7 +104,7 @@ func TestFailedFlushIsRepeated(t *testing.T) {
 	x.append(10)
 	x.settle()
 	p := x.partition(2)
-	p.mu.flushing = true
+	p.mu.flush.running = true
 	done := x.append(10)
 	x.settle()
 	p.endFlush(wire.KafkaStorageError)

@@ -58,17 +58,20 @@ func TestGoFitsItsWidth(t *testing.T) {
 	}
 }
 
-func TestLogAndNodeHaveRoom(t *testing.T) {
-	sources := goSources(t)
-	for dir, name := range map[string]string{"engine": "Log", "broker": "Node"} {
-		n, method := 0, regexp.MustCompile(`(?m)^func \((\w+ )?\*?`+name+`\) `)
-		for path, text := range sources {
-			if filepath.Dir(path) == dir {
-				n += len(method.FindAllString(text, -1))
-			}
+func TestNoTypeHasTooManyMethods(t *testing.T) {
+	method := regexp.MustCompile(`(?m)^func \((?:\w+ )?\*?(\w+)(?:\[.*?\])?\) `)
+	counts := map[string]int{}
+	for path, text := range goSources(t) {
+		for _, m := range method.FindAllStringSubmatch(text, -1) {
+			counts[filepath.Dir(path)+"."+m[1]]++
 		}
-		if n == 0 || n >= 150 {
-			t.Errorf("%s.%s has %d methods, and must have fewer than 150: give a part of it a type of its own", dir, name, n)
+	}
+	if counts["engine.Log"] == 0 {
+		t.Fatal("no method of engine.Log was found")
+	}
+	for name, n := range counts {
+		if n >= 150 {
+			t.Errorf("%s has %d methods, and must have fewer than 150: give a part of it a type of its own", name, n)
 		}
 	}
 }

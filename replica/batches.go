@@ -1,0 +1,121 @@
+package replica
+
+import (
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+	"io"
+)
+
+// This file finds the batches that a leader sends to a follower. It needs only the log.
+
+// firstBatch returns the start of the log, and the base offset of the first batch that a follower
+// may need. That batch holds the start of the log or, if the follower has no records, the end of
+// the follower's log. In an empty log it is the start.
+//
+// It may wait for the disk, but not if the follower continues behind the start of the log. After an
+// election that is true for nearly all followers, and the oldest records are seldom in memory.
+func firstBatch(log *engine.Log, at *peer.Position) (start, first int64, err error) {
+	if err := log.Ready(); err != nil {
+		return -1, -1, err
+	}
+	start = log.LogStart()
+	first, end := start, log.LogEnd()
+	if at.LastFetchedEpoch < 0 && at.LogEnd < end {
+		first = max(start, at.LogEnd)
+	}
+	if first == 0 || first == end || at.LastFetchedEpoch >= 0 && at.LogEnd > start {
+		return start, first, nil
+	}
+	s, err := log.Read(first, end, 0, true, true)
+	if err != nil {
+		return -1, -1, err
+	}
+	defer s.Release()
+	length, first, _, err := wholeBatches(s)
+	if err == nil && length == 0 {
+		_, first, _, err = legacyBatches(log, s, 0, true)
+	}
+	return start, first, err
+}
+
+// wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
+// offset and end.
+func wholeBatches(s vfs.Slice) (length int, base, end int64, err error) {
+	var rest []byte
+	for len(rest) == 0 && length < s.Length {
+		loan := s.Borrow(length) // a buffer ends with a batch
+		if rest = loan.Bytes; rest == nil {
+			if rest, err = bytesOf(s.Part(length, s.Length-length)); err != nil {
+				return 0, 0, 0, err
+			}
+		}
+		for len(rest) > 0 {
+			b, more, err := record.Next(rest)
+			if err != nil {
+				break // an incomplete batch
+			}
+			if length == 0 {
+				base = b.BaseOffset()
+			}
+			length += len(b)
+			end, rest = b.NextOffset(), more
+		}
+		loan.Return()
+	}
+	return length, base, end, nil
+}
+
+func bytesOf(s vfs.Slice) ([]byte, error) {
+	if b := s.Bytes(); b != nil {
+		return b, nil
+	}
+	b := make([]byte, s.Length)
+	if _, err := s.ReadAt(b, 0); err != nil && err != io.EOF {
+		return nil, err
+	}
+	return b, nil
+}
+
+// legacyBatches converts the entries of formats 0 and 1 at the start of a slice to batches of
+// format 2: as many as fit into room, but at least one. They get the leader epoch that the log has
+// for their offsets, because epochs must not go down in a log. Without wait it returns
+// segment.ErrCold, because the entries may have to be decompressed.
+func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches []byte, base, end int64, err error) {
+	if s.Length == 0 {
+		return nil, 0, 0, nil
+	}
+	if !wait {
+		return nil, 0, 0, segment.ErrCold
+	}
+	rest, err := bytesOf(s)
+	if err != nil {
+		return nil, 0, 0, err
+	}
+	var u record.Upgrader
+	for {
+		entry, more, err := record.NextLegacy(rest)
+		if err != nil || len(batches) > 0 && len(batches)+len(entry) > room {
+			return batches, base, end, nil // the end, another format, or an incomplete entry
+		}
+		if err := entry.CheckSum(); err != nil {
+			log.Changed(entry.LastOffset(), err)
+			return nil, 0, 0, err
+		}
+		out, b, err := u.Append(batches, entry, record.Limits{})
+		if err != nil {
+			return nil, 0, 0, err
+		}
+		epoch, err := log.EpochAt(b.BaseOffset())
+		if err != nil {
+			return nil, 0, 0, err
+		}
+		b.Stamp(b.BaseOffset(), epoch)
+		if len(batches) == 0 {
+			base = b.BaseOffset()
+		}
+		batches, end, rest = out, b.NextOffset(), more
+	}
+}
