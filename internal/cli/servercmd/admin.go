@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/identity"
 	"github.com/millrace/millrace/internal/web/console"
 )
 
@@ -51,7 +52,7 @@ func listenAdmin(cfg *config.Config, secured bool, secrets string, log *slog.Log
 		}
 	}
 	options := adminOptions(cfg, secured, log)
-	options.MetricsPassword = metricsPassword(secrets)
+	options.MetricsPassword = identity.MetricsPassword(secrets)
 	s, err := admin.Listen(options)
 	switch {
 	case err == nil:

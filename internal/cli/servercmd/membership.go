@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/identity"
 )
 
 // placeFile has the settings with which a secure node last ran in its cluster, one key=value a line.
@@ -94,9 +95,9 @@ func (f *serverFlags) rememberPlace(dir string, cfg *config.Config, log *slog.Lo
 // awaitSwitchOff waits for a signal after the node has been removed from its cluster. If the process
 // ended, a supervisor would start it again, and it would join as a new broker.
 func awaitSwitchOff(ctx context.Context, dir string, log *slog.Logger) {
-	if _, err := os.Stat(filepath.Join(dir, authorityFile)); dir != "" && err == nil {
+	if _, err := os.Stat(filepath.Join(dir, identity.AuthorityFile)); dir != "" && err == nil {
 		log.Warn("this node has the key with which new nodes join; copy it into the data directory of another node before you erase this one",
-			"file", filepath.Join(dir, authorityFile))
+			"file", filepath.Join(dir, identity.AuthorityFile))
 	}
 	log.Info("this node has left the cluster and serves nothing; switch it off")
 	<-ctx.Done()

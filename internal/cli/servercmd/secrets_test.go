@@ -15,12 +15,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/admin"
+	"github.com/millrace/millrace/internal/security/identity"
 )
 
 func newSecrets(t *testing.T, created time.Time) string {
 	t.Helper()
 	folder := filepath.Join(t.TempDir(), "secrets")
-	if _, err := createSharedSecrets(folder, created); err != nil {
+	if _, err := identity.CreateSecrets(folder, admin.MetricsUser, created); err != nil {
 		t.Fatal(err)
 	}
 	return folder
@@ -48,13 +51,13 @@ func issued(t *testing.T, f serverFlags, name string) *x509.Certificate {
 	if _, _, err := loadSecureConfig(t.Context(), f, slog.Default()); err != nil {
 		t.Fatal(err)
 	}
-	node := []byte(fileText(t, f.dataDir, nodeFile))
+	node := []byte(fileText(t, f.dataDir, identity.NodeFile))
 	pair, err := tls.X509KeyPair(node, node)
 	if err != nil {
 		t.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(fileText(t, f.dataDir, trustedFile)))
+	roots.AppendCertsFromPEM([]byte(fileText(t, f.dataDir, identity.TrustedFile)))
 	if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
 		t.Fatal(err)
 	}
@@ -65,15 +68,15 @@ func TestEachStartWithSecretsIssuesACertificate(t *testing.T) {
 	f := serverFlags{secrets: newSecrets(t, time.Now()), dataDir: t.TempDir(), certificateNames: []string{"kafka.example"}}
 	issued(t, f, "kafka.example")
 	f.options = []string{"advertised.listeners=SASL_SSL://192.0.2.7:9092"}
-	putFile(t, f.secrets, sharedAdminPassword, "\ufeffa:b\r\n")
+	putFile(t, f.secrets, identity.SharedAdminPassword, "\ufeffa:b\r\n")
 	issued(t, f, "192.0.2.7")
-	if users := fileText(t, f.dataDir, usersFile); users != "admin:a:b\n" {
+	if users := fileText(t, f.dataDir, identity.UsersFile); users != "admin:a:b\n" {
 		t.Errorf("the first users are %q", users)
 	}
-	if _, err := os.Stat(filepath.Join(f.dataDir, authorityFile)); err == nil {
+	if _, err := os.Stat(filepath.Join(f.dataDir, identity.AuthorityFile)); err == nil {
 		t.Error("the key of the authority is in the data directory")
 	}
-	if created, err := createSharedSecrets(f.secrets, time.Now()); created != nil || err != nil {
+	if created, err := identity.CreateSecrets(f.secrets, admin.MetricsUser, time.Now()); created != nil || err != nil {
 		t.Errorf("a second run has created %v: %v", created, err)
 	}
 }
@@ -91,8 +94,8 @@ func TestSecretsWithAnAuthorityOfTheUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := serverFlags{secrets: newSecrets(t, time.Now()), dataDir: t.TempDir()}
-	putFile(t, f.secrets, sharedCertificates, fileText(t, f.secrets, sharedCertificates)+string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
-	putFile(t, f.secrets, sharedKey, string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})))
+	putFile(t, f.secrets, identity.SharedCertificates, fileText(t, f.secrets, identity.SharedCertificates)+string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
+	putFile(t, f.secrets, identity.SharedKey, string(pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})))
 	if node := issued(t, f, "localhost"); node.Issuer.CommonName != "own" || !node.NotAfter.Equal(own.NotAfter) {
 		t.Errorf("issued by %s until %v", node.Issuer, node.NotAfter)
 	}
@@ -101,11 +104,11 @@ func TestSecretsWithAnAuthorityOfTheUser(t *testing.T) {
 func TestWrongSecretsAreRefused(t *testing.T) {
 	other, expired := newSecrets(t, time.Now()), newSecrets(t, time.Now().AddDate(-31, 0, 0))
 	for want, files := range map[string]map[string]string{
-		"does not belong":                {sharedKey: fileText(t, other, sharedKey)},
-		"ca.crt":                         {sharedCertificates: ""},
-		"expired on":                     {sharedKey: fileText(t, expired, sharedKey), sharedCertificates: fileText(t, expired, sharedCertificates)},
-		"admin-password must have one":   {sharedAdminPassword: "one\nroot:two"},
-		"metrics-password must have one": {sharedMetricsPassword: "\n"},
+		"does not belong":                {identity.SharedKey: fileText(t, other, identity.SharedKey)},
+		"ca.crt":                         {identity.SharedCertificates: ""},
+		"expired on":                     {identity.SharedKey: fileText(t, expired, identity.SharedKey), identity.SharedCertificates: fileText(t, expired, identity.SharedCertificates)},
+		"admin-password must have one":   {identity.SharedAdminPassword: "one\nroot:two"},
+		"metrics-password must have one": {identity.SharedMetricsPassword: "\n"},
 	} {
 		f := serverFlags{secrets: newSecrets(t, time.Now()), dataDir: t.TempDir()}
 		for name, text := range files {

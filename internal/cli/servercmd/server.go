@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/tier"
+	"github.com/millrace/millrace/internal/security/identity"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/internal/web/schemaapi"
 	"github.com/millrace/millrace/quorum"
@@ -181,7 +182,7 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 			return startFailure(cfg, err)
 		}
 	}
-	admitNodes, err := admitsNodes(secured, cfg, log, fresh)
+	admitNodes, err := identity.AdmitsNodes(secured, clusterSettingsOf(cfg), log, fresh)
 	if err != nil {
 		return err
 	}
@@ -411,8 +412,8 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	switch {
 	case config.ControllerOnly(cfg):
 	case secured != "":
-		fmt.Fprintf(&b, "  clients     log in as %s with %s\n", firstUser, filepath.Join(secured, propertiesFile))
-		fmt.Fprintf(&b, "  next        . %s; echo hello | millrace produce greetings\n", shellWord(filepath.Join(secured, environmentFile)))
+		fmt.Fprintf(&b, "  clients     log in as %s with %s\n", identity.FirstUser, filepath.Join(secured, identity.PropertiesFile))
+		fmt.Fprintf(&b, "  next        . %s; echo hello | millrace produce greetings\n", identity.ShellWord(filepath.Join(secured, identity.EnvironmentFile)))
 	default:
 		if l := cfg.Listeners()[0]; l.SASL() || l.TLS() {
 			where += " --command-config client.properties   # with the settings for " + l.Protocol

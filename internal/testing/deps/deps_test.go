@@ -67,7 +67,7 @@ var packages = []rule{
 	{7, "internal/client", "internal/node/observe meta"},
 	{7, "internal/client/schemareg", "internal/client internal/schemas/format internal/schemas/types"},
 	{7, "internal/admin", "broker internal/node/observe internal/node/telemetry internal/web"},
-	{7, "internal/tools/backup", "internal/tools/migrate internal/schemas internal/storage/objstore internal/storage/remote internal/node/backupapi quorum engine share txn meta"},
+	{7, "internal/tools/backup", "internal/security/identity internal/tools/migrate internal/schemas internal/storage/objstore internal/storage/remote internal/node/backupapi quorum engine share txn meta"},
 	{7, "internal/tools/inventory", "internal/tools/backup internal/storage/objstore internal/storage/remote meta"},
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
@@ -98,6 +98,7 @@ var packages = []rule{
 	{4, "replica", "engine segment index meta internal/peer"},
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
+	{4, "internal/security/identity", "engine internal/security/join"},
 	{3, "engine", "segment index internal/storage/writepath internal/storage/logstate"},
 	{3, "internal/schemas", "internal/schemas/format internal/security/acl meta"},
 	{3, "internal/peer", "netio"},

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/identity"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -319,16 +320,12 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	return err
 }
 
-// RestoredUsers is the file of first users in the restored directory of a secure node. Without such a
-// file, the server would invent a password that is not valid.
-const RestoredUsers = "# This cluster was restored from a backup. Its users have the passwords that they had then.\n"
-
 // writeSecureFiles writes the files from which millrace server --secure creates the certificate of
 // the node.
 func writeSecureFiles(dir string, authority []byte) error {
-	err := certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"users"), []byte(RestoredUsers), 0o600)
+	err := certs.WriteSecret(filepath.Join(dir, identity.UsersFile), []byte(identity.RestoredUsers), 0o600)
 	if err != nil || authority == nil {
 		return err
 	}
-	return certs.WriteSecret(filepath.Join(dir, engine.SecurePrefix+"authority.pem"), authority, 0o600)
+	return certs.WriteSecret(filepath.Join(dir, identity.AuthorityFile), authority, 0o600)
 }
