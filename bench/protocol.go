@@ -6,6 +6,9 @@ import (
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/nodecall"
+	"github.com/millrace/millrace/wire"
 )
 
 // Mode raw uses the newest versions of Produce and Fetch that have a fixed layout. Every integer
@@ -27,10 +30,7 @@ var be = binary.BigEndian
 // appendHeader starts a frame. putSize completes it.
 func appendHeader(p []byte, api, version int16) []byte {
 	p = be.AppendUint32(p, 0)
-	p = be.AppendUint16(p, uint16(api))
-	p = be.AppendUint16(p, uint16(version))
-	p = be.AppendUint32(p, 0)
-	return appendString(p, clientID)
+	return nodecall.AppendHeader(p, wire.Header{Key: api, Version: version, ClientID: clientID, HasClientID: true})
 }
 
 func putSize(frame []byte) { be.PutUint32(frame, uint32(len(frame)-4)) }

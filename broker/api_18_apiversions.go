@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -63,7 +64,7 @@ func (n *common) respondAPIVersions(c *call) bool {
 		fillAPIVersions(resp, im, version)
 		c.client.noteSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 		if req.ClientSoftwareName == observe.Software {
-			resp.APIKeys = append(slices.Clip(resp.APIKeys), wire.ApiVersionsResponseAPIKey{Key: observe.Key})
+			resp.APIKeys = append(slices.Clip(resp.APIKeys), wire.ApiVersionsResponseAPIKey{Key: nodecall.KeyReport})
 		}
 	}
 	c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })

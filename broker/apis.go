@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/schemaleader"
-	"github.com/millrace/millrace/internal/node/backupapi"
-	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -42,9 +40,9 @@ var ownAPIs = map[int16]struct {
 	forNodes bool // also served on the controller listener
 	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
 }{
-	schemaleader.Key: {forNodes: true, handle: (*Node).handleSchemas},
-	backupapi.Key:    {handle: (*Node).handleExport},
-	observe.Key:      {forNodes: true, handle: (*Node).handleObserve},
+	nodecall.KeySchemas: {forNodes: true, handle: (*Node).handleSchemas},
+	nodecall.KeyBackup:  {handle: (*Node).handleExport},
+	nodecall.KeyReport:  {forNodes: true, handle: (*Node).handleObserve},
 }
 
 // coldBody is the largest body in bytes of a request without records and without partitions to

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/quotas"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -85,14 +86,13 @@ const maxOrigin = 64 << 10
 
 // wrap puts the origin in front of a request:
 //
-//	| member.ForwardedKey 2 | size of the origin 4 | origin as JSON | request |
+//	| nodecall.KeyForwarded 2 | size of the origin 4 | origin as JSON | request |
 func (o *origin) wrap(frame []byte) []byte {
 	text, err := json.Marshal(o)
 	if err != nil { // an address and a string have a form in JSON
 		panic("broker: " + err.Error())
 	}
-	b := binary.BigEndian.AppendUint16(nil, uint16(member.ForwardedKey))
-	b = binary.BigEndian.AppendUint32(b, uint32(len(text)))
+	b := binary.BigEndian.AppendUint32(nodecall.Forwarded.Frame(nil), uint32(len(text)))
 	return append(append(b, text...), frame...)
 }
 
@@ -101,7 +101,7 @@ var errOrigin = errors.New("a forwarded request has no valid identity of its cli
 // unwrap returns the origin and the request. A frame without an origin is a request that the other
 // node sends for itself: o is nil then.
 func unwrap(b []byte) (o *origin, frame []byte, err error) {
-	if len(b) < 2 || int16(binary.BigEndian.Uint16(b)) != member.ForwardedKey {
+	if nodecall.KeyOf(b) != nodecall.KeyForwarded {
 		return nil, b, nil
 	}
 	if len(b) < 6 {

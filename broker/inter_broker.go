@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
 
-// admitPeer responds to a broker that identifies itself on a listener for clients (member.PeerKey).
+// admitPeer responds to a broker that identifies itself on a listener for clients (nodecall.Greeting).
 // As for a follower in Kafka, its principal needs ClusterAction. The connection then has the rights
 // of a node, and its session has no end.
 func (h *brokerHalf) admitPeer(conn *netio.Conn, reply *netio.Reply) {
@@ -39,7 +39,7 @@ func (h *brokerHalf) admitPeer(conn *netio.Conn, reply *netio.Reply) {
 // Kafka's tools send them with --bootstrap-controller, and controllers ask for reports.
 var withoutRecords = []int16{
 	wire.KeyDescribeAcls, wire.KeyDescribeConfigs, wire.KeyListPartitionReassignments, wire.KeyDescribeClientQuotas,
-	wire.KeyDescribeUserScramCredentials, wire.KeyDescribeCluster, wire.KeyListConfigResources, observe.Key,
+	wire.KeyDescribeUserScramCredentials, wire.KeyDescribeCluster, wire.KeyListConfigResources, nodecall.KeyReport,
 }
 
 // frameOfNode handles a request at the controller listener that is not for the controller half.

@@ -25,10 +25,10 @@ import (
 // openReports creates the reporter and the lags of groups, which it reports.
 func (h *brokerHalf) openReports() {
 	h.lags = &groupLags{image: h.image, groups: h.groups, shares: h.shares.link,
-		ends: logends.Finder{Image: h.image, Table: h.table, Ask: h.member.Links.Ask, AtOnce: lookOnLoop}}
+		ends: logends.Finder{Image: h.image, Table: h.table, Call: h.member.Links.Call, AtOnce: lookOnLoop}}
 	h.reporter = reporter.New(reporter.Options{
 		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
-		Ask:       h.member.Links.AskForReport,
+		Call:      h.member.Links.Call,
 		Invalid:   func() { h.metrics.unknown.Add(1) },
 		Traffic:   View{h}.reportTraffic,
 		Clients:   func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/schemaleader"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -287,7 +288,7 @@ func TestADeposedLeaderDeniesNoSchema(t *testing.T) {
 func TestClientsCannotSendTheRequestsOfNodesForSchemas(t *testing.T) {
 	t.Parallel()
 	c := dial(t, startNode(t, withRegistry))
-	frame := append(binary.BigEndian.AppendUint16(nil, schemaleader.Key), "\x00\x00\x00\x00\x00\x00\xff\xff"+`{"Group":true}`...)
+	frame := append(binary.BigEndian.AppendUint16(nil, uint16(nodecall.KeySchemas)), "\x00\x00\x00\x00\x00\x00\xff\xff"+`{"Group":true}`...)
 	c.write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))
 	c.mustClose()
 }

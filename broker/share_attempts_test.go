@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/deadletter"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -221,13 +222,12 @@ func TestARefusedBatchOfDeadLettersIsSentOneByOne(t *testing.T) {
 	addBatch(t, n, "jobs", "good", "bad", "good", "good")
 	stored, done := 0, make(chan struct{})
 	w := deadletter.NewWriter(deadletter.Options{NodeID: n.id + 1, Config: n.config, Image: n.image, Table: n.broker.table, Now: n.now, Wall: n.wall, Log: n.log,
-		Send: func(_ int32, frame []byte, answer func([]byte)) bool {
+		Call: func(_ int32, _ nodecall.API, frame []byte, done func([]byte, error)) {
 			code := wire.InvalidRecord
 			if !bytes.Contains(frame, []byte("bad")) {
 				code, stored = wire.None, stored+bytes.Count(frame, []byte("good"))
 			}
-			answer(binary.BigEndian.AppendUint16(make([]byte, 18+len(topic)), uint16(code)))
-			return true
+			done(binary.BigEndian.AppendUint16(make([]byte, 14+len(topic)), uint16(code)), nil)
 		}})
 	defer w.Stop()
 	w.Send(&deadletter.Job{Group: "g", Source: n.broker.table.Lookup("jobs", 0), Letters: []share.DeadLetter{{Range: share.Range{Last: 3}}}, Topic: topic, Copy: true,

@@ -57,7 +57,7 @@ func (s *shares) open(h *brokerHalf) {
 		Groups:      h.groups,
 		Log:         h.log,
 		Stopping:    h.stopping.Load,
-		Send:        h.member.Links.AskForShares,
+		Call:        h.member.Links.Call,
 		CreateTopic: h.member.Client.CreateShareStateTopic,
 	})
 	s.letters = deadletter.NewWriter(deadletter.Options{
@@ -68,7 +68,7 @@ func (s *shares) open(h *brokerHalf) {
 		Now:         h.now,
 		Wall:        h.wall,
 		Log:         h.log,
-		Send:        h.member.Links.AskForShares,
+		Call:        h.member.Links.Call,
 		CreateTopic: h.member.Client.CreateDeadLetterTopic,
 	})
 	s.leader = shareleader.New(shareleader.Options{

@@ -44,10 +44,9 @@ func (h *brokerHalf) newTxnLink() *txnlink.Link {
 		Decide: func(q *txnlink.Question, done func([]wire.Code)) {
 			q.Decide(h.transactions, h.limits.txnPatience, done)
 		},
-		Append:        h.markers.write,
-		SendQuestions: h.member.Links.AskCoordinator,
-		SendMarkers:   h.member.Links.SendMarkers,
-		Unverified:    h.limits.unverified.Load,
-		RetryFor:      h.limits.txnRetryFor,
+		Append:     h.markers.write,
+		Call:       h.member.Links.Call,
+		Unverified: h.limits.unverified.Load,
+		RetryFor:   h.limits.txnRetryFor,
 	})
 }

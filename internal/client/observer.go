@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/nodecall"
 )
 
 // ErrNoReports means that no broker knows the request of package observe.
@@ -151,7 +152,7 @@ func (o *Observer) knowsRequest(ctx context.Context, broker int32) error {
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, request.ClientSoftwareVersion = observe.Software, "0"
 	response, err := request.RequestWith(ctx, o.cl.Raw.Broker(int(broker)))
-	if err == nil && !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == observe.Key }) {
+	if err == nil && !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == nodecall.KeyReport }) {
 		return ErrNoReports
 	}
 	return err

@@ -3,13 +3,13 @@ package peer
 import (
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"syscall"
 	"time"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/wire"
 )
@@ -24,9 +24,8 @@ type Dialer struct {
 	// Plain reports whether a node that does not have TLS or logins yet is reached without them. nil:
 	// it is not.
 	Plain func() bool
-	// Greeting is a frame that follows the login. Its response must be empty, and is otherwise the text
-	// of a refusal. nil: none is sent.
-	Greeting []byte
+	// Greet makes nodecall.Greeting follow the login.
+	Greet bool
 	// Failed is called when a node was reached and has refused the TLS handshake or the login. Any
 	// goroutine may call it. It may be nil.
 	Failed func(*SetupError)
@@ -126,15 +125,15 @@ func (d *Dialer) logIn(ctx context.Context, conn net.Conn, host string) (err err
 			return noLogin(err.Error())
 		}
 	}
-	if client == nil && d.Greeting == nil {
+	if client == nil && !d.Greet {
 		return nil
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
 	if client != nil {
 		err = sasl.Login(conn, client)
 	}
-	if err == nil && d.Greeting != nil {
-		err = greet(conn, d.Greeting)
+	if err == nil && d.Greet {
+		err = greet(conn)
 	}
 	if !stop() { // the connection cannot be used any more
 		return ctx.Err()
@@ -145,23 +144,12 @@ func (d *Dialer) logIn(ctx context.Context, conn net.Conn, host string) (err err
 // maxRefusal is the longest response to a greeting, in bytes.
 const maxRefusal = 4096
 
-func greet(conn net.Conn, greeting []byte) error {
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(greeting))), greeting...)); err != nil {
-		return err
-	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return err
-	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n == 0 {
-		return nil
-	}
-	if n > maxRefusal {
+func greet(conn net.Conn) error {
+	refusal, err := nodecall.Exchange(conn, nodecall.Greeting, nil, maxRefusal)
+	if errors.As(err, new(*nodecall.SizeError)) {
 		return errors.New("the listener has another security protocol than that of this node")
 	}
-	refusal := make([]byte, n)
-	if _, err := io.ReadFull(conn, refusal); err != nil {
+	if err != nil || len(refusal) == 0 {
 		return err
 	}
 	return &sasl.LoginError{Code: int16(wire.ClusterAuthorizationFailed), Message: string(refusal)}

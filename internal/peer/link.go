@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
@@ -40,14 +41,12 @@ const (
 	ackTimeout = 2 * time.Second
 )
 
-// Errors of a message without a response.
+// Errors of a message without a response. After nodecall.ErrUnreachable the message was not sent.
 var (
-	// the message was not sent
-	ErrUnreachable = errors.New("peer: the other node cannot be reached now")
 	// the message may have been handled
 	ErrLost    = errors.New("peer: the connection was lost before the response came")
 	errUnasked = errors.New("peer: a response to nothing that was asked")
-	errQueue   = fmt.Errorf("%w: %d bytes wait for it already", ErrUnreachable, maxQueued)
+	errQueue   = fmt.Errorf("%w: %d bytes wait for it already", nodecall.ErrUnreachable, maxQueued)
 )
 
 // LinkOptions configure a Link.
@@ -148,12 +147,22 @@ func (l *Link) Ask(message []byte, done func(response []byte, err error)) {
 	}
 }
 
+// Call is Ask for a request in the table of package nodecall. done gets the body of the response.
+func (l *Link) Call(api nodecall.API, body []byte, done func(response []byte, err error)) {
+	l.Ask(api.Frame(body), func(response []byte, err error) {
+		if err == nil {
+			response, err = api.Body(response)
+		}
+		done(response, err)
+	})
+}
+
 func (l *Link) enqueue(s sending) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.mu.conn == nil:
-		return ErrUnreachable
+		return nodecall.ErrUnreachable
 	case l.mu.queued > 0 && l.mu.queued+len(s.message) > maxQueued, s.done != nil && len(l.mu.asked)+len(l.mu.queue) >= maxAsked:
 		return errQueue
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/base/tcpport"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -75,7 +76,7 @@ func ask(l *Link, message string) <-chan outcome {
 	var try func()
 	try = func() {
 		l.Ask([]byte(message), func(answer []byte, err error) {
-			if errors.Is(err, ErrUnreachable) {
+			if errors.Is(err, nodecall.ErrUnreachable) {
 				go try()
 				return
 			}
@@ -165,7 +166,7 @@ func TestARefusedConnectionIsTold(t *testing.T) {
 	l.Send([]byte("lost"))
 	var got error
 	l.Ask([]byte("x"), func(_ []byte, err error) { got = err })
-	if !errors.Is(got, ErrUnreachable) {
+	if !errors.Is(got, nodecall.ErrUnreachable) {
 		t.Errorf("asked of nobody: %v", got)
 	}
 	c = newOther(t, address).accept()
@@ -220,7 +221,7 @@ func TestAQueueIsBounded(t *testing.T) {
 			last = err
 		}
 	}
-	if !errors.Is(last, ErrUnreachable) {
+	if !errors.Is(last, nodecall.ErrUnreachable) {
 		t.Errorf("everything was taken: %v", last)
 	}
 }

@@ -183,19 +183,18 @@ func (c *loginCluster) checkTokenIsNoNode(user string, password sasl.Secret) {
 		c.T.Fatalf("a token: %+v, %v", token, err)
 	}
 	withToken := sasl.ScramClient{Scram: sasl.SHA512, User: token.TokenID, Password: sasl.Secret(base64.StdEncoding.EncodeToString(token.HMAC)), Extension: sasl.TokenExtension}
-	greeting := []byte{byte(member.PeerKey >> 8), byte(member.PeerKey & 0xff)}
 	for i, test := range []struct {
 		login    sasl.ScramClient
 		address  string
-		greeting []byte
+		greet    bool
 		admitted bool
 	}{
-		{sasl.ScramClient{Scram: sasl.SHA512, User: user, Password: password}, c.inner[0], greeting, true},
-		{withToken, c.inner[0], nil, true},
-		{withToken, c.inner[0], greeting, false},
-		{withToken, c.At.Controllers[0], nil, false},
+		{sasl.ScramClient{Scram: sasl.SHA512, User: user, Password: password}, c.inner[0], true, true},
+		{withToken, c.inner[0], false, true},
+		{withToken, c.inner[0], true, false},
+		{withToken, c.At.Controllers[0], false, false},
 	} {
-		d := peer.Dialer{Greeting: test.greeting, Login: func(context.Context, string) (sasl.Client, error) { return &test.login, nil }}
+		d := peer.Dialer{Greet: test.greet, Login: func(context.Context, string) (sasl.Client, error) { return &test.login, nil }}
 		conn, err := d.Dial(c.T.Context(), test.address, wait.Limit, nil)
 		if (err == nil) != test.admitted {
 			c.T.Errorf("row %d: %v", i, err)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/share"
@@ -31,9 +32,8 @@ type Options struct {
 	Now    func() int64 // ms on a monotonic clock
 	Wall   func() int64 // ms since 1970
 	Log    *slog.Logger
-	// Send sends a request to another node. onResponse gets the response, or nil after a failure.
-	// If the node is unknown, Send returns false and does not call onResponse.
-	Send func(node int32, frame []byte, onResponse func(response []byte)) bool
+	// Call sends a request to another node.
+	Call nodecall.Func
 	// CreateTopic creates a topic that accepts dead letters. done runs when this node has it.
 	CreateTopic func(name string, done func(error))
 }

@@ -1,10 +1,10 @@
 package deadletter
 
 import (
-	"encoding/binary"
 	"errors"
 	"time"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -30,9 +30,8 @@ func (w *Writer) produce(topic *replica.Topic, index int32, batch record.Batch) 
 		return asRefusal(w.appendHere(p, batch))
 	}
 	result := make(chan error, 1)
-	if !w.o.Send(leader, produceFrame(topic.Name, index, batch), func(response []byte) { result <- produceError(response, topic.Name) }) {
-		return wire.LeaderNotAvailable
-	}
+	body := nodecall.ProduceBody(topic.Name, index, batch, produceTimeout)
+	w.o.Call(leader, nodecall.Produce, body, func(response []byte, err error) { result <- produceError(response, err, topic.Name) })
 	return w.await(result)
 }
 
@@ -61,27 +60,12 @@ func (w *Writer) appendHere(p *replica.Partition, batch record.Batch) error {
 	}
 }
 
-// produceFrame returns a Produce request of version 7, the first one that may carry zstd.
-func produceFrame(topic string, index int32, batch record.Batch) []byte {
-	order := binary.BigEndian
-	b := order.AppendUint16(make([]byte, 0, 64+len(topic)+len(batch)), uint16(wire.KeyProduce))
-	b = order.AppendUint16(b, 7)
-	b = append(b, 0, 0, 0, 0, 255, 255, 255, 255, 255, 255) // correlation ID, no client ID, no transactional ID, acks=all
-	b = order.AppendUint32(b, uint32(produceTimeout.Milliseconds()))
-	b = order.AppendUint32(b, 1) // topics
-	b = append(order.AppendUint16(b, uint16(len(topic))), topic...)
-	b = order.AppendUint32(b, 1) // partitions
-	b = order.AppendUint32(b, uint32(index))
-	return append(order.AppendUint32(b, uint32(len(batch))), batch...)
-}
-
-// produceError returns the error in the response to a produceFrame.
-func produceError(response []byte, topic string) error {
-	at := 4 + 4 + 2 + len(topic) + 4 + 4 // correlation ID, topics, name, partitions, index
-	if len(response) < at+2 {
-		return wire.NetworkException
+// produceError returns the error of a Produce request to another node.
+func produceError(response []byte, err error, topic string) error {
+	if errors.Is(err, nodecall.ErrUnknownNode) {
+		return wire.LeaderNotAvailable
 	}
-	if code := wire.Code(binary.BigEndian.Uint16(response[at:])); code != wire.None {
+	if code := nodecall.ProduceCode(response, topic); code != wire.None {
 		return asRefusal(code)
 	}
 	return nil

@@ -96,7 +96,7 @@ func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 		return false, nil
 	}
 	s.applied = true
-	request := &controllerRequest{Admit: &self, Replaces: replaces, Incarnation: m.o.Incarnation, Level: m.neededLevel()}
+	request := &controllerRequest{Admit: &self, details: details{Replaces: replaces, Incarnation: m.o.Incarnation, Level: m.neededLevel()}}
 	result := make(chan *controllerResponse, 1)
 	askOver(via, request.encode(), func(a *controllerResponse) { result <- a })
 	a, err := await(m.start, result, time.After(AskFor))
@@ -137,7 +137,7 @@ func (m *Member) keepInTouch(lost bool) {
 	if !ok || !moved && m.quorum.Leader() != quorum.NoLeader {
 		return
 	}
-	request := &controllerRequest{Admit: &self, Incarnation: m.o.Incarnation, Cluster: im.ClusterID(), Epoch: max(m.start.epoch.Load(), 0)}
+	request := &controllerRequest{Admit: &self, details: details{Incarnation: m.o.Incarnation, Cluster: im.ClusterID(), Epoch: max(m.start.epoch.Load(), 0)}}
 	message := request.encode()
 	m.Client.askControllerOnce(request, m.onAnnounced)
 	for _, l := range m.locator.search.links {

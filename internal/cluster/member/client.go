@@ -217,5 +217,5 @@ func (c *Client) ChangeRemote(change *meta.RemoteChange, done func(error)) {
 // ReportDirectories tells the controller in which directories replicas of this broker are. done is
 // called when this node has the decision, or when no controller was found in time.
 func (c *Client) ReportDirectories(found []meta.Found, done func()) {
-	c.askController(&controllerRequest{Found: found, From: c.id}, func(*controllerResponse) { done() })
+	c.askController(&controllerRequest{Found: found, details: details{From: c.id}}, func(*controllerResponse) { done() })
 }

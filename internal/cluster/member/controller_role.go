@@ -59,7 +59,7 @@ func (r *controllerRole) register() error {
 
 func (r *controllerRole) request(epoch int64) *controllerRequest {
 	self := &meta.Controller{ID: r.id, Epoch: epoch, Incarnation: r.o.Incarnation, Level: meta.NewestLevel}
-	return &controllerRequest{Controller: self, Cluster: r.o.Metadata.ClusterID()}
+	return &controllerRequest{Controller: self, details: details{Cluster: r.o.Metadata.ClusterID()}}
 }
 
 // tick asks whether an observer is still registered. A removed node gets no more metadata, so its

@@ -57,7 +57,7 @@ func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 	if br.paused.Load() {
 		return // without heartbeats, the broker loses its leaderships
 	}
-	request := &controllerRequest{Cluster: br.o.Metadata.ClusterID(), Heartbeat: &meta.Heartbeat{
+	request := &controllerRequest{details: details{Cluster: br.o.Metadata.ClusterID()}, Heartbeat: &meta.Heartbeat{
 		Broker: br.id, Epoch: br.start.epoch.Load(), Offset: br.image().Index(), WantShutdown: br.leaving.Load(),
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
 	}}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -15,13 +16,9 @@ import (
 
 // Brokers exchange records, markers of transactions and reports over their controller listeners. A
 // broker may instead register one of its listeners for clients for that (meta.Broker.InterBroker). The
-// other brokers then log in there like clients, and send a frame with only PeerKey. After the empty
+// other brokers then log in there like clients, and send nodecall.Greeting. After the empty
 // response the connection takes the requests of nodes, and can become a stream. Raft messages,
 // heartbeats and requests for the controller always use the controller listener.
-
-// PeerKey marks the frame with which a broker identifies itself on a listener for clients. A response
-// that is not empty is the text of a refusal. Package broker reads it.
-const PeerKey int16 = 0x7265
 
 // interBroker returns the listener that this broker registers for other brokers, or "".
 func (n *local) interBroker(im *meta.Image) (string, error) {
@@ -96,9 +93,8 @@ func (ls *Links) connectBrokers(im *meta.Image, self int32, dialer func(listener
 		l, address := old[b.ID], net.JoinHostPort(e.Host, strconv.Itoa(e.Port))
 		if l == nil || l.address != address || l.listener != e.Name {
 			d := dialer(e.Name)
-			d.Greeting = keyed(PeerKey, nil)
-			l = newLinks(address, &d)
-			l.listener = e.Name
+			d.Greet = true
+			l = newLinks(address, e.Name, &d, nil)
 		}
 		if all == nil {
 			all = map[int32]*nodeLinks{}
@@ -129,7 +125,7 @@ func (ls *Links) toBroker(id int32) *nodeLinks {
 // TakeStream turns the connection of a broker into a replication stream, if the frame asks for that.
 // Otherwise it returns false and leaves the reply alone.
 func (m *Member) TakeStream(c *netio.Conn, r *netio.Reply) bool {
-	if keyOf(r.Frame) != streamKey {
+	if nodecall.KeyOf(r.Frame) != nodecall.KeyStream {
 		return false
 	}
 	r.Discard()
@@ -137,5 +133,7 @@ func (m *Member) TakeStream(c *netio.Conn, r *netio.Reply) bool {
 	return true
 }
 
-// IsPeerGreeting reports whether a frame is the one with PeerKey.
-func IsPeerGreeting(frame []byte) bool { return len(frame) == 2 && keyOf(frame) == PeerKey }
+// IsPeerGreeting reports whether a frame is nodecall.Greeting.
+func IsPeerGreeting(frame []byte) bool {
+	return len(frame) == 2 && nodecall.KeyOf(frame) == nodecall.KeyGreeting
+}

@@ -2,14 +2,12 @@ package member
 
 import (
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
@@ -30,22 +28,11 @@ func Introduce(ctx context.Context, d *peer.Dialer, address string, timeout time
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
 	defer stop()
-	question := keyed(askKey, []byte(`{"Who":true}`))
-	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(question))), question...)); err != nil {
+	response, err := nodecall.Exchange(conn, nodecall.Controller, []byte(`{"Who":true}`), maxIntroduction)
+	if err != nil {
 		return nil, err
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return nil, err
-	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n > maxIntroduction {
-		return nil, fmt.Errorf("a response of %d bytes, and at most %d are read", n, maxIntroduction)
-	}
-	response, a := make([]byte, n), new(controllerResponse)
-	if _, err := io.ReadFull(conn, response); err != nil {
-		return nil, err
-	}
+	a := new(controllerResponse)
 	if err := json.Unmarshal(response, a); err != nil {
 		return nil, err
 	}

@@ -2,16 +2,14 @@ package member
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 )
 
@@ -26,49 +24,59 @@ type Links struct {
 	closing sync.WaitGroup // of replaced elements of brokers
 }
 
-// nodeLinks are the connections to one other node. Raft has its own, so that requests do not delay
-// its messages. Responses come in the order of the requests. So requests for transactions and for
-// share groups, whose responses may wait for replicas, have connections of their own.
+// nodeLinks are the connections to one other node, one for each lane.
 type nodeLinks struct {
-	address            string
-	listener           string // name of a listener for clients; "" for the controller listener
-	dialer             *peer.Dialer
-	raft               *peer.Link // nil at a listener for clients
-	ask                *peer.Link
-	markers, questions *peer.Link
-	shares             *peer.Link
-	reports            lazyLink
-	schemas            [schemaLinks]lazyLink
+	address  string
+	listener string // name of a listener for clients; "" for the controller listener
+	dialer   *peer.Dialer
+	raft     *peer.Link // It is nil at a listener for clients.
+	ask      *peer.Link // This is the link of nodecall.LaneControl.
+
+	mu     sync.Mutex
+	lanes  [nodecall.Lanes]*peer.Link // A lazy lane is nil before its first use.
+	closed bool
 }
 
-// respondWithin is the time in which a node responds to requests of the transaction coordinator. It
-// is longer than the waits for replicas there. After that they are repeated, to another node if the
-// partitions have a new leader.
+// respondWithin is the time in which a node responds on the lanes after nodecall.LaneControl. It is
+// longer than the waits for replicas there. After that the requests are repeated, to another node if
+// the partitions have a new leader.
 const respondWithin = 15 * time.Second
 
-// newLinks opens all connections but that for Raft.
-func newLinks(address string, dialer *peer.Dialer) *nodeLinks {
-	l := &nodeLinks{address: address, dialer: dialer, ask: peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer})}
-	l.markers, l.questions, l.shares = peer.Open(l.patient()), peer.Open(l.patient()), peer.Open(l.patient())
+// newLinks opens the lanes that are not lazy. refused is peer.LinkOptions.Refused of the lane for Raft.
+// A listener for clients has no such lane.
+func newLinks(address, listener string, dialer *peer.Dialer, refused func()) *nodeLinks {
+	l := &nodeLinks{address: address, listener: listener, dialer: dialer}
+	if listener == "" {
+		l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer, Refused: refused})
+		l.lanes[nodecall.LaneRaft] = l.raft
+	}
+	l.ask = peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer})
+	l.lanes[nodecall.LaneControl] = l.ask
+	for lane := nodecall.LaneControl + 1; !lane.Lazy(); lane++ {
+		l.lane(lane)
+	}
 	return l
 }
 
-// patient returns the options of a link whose responses may wait for replicas.
-func (l *nodeLinks) patient() peer.LinkOptions {
-	return peer.LinkOptions{Address: l.address, Dialer: *l.dialer, ResponseTimeout: respondWithin}
+// lane returns the link of a lane, and opens it if necessary. It may return nil after close.
+func (l *nodeLinks) lane(lane nodecall.Lane) *peer.Link {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lanes[lane] == nil && !l.closed {
+		l.lanes[lane] = peer.Open(peer.LinkOptions{Address: l.address, Dialer: *l.dialer, ResponseTimeout: respondWithin})
+	}
+	return l.lanes[lane]
 }
 
 func (l *nodeLinks) close() {
-	if l.raft != nil {
-		l.raft.Close()
-	}
-	l.ask.Close()
-	l.markers.Close()
-	l.questions.Close()
-	l.shares.Close()
-	l.reports.close()
-	for i := range l.schemas {
-		l.schemas[i].close()
+	l.mu.Lock()
+	l.closed = true
+	lanes := l.lanes
+	l.mu.Unlock()
+	for _, link := range lanes {
+		if link != nil {
+			link.Close()
+		}
 	}
 }
 
@@ -81,8 +89,7 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 			all[id] = l
 			continue
 		}
-		all[id] = newLinks(address, ls.dialer)
-		all[id].raft = peer.Open(peer.LinkOptions{Address: address, Dialer: *ls.dialer, Refused: func() { ls.died(id) }})
+		all[id] = newLinks(address, "", ls.dialer, func() { ls.died(id) })
 	}
 	ls.all.Store(&all)
 	for id, l := range old {
@@ -108,83 +115,39 @@ func (ls *Links) closeBrokers() {
 	ls.closing.Wait()
 }
 
-// These keys mark the frames that only nodes send to each other. Kafka has no APIs with such
-// numbers.
-const (
-	raftKey   int16 = 0x7261
-	askKey    int16 = 0x7262
-	streamKey int16 = 0x7263
-	// ForwardedKey marks the request of a client that another node has sent to this one, with the
-	// identity of the client. Package broker reads it. Clusters of level 1 do not know it.
-	ForwardedKey int16 = 0x7264
-)
-
 // Send sends a Raft message, which may be lost. It implements quorum.Transport.
 func (ls *Links) Send(to int32, message []byte) {
 	if l := ls.to(to); l != nil {
-		l.raft.Send(keyed(raftKey, message))
+		l.raft.Send(nodecall.Raft.Frame(message))
 	}
 }
-
-func keyed(key int16, message []byte) []byte {
-	return append([]byte{byte(key >> 8), byte(key)}, message...)
-}
-
-var errNoMember = errors.New("it is not a member of the metadata quorum")
 
 // dialStream connects to another broker and turns the connection into a stream. It is
 // replicationOptions.Dial.
 func (ls *Links) dialStream(broker int32) (net.Conn, error) {
 	l := ls.toBroker(broker)
 	if l == nil {
-		return nil, fmt.Errorf("broker %d: %w", broker, errNoMember)
+		return nil, fmt.Errorf("broker %d: %w", broker, nodecall.ErrUnknownNode)
 	}
 	return askForStream(l.address, l.dialer)
 }
 
-// Ask sends a client's request to another broker. onResponse gets the response, or nil after an
-// error. It reports false, and does not call onResponse, if the broker is unknown.
-func (ls *Links) Ask(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.toBroker(broker)
-	return l != nil && ask(l.ask, frame, onResponse)
-}
-
-// SendMarkers is Ask for markers of transactions.
-func (ls *Links) SendMarkers(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.toBroker(broker)
-	return l != nil && ask(l.markers, frame, onResponse)
-}
-
-// AskCoordinator is Ask for questions to the transaction coordinator on another node.
-func (ls *Links) AskCoordinator(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.toBroker(broker)
-	return l != nil && ask(l.questions, frame, onResponse)
-}
-
-// AskForShares is Ask for requests to the share coordinator on another node, and for dead letters.
-func (ls *Links) AskForShares(broker int32, frame []byte, onResponse func(response []byte)) bool {
-	l := ls.toBroker(broker)
-	return l != nil && ask(l.shares, frame, onResponse)
-}
-
-// schemaLinks is the number of connections between which the schema registry chooses.
-const schemaLinks = 5
-
-// AskForSchemas sends a request of the schema registry to another broker, over one of its connections.
-// done is that of peer.Link.Ask. The first request opens the connection and gets peer.ErrUnreachable.
-func (ls *Links) AskForSchemas(broker int32, connection int, frame []byte, done func(response []byte, err error)) {
-	if l := ls.toBroker(broker); l != nil {
-		if link := l.schemas[connection].open(l.patient()); link != nil {
-			link.Ask(frame, done)
-			return
-		}
+// Call sends a request to another node. It is a nodecall.Func.
+func (ls *Links) Call(node int32, api nodecall.API, body []byte, done func(response []byte, err error)) {
+	l := ls.toBroker(node)
+	if api.Bare {
+		l = ls.to(node)
 	}
-	done(nil, peer.ErrUnreachable)
-}
-
-func ask(l *peer.Link, frame []byte, onResponse func(response []byte)) bool {
-	l.Ask(frame, func(response []byte, _ error) { onResponse(response) })
-	return true
+	if l == nil {
+		done(nil, nodecall.ErrUnknownNode)
+		return
+	}
+	link := l.lane(api.Lane)
+	if link == nil {
+		done(nil, nodecall.ErrUnreachable)
+		return
+	}
+	link.Call(api, body, done)
 }
 
 // streamTimeout limits the time in which another broker turns a connection into a stream.
@@ -199,18 +162,9 @@ func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	ask := binary.BigEndian.AppendUint32(nil, 2)
-	ask = binary.BigEndian.AppendUint16(ask, uint16(streamKey))
-	var response [len(streamTaken)]byte
 	err = conn.SetDeadline(time.Now().Add(streamTimeout))
 	if err == nil {
-		_, err = conn.Write(ask)
-	}
-	if err == nil {
-		_, err = io.ReadFull(conn, response[:])
-	}
-	if err == nil && response != streamTaken {
-		err = fmt.Errorf("unexpected response to a request for a stream: %x", response)
+		_, err = nodecall.Exchange(conn, nodecall.Stream, nil, 0)
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})

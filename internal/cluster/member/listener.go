@@ -8,19 +8,15 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
 
 // controllerListener handles the connections from other nodes. They begin with a login if the
-// listener has SASL (Options.Admit). Each frame begins with a key of 2 bytes, big-endian:
-//
-//	raftKey    a Raft message; there is no response
-//	askKey     a controllerRequest as JSON; the response is a controllerResponse
-//	streamKey  the connection becomes a replication stream, after an empty response
-//	others     a client's request, forwarded to this node as the leader of the quorum, or a request
-//	           that another node sends for itself
+// listener has SASL (Options.Admit). Package nodecall has the table of their requests. A frame
+// with any other key is the request of a client, which another node has forwarded to this one.
 type controllerListener struct{ m *Member }
 
 // Opened is called by netio for a new connection.
@@ -28,23 +24,23 @@ func (l controllerListener) Opened(c *netio.Conn) { l.m.o.Clients.Opened(c) }
 
 // Frame handles one frame of another node.
 func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
-	key, open := keyOf(r.Frame), l.m.quorumOpen.Load()
+	key, open := nodecall.KeyOf(r.Frame), l.m.quorumOpen.Load()
 	// The response to ApiVersions needs an image of the cluster, also before a login.
 	if admit := l.m.o.Admit; admit != nil && (open || key != wire.KeyApiVersions) && !admit(c, r) {
 		return
 	}
-	if !open && key != askKey {
+	if !open && key != nodecall.KeyController {
 		r.Abort(errNoQuorum)
 		return
 	}
 	switch key {
-	case raftKey:
+	case nodecall.KeyRaft:
 		if err := l.m.quorum.Receive(bytes.Clone(r.Frame[2:])); err != nil {
 			r.Abort(err)
 			return
 		}
 		r.Discard()
-	case askKey:
+	case nodecall.KeyController:
 		a := new(controllerRequest)
 		if err := json.Unmarshal(r.Frame[2:], a); err != nil {
 			r.Abort(fmt.Errorf("a request of another node cannot be decoded: %w", err))
@@ -59,7 +55,7 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 			r.Buf = append(r.Buf, b...)
 			r.Send()
 		})
-	case streamKey:
+	case nodecall.KeyStream:
 		if less := l.m.o.LessProtected; less != nil && less() {
 			r.Abort(ErrLessProtected)
 			return
@@ -100,14 +96,6 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 
 // Closed is called by netio when a connection has closed.
 func (l controllerListener) Closed(c *netio.Conn, err error) { l.m.o.Clients.Closed(c, err) }
-
-// keyOf returns the key of a frame, or -1 if the frame is too short.
-func keyOf(frame []byte) int16 {
-	if len(frame) < 2 {
-		return -1
-	}
-	return int16(frame[0])<<8 | int16(frame[1])
-}
 
 // expectedErrors returns netio.Options.Expected for the controller listener.
 //

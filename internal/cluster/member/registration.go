@@ -34,7 +34,7 @@ func (br *Broker) register() error {
 		return err
 	}
 	if found := br.movedReplicas(br.image()); found != nil {
-		b, err := br.client.askDuringStart(br.start, &controllerRequest{Found: found, From: br.id}, nil)
+		b, err := br.client.askDuringStart(br.start, &controllerRequest{Found: found, details: details{From: br.id}}, nil)
 		if err != nil {
 			return err
 		}
@@ -159,7 +159,8 @@ func (br *Broker) reportDefaults() {
 	}
 	r := &meta.Registration{ClusterID: im.ClusterID(), Broker: *self, Level: meta.NewestLevel, KnowsDefaults: true}
 	r.Broker.Defaults = br.defaults()
-	br.client.askControllerOnce(&controllerRequest{Register: r, Epoch: self.Epoch}, func(*controllerResponse) {}) // the next call checks the result
+	// The next call checks the result.
+	br.client.askControllerOnce(&controllerRequest{Register: r, details: details{Epoch: self.Epoch}}, func(*controllerResponse) {})
 }
 
 // hostForOthers returns the host of a listener without an advertised address. That is the host on

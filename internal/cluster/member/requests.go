@@ -3,15 +3,18 @@ package member
 import (
 	"encoding/json"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
 )
 
-// controllerRequest is a request from a broker to the controller, with one field set. Each request
-// may be repeated when its response is lost. The nodes exchange it as JSON, so the names of the
-// fields must stay.
+// controllerRequest is a request to the controller. At most one field outside details is set, and
+// names the operation. A request without an operation asks for the index of the newest decision.
+//
+// Each request may be repeated when its response is lost. The nodes exchange it as JSON, so the names
+// of the fields must stay.
 type controllerRequest struct {
 	Register  *meta.Registration `json:",omitempty"`
 	Heartbeat *meta.Heartbeat    `json:",omitempty"`
@@ -36,13 +39,28 @@ type controllerRequest struct {
 	// Found has the replicas on the broker From that lie in another log directory than the image
 	// says.
 	Found []meta.Found `json:",omitempty"`
-	From  int32        `json:",omitempty"`
 	// Cordons has the cordoned log directories of a broker. Nodes know it from level 6 on.
 	Cordons *meta.CordonReport `json:",omitempty"`
 	// Endpoints has the changed listeners of a running broker. Nodes know it from level 6 on.
 	Endpoints *meta.EndpointChange `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
+	// Join is a member that becomes a voter when its log is complete.
+	Join *meta.Node `json:",omitempty"`
+	// FirstUsers become the users of a cluster that has never had any. Nodes of release 0.1.0 do
+	// not know this request. It is sent at level 2 of the cluster.
+	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
+	// A request with Who asks a node for its identity. It gets a response even before there is a
+	// quorum.
+	Who bool `json:",omitempty"`
+
+	details
+}
+
+// details has the further arguments of some operations. JSON has them beside the operation.
+type details struct {
+	// From is the broker that sends Found.
+	From int32 `json:",omitempty"`
 	// Incarnation and Cluster identify the sender of Admit, and Cluster also that of Heartbeat and
 	// Controller. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
@@ -53,16 +71,8 @@ type controllerRequest struct {
 	Level int16 `json:",omitempty"`
 	// Replaces allows Admit to replace a voter with the same node ID, whose directory is lost.
 	Replaces bool `json:",omitempty"`
-	// Join is a member that becomes a voter when its log is complete.
-	Join *meta.Node `json:",omitempty"`
 	// IfNamed limits Join to a node that the settings of the controller name.
 	IfNamed bool `json:",omitempty"`
-	// FirstUsers become the users of a cluster that has never had any. Nodes of release 0.1.0 do
-	// not know this request. It is sent at level 2 of the cluster.
-	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
-	// A request with Who asks a node for its identity. It gets a response even before there is a
-	// quorum.
-	Who bool `json:",omitempty"`
 }
 
 // grant identifies the broker that asks for producer IDs.
@@ -106,7 +116,7 @@ func (a *controllerRequest) encode() []byte {
 // askOver sends an encoded controllerRequest to another node. Without a valid response done gets
 // NOT_CONTROLLER, and the result is unknown.
 func askOver(l *peer.Link, message []byte, done func(*controllerResponse)) {
-	l.Ask(keyed(askKey, message), func(response []byte, err error) {
+	l.Call(nodecall.Controller, message, func(response []byte, err error) {
 		b := new(controllerResponse)
 		if err == nil {
 			err = json.Unmarshal(response, b)

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/schemas/format"
 	"github.com/millrace/millrace/internal/schemas/types"
@@ -129,18 +130,18 @@ func TestAStoredSchemaIsRegisteredDuringLongChecks(t *testing.T) {
 // Responses on a connection come in the order of the requests.
 func TestOnlyNewSchemasAreForwardedWithTheChecks(t *testing.T) {
 	r, state, _ := withStored(t)
-	var connections []int
-	r.o.Ask = func(_ int32, connection int, frame []byte, done func([]byte, error)) {
-		connections = append(connections, connection)
+	var connections []nodecall.Lane
+	r.o.Call = func(_ int32, api nodecall.API, body []byte, done func([]byte, error)) {
+		connections = append(connections, api.Lane)
 		var m message
-		_ = json.Unmarshal(frame[10:], &m) // an error leaves no request
+		_ = json.Unmarshal(body, &m) // an error leaves no request
 		o, err := r.decideInTurn(t.Context(), state, m.Caller, m.Request)
 		if errors.Is(err, schemas.ErrNotQuick) {
 			o.Status = statusNotQuick
 		}
-		done(append(binary.BigEndian.AppendUint16(make([]byte, 4), uint16(o.Status)), o.Body...), nil)
+		done(append(binary.BigEndian.AppendUint16(nil, uint16(o.Status)), o.Body...), nil)
 	}
-	for text, want := range map[string][]int{`{"type": "int"}`: {lookUpConnection}, `"double"`: {lookUpConnection, changeConnection}} {
+	for text, want := range map[string][]nodecall.Lane{`{"type": "int"}`: {nodecall.LaneSchemaLookUp}, `"double"`: {nodecall.LaneSchemaLookUp, nodecall.LaneSchemaChange}} {
 		connections = nil
 		if got, err := r.forward(t.Context(), 2, acl.Caller{}, registration("s", text)); got.Status != http.StatusOK || !slices.Equal(connections, want) {
 			t.Errorf("%s on the connections %v: %d %s, %v", text, connections, got.Status, got.Body, err)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
@@ -18,12 +18,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Key marks the requests that the registries of two nodes exchange, from meta.SchemaLevel on. They
-// have Kafka's framing and the header of version 1. Only the controller listener serves them.
+// The registries of two nodes exchange nodecall.Schemas. Only listeners for nodes serve it.
 //
 //	request:   | message as JSON |
 //	response:  | HTTP status 2 | body |
-const Key = 32010
 
 const (
 	statusRetry     = 0 // the request has had no effect, or may be repeated; the body has the reason
@@ -31,28 +29,20 @@ const (
 	statusConfirmed = http.StatusNoContent
 )
 
-// Responses come in the order of the requests. So each kind of request has a connection of its own,
-// and waits only for its like.
-const (
-	confirmConnection = iota
-	groupConnection
-	getConnection
-	lookUpConnection
-	changeConnection
-)
-
-func connectionOf(q *schemas.Request) int {
+// laneOf returns the lane of a request. Responses come in the order of the requests, so each kind of
+// request has a lane of its own.
+func laneOf(q *schemas.Request) nodecall.Lane {
 	if q.Quick {
-		return lookUpConnection
+		return nodecall.LaneSchemaLookUp
 	}
 	switch q.Op {
 	case schemas.GetByID, schemas.GetByGUID:
-		return getConnection
+		return nodecall.LaneSchemaGet
 	case schemas.Register, schemas.LookUp, schemas.Check, schemas.DeleteSubject, schemas.DeleteVersion,
 		schemas.SetConfig, schemas.DeleteConfig, schemas.SetMode, schemas.DeleteMode:
-		return changeConnection
+		return nodecall.LaneSchemaChange
 	}
-	return lookUpConnection
+	return nodecall.LaneSchemaLookUp
 }
 
 // message is a request to another node, with Request, Confirm or Group set. The names of the fields
@@ -80,22 +70,20 @@ const watchEvery = 50 * time.Millisecond
 
 // ask sends a message and waits for its response while needed returns true. Its errors are a retry
 // and errUnanswered.
-func (r *Registry) ask(ctx context.Context, node int32, connection int, m *message, needed func() bool) (schemas.Response, error) {
+func (r *Registry) ask(ctx context.Context, node int32, lane nodecall.Lane, m *message, needed func() bool) (schemas.Response, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		m.Within = time.Until(deadline)
 	}
 	body, _ := json.Marshal(m) // a message has a form in JSON
-	frame := binary.BigEndian.AppendUint16(nil, Key)
-	frame = append(append(frame, 0, 0, 0, 0, 0, 0, 0xff, 0xff), body...) // version 0, correlation ID 0, no client ID
 	type result struct {
-		frame []byte
-		err   error
+		body []byte
+		err  error
 	}
 	results := make(chan result, 1)
-	r.o.Ask(node, connection, frame, func(frame []byte, err error) { results <- result{frame, err} })
+	r.o.Call(node, nodecall.Schemas(lane), body, func(response []byte, err error) { results <- result{response, err} })
 	watch := time.NewTicker(watchEvery)
 	defer watch.Stop()
-	const header = 4 + 2 // the correlation ID and the status
+	const header = 2 // the status
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,13 +93,13 @@ func (r *Registry) ask(ctx context.Context, node int32, connection int, m *messa
 				return schemas.Response{}, fmt.Errorf("%w from node %d", errUnanswered, node)
 			}
 		case a := <-results:
-			if errors.Is(a.err, peer.ErrUnreachable) {
+			if errors.Is(a.err, nodecall.ErrUnreachable) || errors.Is(a.err, nodecall.ErrUnknownNode) {
 				return schemas.Response{}, retryf("node %d cannot be reached", node)
 			}
-			if a.err != nil || len(a.frame) < header {
+			if a.err != nil || len(a.body) < header {
 				return schemas.Response{}, fmt.Errorf("%w from node %d", errUnanswered, node)
 			}
-			response := schemas.Response{Status: int(binary.BigEndian.Uint16(a.frame[header-2:])), Body: a.frame[header:]}
+			response := schemas.Response{Status: int(binary.BigEndian.Uint16(a.body)), Body: a.body[header:]}
 			if response.Status == statusRetry {
 				return schemas.Response{}, retry(response.Body)
 			}
@@ -130,7 +118,7 @@ func (r *Registry) forward(ctx context.Context, leader int32, who acl.Caller, q 
 			return response, err
 		}
 	}
-	response, err := r.ask(ctx, leader, connectionOf(q), &message{Request: q, Caller: who}, func() bool {
+	response, err := r.ask(ctx, leader, laneOf(q), &message{Request: q, Caller: who}, func() bool {
 		// A leader that hands over its role still responds.
 		b := r.o.Image().Broker(leader)
 		return b != nil && !b.Fenced
@@ -149,7 +137,7 @@ func (r *Registry) confirm(ctx context.Context, own leadership) error {
 	results := make(chan error, len(nodes))
 	for _, node := range nodes {
 		go func() {
-			_, err := r.ask(ctx, node, confirmConnection, &message{Confirm: &own}, func() bool {
+			_, err := r.ask(ctx, node, nodecall.LaneSchemaConfirm, &message{Confirm: &own}, func() bool {
 				now, _ := r.successors(own)
 				return slices.Contains(now, node)
 			})

@@ -25,6 +25,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/schemas/types"
 	"github.com/millrace/millrace/internal/security/acl"
@@ -56,8 +57,8 @@ type Options struct {
 	// MaxBytes limits the memory of the state. The cache of parsed schemas has an eighth of that.
 	MaxBytes int
 
-	// Ask sends a frame to another node over one of several connections, and calls done once.
-	Ask func(node int32, connection int, frame []byte, done func(response []byte, err error))
+	// Call sends a request to another node.
+	Call nodecall.Func
 	// CreateTopic creates _schemas. CatchUp waits until this node has the controller's newest image.
 	CreateTopic, CatchUp func(done func(error))
 	// GroupMembers counts the members of a classic group that this node coordinates.

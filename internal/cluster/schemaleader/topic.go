@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/meta"
 )
@@ -58,7 +59,7 @@ func (r *Registry) checkNoOtherRegistry(ctx context.Context) error {
 	case r.o.NodeID:
 		return r.checkGroupIsEmpty(ctx)
 	default:
-		response, err = r.ask(ctx, node, groupConnection, &message{Group: true}, func() bool { return coordinator() == node })
+		response, err = r.ask(ctx, node, nodecall.LaneSchemaGroup, &message{Group: true}, func() bool { return coordinator() == node })
 	}
 	if err != nil {
 		return retryf("node %d has not confirmed that the group schema-registry is empty: %v", node, err)

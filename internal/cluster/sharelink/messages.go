@@ -1,9 +1,9 @@
 package sharelink
 
 import (
-	"encoding/binary"
 	"errors"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
 )
@@ -53,13 +53,14 @@ func eachPartition[T ~topic[P], P any](topics []T, f func(wire.UUID, P)) {
 	}
 }
 
-// requestFrame returns a request to another node. A connection matches responses by their order,
-// so the correlation ID is always 0.
-func requestFrame(op share.Op, group string, calls []*Call) []byte {
-	version := versionOf(op)
-	b := binary.BigEndian.AppendUint16(make([]byte, 0, 128+len(group)), uint16(wire.KeyInitializeShareGroupState)+uint16(op))
-	b = binary.BigEndian.AppendUint16(b, uint16(version))
-	b = append(b, 0, 0, 0, 0, 255, 255, 0) // correlation ID, no client ID, no tags
+// apiOf returns the request with which nodes send an operation.
+func apiOf(op share.Op) nodecall.API {
+	return nodecall.ShareState(wire.KeyInitializeShareGroupState+int16(op), versionOf(op))
+}
+
+// requestBody returns a request to another node.
+func requestBody(op share.Op, group string, calls []*Call) []byte {
+	version, b := versionOf(op), make([]byte, 0, 128+len(group))
 	switch op {
 	case share.OpInitialize:
 		type partition = wire.InitializeShareGroupStateRequestPartition
@@ -207,9 +208,8 @@ func AppendResponse(dst []byte, op share.Op, version int16, calls []*Call) []byt
 
 // readResponse sets the results of the calls. response has its header, and is nil after a failure.
 // A call without a result gets COORDINATOR_NOT_AVAILABLE.
-func readResponse(op share.Op, response []byte, calls []*Call) {
-	const header = 4 + 1 // correlation ID, no tags
-	version, body := versionOf(op), response[min(header, len(response)):]
+func readResponse(op share.Op, body []byte, calls []*Call) {
+	version := versionOf(op)
 	set := func(topic wire.UUID, index int32, code wire.Code, message wire.NullString, result share.State) {
 		if len(calls) > 0 && calls[0].TopicPartition == (share.TopicPartition{Topic: topic, Index: index}) {
 			calls[0].Result, calls[0].Code, calls[0].Message = result, code, message.Value

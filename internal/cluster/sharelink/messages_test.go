@@ -21,7 +21,7 @@ func TestEachRequestAndResponseReachesTheOtherNode(t *testing.T) {
 		for i, topic := range []byte{1, 1, 2, 1} {
 			sent = append(sent, &Call{TopicPartition: share.TopicPartition{Topic: wire.UUID{topic}, Index: int32(i)}, Arg: c.arg})
 		}
-		header, body, err := wire.DecodeHeader(requestFrame(op, "g", sent))
+		header, body, err := wire.DecodeHeader(apiOf(op).Frame(requestBody(op, "g", sent)))
 		if err != nil || OpOf(header.Key) != op {
 			t.Fatalf("op %d: %+v, %v", op, header, err)
 		}
@@ -33,7 +33,7 @@ func TestEachRequestAndResponseReachesTheOtherNode(t *testing.T) {
 			call.Result = c.result
 		}
 		received[2].Code, received[2].Message = wire.FencedStateEpoch, "why"
-		response := AppendResponse(wire.AppendResponseHeader(nil, header.Key, header.Version, 0), op, header.Version, received)
+		response := AppendResponse(nil, op, header.Version, received)
 		if readResponse(op, response, sent); !reflect.DeepEqual(sent, received) {
 			t.Errorf("op %d: the results are %+v", op, sent)
 		}

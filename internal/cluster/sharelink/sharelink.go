@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -25,9 +26,8 @@ type Options struct {
 	Log    *slog.Logger
 	// Stopping reports that the node shuts down. No request is repeated then.
 	Stopping func() bool
-	// Send sends a request to another node. onResponse gets the response, or nil after a failure.
-	// If the node is unknown, Send returns false and does not call onResponse.
-	Send func(node int32, frame []byte, onResponse func(response []byte)) bool
+	// Call sends a request to another node.
+	Call nodecall.Func
 	// CreateTopic creates __share_group_state. done runs when this node has it, or after a failure.
 	CreateTopic func(done func(error))
 }
@@ -120,13 +120,10 @@ func (l *Link) route(op share.Op, group string, calls []*Call, done func()) {
 			l.Decide(op, group, calls, done)
 			return
 		}
-		onResponse := func(response []byte) {
+		l.o.Call(leader, apiOf(op), requestBody(op, group, calls), func(response []byte, _ error) {
 			readResponse(op, response, calls)
 			done()
-		}
-		if !l.o.Send(leader, requestFrame(op, group, calls), onResponse) {
-			onResponse(nil)
-		}
+		})
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -110,9 +111,9 @@ func onMarkersResponse(list []pendingMarker, response []byte) {
 	report(list, readMarkerCodes(response, list))
 }
 
-// markerFrame returns the request with the markers. Partitions of one marker are neighbours, and so
+// markersBody returns the request with the markers. Partitions of one marker are neighbours, and so
 // are those of one topic.
-func markerFrame(list []pendingMarker) []byte {
+func markersBody(list []pendingMarker) []byte {
 	req := new(wire.WriteTxnMarkersRequest)
 	var last *txn.Marker
 	for i := range list {
@@ -129,15 +130,15 @@ func markerFrame(list []pendingMarker) []byte {
 		t := &m.Topics[len(m.Topics)-1]
 		t.PartitionIndexes = append(t.PartitionIndexes, p.Partition)
 	}
-	return req.Append(2, nodeRequest(wire.KeyWriteTxnMarkers, 2))
+	return req.Append(nodecall.WriteTxnMarkers.Version, nil)
 }
 
 // readMarkerCodes returns the code of each marker. The response has the order of the request. A
 // marker without a code is written again.
 func readMarkerCodes(response []byte, list []pendingMarker) []wire.Code {
 	codes := slices.Repeat([]wire.Code{wire.NetworkException}, len(list))
-	resp, body := new(wire.WriteTxnMarkersResponse), nodeResponse(response)
-	if body == nil || resp.Decode(2, body) != nil {
+	resp := new(wire.WriteTxnMarkersResponse)
+	if resp.Decode(nodecall.WriteTxnMarkers.Version, response) != nil {
 		return codes
 	}
 	i := 0

@@ -1,6 +1,10 @@
 package txnlink
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/millrace/millrace/internal/nodecall"
+)
 
 // maxRequestBytes is the size at which a request takes no further item.
 const maxRequestBytes = 1 << 20
@@ -8,10 +12,11 @@ const maxRequestBytes = 1 << 20
 // queues has one queue of items for each other node. One request to a node is in flight at a time.
 // The next request carries the items that have arrived meanwhile, in their order.
 type queues[T any] struct {
-	send     Send
+	call     nodecall.Func
+	api      nodecall.API
 	maxItems int         // in one request
 	size     func(T) int // approximate bytes of an item in a request
-	frame    func(items []T) []byte
+	body     func(items []T) []byte
 	// handle is called once for each request. response is nil if the request has failed.
 	handle func(items []T, response []byte)
 
@@ -40,13 +45,10 @@ func (q *queues[T]) sendNext(node int32) {
 	if len(items) == 0 {
 		return
 	}
-	onResponse := func(response []byte) {
+	q.call(node, q.api, q.body(items), func(response []byte, _ error) {
 		q.handle(items, response)
 		q.sendNext(node)
-	}
-	if !q.send(node, q.frame(items), onResponse) {
-		onResponse(nil)
-	}
+	})
 }
 
 // take removes the items of one request from the queue of a node. If there are none, the node has

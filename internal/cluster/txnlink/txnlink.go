@@ -7,18 +7,14 @@
 package txnlink
 
 import (
-	"encoding/binary"
 	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
-
-// Send sends a request to another node and returns without waiting. onResponse gets the response,
-// or nil after a failure. If the node is unknown, Send returns false and does not call onResponse.
-type Send func(node int32, frame []byte, onResponse func(response []byte)) bool
 
 // Options has the parts of a node that a Link uses. No func may block.
 type Options struct {
@@ -30,9 +26,8 @@ type Options struct {
 	Decide func(q *Question, done func(codes []wire.Code))
 	// Append writes markers to a partition that this node leads. done gets a code for each marker.
 	Append func(topic string, partition int32, ms []engine.Marker, done func(codes []wire.Code))
-	// SendQuestions and SendMarkers must use different connections. A question may wait for the end
-	// of a transaction, so markers must not wait behind it.
-	SendQuestions, SendMarkers Send
+	// Call sends a request to another node.
+	Call nodecall.Func
 
 	// Unverified reports whether transaction.partition.verification.enable is false.
 	Unverified func() bool
@@ -54,30 +49,15 @@ type Link struct {
 func New(o Options) *Link {
 	l := &Link{o: o}
 	l.questions = queues[*Question]{
-		send: o.SendQuestions, maxItems: questionsAtOnce, size: (*Question).Bytes, frame: questionFrame, handle: l.onQuestionsResponse,
+		call: o.Call, api: nodecall.AddPartitionsToTxn, maxItems: questionsAtOnce,
+		size: (*Question).Bytes, body: questionsBody, handle: l.onQuestionsResponse,
 	}
-	l.markers = queues[pendingMarker]{send: o.SendMarkers, maxItems: markersAtOnce, size: pendingMarker.bytes, frame: markerFrame, handle: onMarkersResponse}
+	l.markers = queues[pendingMarker]{
+		call: o.Call, api: nodecall.WriteTxnMarkers, maxItems: markersAtOnce,
+		size: pendingMarker.bytes, body: markersBody, handle: onMarkersResponse,
+	}
 	return l
 }
 
 // FailedVerifications returns the number of partitions that a coordinator has not confirmed.
 func (l *Link) FailedVerifications() int64 { return l.failed.Load() }
-
-// Requests to other nodes are those of Kafka's brokers. A connection matches responses by their
-// order, so the correlation ID is always 0.
-
-// nodeRequest returns the header of a request to another node, in a flexible version.
-func nodeRequest(key, version int16) []byte {
-	b := binary.BigEndian.AppendUint16(nil, uint16(key))
-	b = binary.BigEndian.AppendUint16(b, uint16(version))
-	return append(b, 0, 0, 0, 0, 255, 255, 0) // correlation ID, no client ID, no tags
-}
-
-// nodeResponse returns the body of such a response, or nil if there is none.
-func nodeResponse(response []byte) []byte {
-	const header = 4 + 1 // correlation ID, no tags
-	if len(response) <= header {
-		return nil
-	}
-	return response[header:]
-}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -17,26 +18,25 @@ type network struct{ requests []request }
 
 type request struct {
 	node   int32
-	frame  []byte
+	lane   nodecall.Lane
 	answer func(response []byte)
 }
 
-func (n *network) send(node int32, frame []byte, answer func([]byte)) bool {
-	n.requests = append(n.requests, request{node, frame, answer})
-	return true
+func (n *network) call(node int32, api nodecall.API, _ []byte, done func([]byte, error)) {
+	n.requests = append(n.requests, request{node, api.Lane, func(response []byte) { done(response, nil) }})
 }
 
 func TestOneRequestToANodeIsInFlight(t *testing.T) {
 	var n network
 	var answered []string
-	q := queues[byte]{send: n.send, maxItems: 3,
+	q := queues[byte]{call: n.call, maxItems: 3,
 		size: func(item byte) int {
 			if item == 'L' {
 				return maxRequestBytes
 			}
 			return 1
 		},
-		frame:  func(items []byte) []byte { return items },
+		body:   func(items []byte) []byte { return items },
 		handle: func(items, response []byte) { answered = append(answered, string(items)+string(response)) },
 	}
 	q.add(1, 'a')
@@ -105,7 +105,7 @@ func TestABatchIsVerifiedAgainAfterTheLastTransaction(t *testing.T) {
 
 func TestAnUnreachableCoordinatorMakesTheClientRetry(t *testing.T) {
 	o := options(t, 2)
-	o.SendQuestions = func(int32, []byte, func([]byte)) bool { return false }
+	o.Call = func(_ int32, _ nodecall.API, _ []byte, done func([]byte, error)) { done(nil, nodecall.ErrUnknownNode) }
 	l := New(o)
 	for range 2 { // the failure does not block the queue
 		if got := *verify(l, Verifies); !slices.Equal(got, []wire.Code{wire.NotEnoughReplicas}) {
@@ -119,9 +119,9 @@ func TestAnUnreachableCoordinatorMakesTheClientRetry(t *testing.T) {
 
 // A question may wait for the end of a transaction, so the markers must overtake it.
 func TestMarkersDoNotWaitForQuestions(t *testing.T) {
-	var questions, markers network
+	var n network
 	o := options(t, 2)
-	o.SendQuestions, o.SendMarkers = questions.send, markers.send
+	o.Call = n.call
 	l := New(o)
 	verify(l, Adds)
 	got := map[int]wire.Code{}
@@ -131,8 +131,8 @@ func TestMarkersDoNotWaitForQuestions(t *testing.T) {
 			got[r.Index] = r.Code
 		}
 	})
-	if len(questions.requests) != 1 || len(markers.requests) != 1 {
-		t.Fatalf("%d requests with questions, %d with markers", len(questions.requests), len(markers.requests))
+	if len(n.requests) != 2 || n.requests[0].lane == n.requests[1].lane {
+		t.Fatalf("the requests are %v", n.requests)
 	}
 	resp := new(wire.WriteTxnMarkersResponse)
 	written := resp.AddMarker()
@@ -140,7 +140,7 @@ func TestMarkersDoNotWaitForQuestions(t *testing.T) {
 	topic := written.AddTopic()
 	topic.Name = "t"
 	topic.AddPartition() // the response lacks partition 1
-	markers.requests[0].answer(resp.Append(2, make([]byte, 5)))
+	n.requests[1].answer(resp.Append(2, nil))
 	if want := map[int]wire.Code{0: wire.None, 1: wire.NetworkException}; !maps.Equal(got, want) {
 		t.Errorf("the coordinator gets %v, want %v", got, want)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -83,8 +84,7 @@ func (q *Question) Bytes() int {
 // onQuestionsResponse passes the response of another node to the questions of its request.
 func (l *Link) onQuestionsResponse(qs []*Question, response []byte) {
 	resp := new(wire.AddPartitionsToTxnResponse)
-	body := nodeResponse(response)
-	valid := body != nil && resp.Decode(5, body) == nil && resp.ErrorCode == wire.None && len(resp.Transactions) == len(qs)
+	valid := resp.Decode(nodecall.AddPartitionsToTxn.Version, response) == nil && resp.ErrorCode == wire.None && len(resp.Transactions) == len(qs)
 	for i, q := range qs {
 		codes := SameCode(q.Topics, wire.NetworkException)
 		if valid {
@@ -94,8 +94,8 @@ func (l *Link) onQuestionsResponse(qs []*Question, response []byte) {
 	}
 }
 
-// questionFrame returns the request with the questions.
-func questionFrame(qs []*Question) []byte {
+// questionsBody returns the request with the questions.
+func questionsBody(qs []*Question) []byte {
 	req := &wire.AddPartitionsToTxnRequest{Transactions: make([]wire.AddPartitionsToTxnRequestTransaction, len(qs))}
 	for i, q := range qs {
 		t := &req.Transactions[i]
@@ -104,7 +104,7 @@ func questionFrame(qs []*Question) []byte {
 			t.Topics = append(t.Topics, wire.AddPartitionsToTxnRequestTopic{Name: topic.Topic, Partitions: topic.Partitions})
 		}
 	}
-	return req.Append(5, nodeRequest(wire.KeyAddPartitionsToTxn, 5))
+	return req.Append(nodecall.AddPartitionsToTxn.Version, nil)
 }
 
 // readCodes sets the codes of a question. The response has the order of the request.

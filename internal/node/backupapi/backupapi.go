@@ -1,7 +1,7 @@
 // Package backupapi has the request with which a backup reads the complete metadata of a cluster.
 // Kafka's APIs cannot replace it, because they return neither credentials nor passwords in settings.
 //
-// The request has Kafka's framing and the header of version 1. ApiVersions does not list it.
+// nodecall.Backup has Kafka's framing and the header of version 1. ApiVersions does not list it.
 //
 //	request:   | known index 8 | pause in ms 4 (optional) |
 //	response:  | error code 2 | index 8 | redacted 1 | snapshot of the image |
@@ -13,7 +13,6 @@
 package backupapi
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -23,12 +22,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
-
-// Key is the API key of the request. It is far above Kafka's keys. Its only version is 0.
-const Key = 32001
 
 const (
 	requestSize  = 8
@@ -130,30 +127,13 @@ func Pause(conn io.ReadWriter, d time.Duration) error {
 }
 
 func exchange(conn io.ReadWriter, body []byte) (*Response, error) {
-	const correlationID, header = 1, 2 + 2 + 4 + 2
-	frame := binary.BigEndian.AppendUint32(nil, uint32(header+len(body)))
-	frame = binary.BigEndian.AppendUint16(frame, Key)
-	frame = binary.BigEndian.AppendUint16(frame, 0)
-	frame = binary.BigEndian.AppendUint32(frame, correlationID)
-	frame = append(frame, 0xff, 0xff) // no client id
-	if _, err := conn.Write(append(frame, body...)); err != nil {
+	b, err := nodecall.Exchange(conn, nodecall.Backup, body, math.MaxUint32)
+	if err != nil {
 		return nil, err
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return nil, err
-	}
-	var response bytes.Buffer // grows as the bytes arrive
-	if _, err := io.CopyN(&response, conn, int64(binary.BigEndian.Uint32(size[:]))); err == io.EOF {
-		return nil, io.ErrUnexpectedEOF
-	} else if err != nil {
-		return nil, err
-	}
-	b := response.Bytes()
-	if len(b) < 4+responseHead || binary.BigEndian.Uint32(b) != correlationID {
+	if len(b) < responseHead {
 		return nil, errors.New("the response with the metadata is not valid")
 	}
-	b = b[4:]
 	if code := wire.Code(binary.BigEndian.Uint16(b)); code != wire.None {
 		return nil, code
 	}

@@ -4,15 +4,13 @@
 package logends
 
 import (
-	"cmp"
-	"encoding/binary"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
-	"github.com/millrace/millrace/wire"
 )
 
 const patience = time.Second // longest wait for the leaders
@@ -25,10 +23,7 @@ const (
 )
 
 // Partition identifies a partition by the name of its topic, as groups do.
-type Partition struct {
-	Topic string
-	Index int32
-}
+type Partition = nodecall.Partition
 
 // End is the end of a partition for consumers.
 type End struct {
@@ -42,8 +37,7 @@ type End struct {
 type Finder struct {
 	Image func() *meta.Image
 	Table *replica.Table
-	// Ask sends a request to a broker. It returns false if it will not call onResponse.
-	Ask func(broker int32, frame []byte, onResponse func(response []byte)) bool
+	Call  nodecall.Func
 	// AtOnce is the number of partitions in one request. The event loop of the leader must handle
 	// so many at once. For more it would need a worker, which may be waiting for a disk, and the
 	// responses to ISR changes on the same link would wait, too.
@@ -114,9 +108,7 @@ func (f *Finder) ask(of map[int32][]Partition, found func(Partition, int64)) {
 	responses := make(chan []byte, due)
 	for leader, names := range of {
 		for some := range slices.Chunk(names, f.AtOnce) {
-			if !f.Ask(leader, request(some), func(response []byte) { responses <- response }) {
-				due--
-			}
+			f.Call(leader, nodecall.ListOffsets, nodecall.ListOffsetsBody(some), func(response []byte, _ error) { responses <- response })
 		}
 	}
 	over := time.NewTimer(patience)
@@ -124,66 +116,9 @@ func (f *Finder) ask(of map[int32][]Partition, found func(Partition, int64)) {
 	for ; due > 0; due-- {
 		select {
 		case response := <-responses:
-			readResponse(response, found)
+			nodecall.EachOffset(response, found)
 		case <-over.C:
 			return
-		}
-	}
-}
-
-// request returns a ListOffsets request, version 1, for the latest offset of each partition.
-// Earlier releases support that version, too.
-func request(names []Partition) []byte {
-	slices.SortFunc(names, func(a, b Partition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
-	})
-	order := binary.BigEndian
-	b := order.AppendUint16(nil, uint16(wire.KeyListOffsets))
-	b = order.AppendUint16(b, 1) // version
-	// The correlation ID is 0, because a link matches responses by their order.
-	b = order.AppendUint32(b, 0)
-	b = append(order.AppendUint16(b, 0), 255, 255, 255, 255) // no client ID; replica ID -1
-	topics := len(b)
-	b = order.AppendUint32(b, 0)
-	for count := uint32(0); len(names) > 0; {
-		topic := names[0].Topic
-		n := slices.IndexFunc(names, func(p Partition) bool { return p.Topic != topic })
-		if n < 0 {
-			n = len(names)
-		}
-		b = append(order.AppendUint16(b, uint16(len(topic))), topic...)
-		b = order.AppendUint32(b, uint32(n))
-		for _, p := range names[:n] {
-			b = order.AppendUint32(b, uint32(p.Index))
-			b = order.AppendUint64(b, ^uint64(0)) // -1: the latest
-		}
-		count++
-		order.PutUint32(b[topics:], count)
-		names = names[n:]
-	}
-	return b
-}
-
-// readResponse calls found for each partition without an error. It stops at invalid bytes.
-func readResponse(response []byte, found func(Partition, int64)) {
-	take := func(n int) []byte {
-		if len(response) < n {
-			response = nil
-			return make([]byte, n)
-		}
-		b := response[:n]
-		response = response[n:]
-		return b
-	}
-	order := binary.BigEndian
-	take(4) // correlation ID
-	for topics := order.Uint32(take(4)); topics > 0 && len(response) > 0; topics-- {
-		name := string(take(int(order.Uint16(take(2)))))
-		for partitions := order.Uint32(take(4)); partitions > 0 && len(response) > 0; partitions-- {
-			p := take(4 + 2 + 8 + 8) // index, error, timestamp, offset
-			if offset := int64(order.Uint64(p[14:])); order.Uint16(p[4:]) == 0 && offset >= 0 && response != nil {
-				found(Partition{name, int32(order.Uint32(p))}, offset)
-			}
 		}
 	}
 }

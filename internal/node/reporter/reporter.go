@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
@@ -33,9 +34,8 @@ type Options struct {
 	Table    *replica.Table
 	Recorder *recorder.Recorder
 	Rules    *acl.Authorizer // nil: each client sees everything
-	// Ask sends the request for a report to another node, and returns its response.
-	Ask     func(ctx context.Context, node int32, frame []byte) ([]byte, error)
-	Invalid func() // counts an invalid request
+	Call     nodecall.Func
+	Invalid  func() // counts an invalid request
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)
@@ -165,7 +165,7 @@ func (p *Reporter) cluster() *observe.Cluster {
 			if node == p.o.NodeID {
 				return p.ownReport(ctx, q), nil
 			}
-			response, err := p.o.Ask(ctx, node, observe.Request(q))
+			response, err := p.o.Call.Await(ctx, node, nodecall.Report, observe.Request(q))
 			if err != nil {
 				return nil, err
 			}

@@ -8,6 +8,8 @@ import (
 	"math"
 	"strings"
 	"time"
+
+	"github.com/millrace/millrace/internal/nodecall"
 )
 
 // LoginError is the refusal of a login by a server.
@@ -73,14 +75,8 @@ func Offered(conn io.ReadWriter) ([]string, error) {
 	return offered, err
 }
 
-// Both requests have version 1. Brokers of Kafka 2.2 and later know it.
-const (
-	handshakeKey    = 17
-	authenticateKey = 36
-)
-
 func handshake(conn io.ReadWriter, mechanism string) ([]string, error) {
-	r, err := exchange(conn, handshakeKey, append(binary.BigEndian.AppendUint16(nil, uint16(len(mechanism))), mechanism...))
+	r, err := exchange(conn, nodecall.SaslHandshake, append(binary.BigEndian.AppendUint16(nil, uint16(len(mechanism))), mechanism...))
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +92,7 @@ func handshake(conn io.ReadWriter, mechanism string) ([]string, error) {
 }
 
 func authenticate(conn io.ReadWriter, message []byte) (response []byte, lifetime time.Duration, err error) {
-	r, err := exchange(conn, authenticateKey, append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
+	r, err := exchange(conn, nodecall.SaslAuthenticate, append(binary.BigEndian.AppendUint32(nil, uint32(len(message))), message...))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -118,26 +114,12 @@ func authenticate(conn io.ReadWriter, message []byte) (response []byte, lifetime
 const maxResponse = 1 << 20
 
 // exchange sends a request and returns the body of its response.
-func exchange(conn io.ReadWriter, key uint16, body []byte) (*reader, error) {
-	b := binary.BigEndian.AppendUint32(nil, uint32(10+len(body)))
-	b = binary.BigEndian.AppendUint16(b, key)
-	b = append(b, 0, 1, 0, 0, 0, 0, 0xff, 0xff) // version 1, correlation id 0, no client id
-	if _, err := conn.Write(append(b, body...)); err != nil {
-		return nil, err
+func exchange(conn io.ReadWriter, api nodecall.API, body []byte) (*reader, error) {
+	response, err := nodecall.Exchange(conn, api, body, maxResponse)
+	if large, ok := errors.AsType[*nodecall.SizeError](err); ok {
+		return nil, fmt.Errorf("the response has a size of %d bytes, so the server does not speak Kafka's protocol here", large.Size)
 	}
-	var size [4]byte
-	if _, err := io.ReadFull(conn, size[:]); err != nil {
-		return nil, err
-	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n < 4 || n > maxResponse {
-		return nil, fmt.Errorf("the response has a size of %d bytes, so the server does not speak Kafka's protocol here", n)
-	}
-	response := make([]byte, n)
-	if _, err := io.ReadFull(conn, response); err != nil {
-		return nil, err
-	}
-	return &reader{b: response[4:]}, nil
+	return &reader{b: response}, err
 }
 
 // reader reads the fields of a response and keeps its first error.

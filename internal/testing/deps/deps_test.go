@@ -73,7 +73,7 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/web/schemaapi", "internal/web internal/schemas internal/security/acl internal/node/login"},
-	{5, "internal/cluster/schemaleader", "internal/schemas internal/schemas/types internal/cluster/coord internal/security/acl internal/peer replica engine meta netio"},
+	{5, "internal/cluster/schemaleader", "internal/schemas internal/schemas/types internal/cluster/coord internal/security/acl replica engine meta netio"},
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
 	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter internal/cluster/barrier replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
@@ -143,6 +143,7 @@ var packages = []rule{
 	{0, "internal/base/loglevel", ""},
 	{0, "internal/base/notation", ""},
 	{0, "internal/fetch", ""},
+	{0, "internal/nodecall", ""},
 	{0, "internal/metric", ""},
 	{0, "internal/recorder", ""},
 	{0, "internal/node/diagnosis", ""},
