@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 )
 
 // The test never sets credentials=instance, because the node would then ask the machine for keys.
@@ -17,18 +18,25 @@ func TestSettingsOfTheBucketReachItsServer(t *testing.T) {
 	t.Parallel()
 	b := &bucketNode{t: t}
 	b.server, b.objects, b.settings = newS3(t)
+	var host atomic.Value
 	var put atomic.Pointer[http.Header]
 	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			put.Store(new(r.Header.Clone()))
 		}
+		host.Store(r.Host)
+		r.URL.Path = "/" + storetest.Bucket + r.URL.Path
 		b.server.ServeHTTP(w, r)
 	}))
 	t.Cleanup(front.Close)
-	b.begin(Options{}, []string{"millrace.bucket.endpoint=" + front.URL, "millrace.bucket.region=north-9", "millrace.bucket.checksum=md5"})
+	b.begin(Options{}, []string{"millrace.bucket.endpoint=" + strings.Replace(front.URL, "127.0.0.1", "localhost", 1), "millrace.bucket.region=north-9",
+		"millrace.bucket.checksum=md5", "millrace.bucket.addressing=virtual", "millrace.bucket.encryption=AES256"})
 	b.offloaded("t", 1, 1)
 	if h := *put.Load(); h.Get("Content-MD5") == "" || !strings.Contains(h.Get("Authorization"), "/north-9/") {
 		t.Errorf("a PUT has the headers %v", h)
+	}
+	if put.Load().Get("X-Amz-Server-Side-Encryption") != "AES256" || !strings.HasPrefix(host.Load().(string), storetest.Bucket+".localhost:") {
+		t.Errorf("a PUT to %s has the headers %v", host.Load(), *put.Load())
 	}
 
 	c, err := config.Load("", append(b.settings, "millrace.bucket.credentials=a-secret"))

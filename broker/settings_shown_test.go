@@ -139,6 +139,8 @@ var observedElsewhere = map[string]string{
 	"follower.fetch.last.tiered.offset.enable":                    "broker/TestANewReplicaCopiesOnlyTheTailIfTheSettingSaysSo",
 	"millrace.bucket":                                             "broker/TestANodeWithoutItsBucketRefusesToStart",
 	"millrace.bucket.cache.bytes":                                 "broker/TestAFullCacheWaitsForItsReaders",
+	"millrace.bucket.addressing":                                  "broker/TestSettingsOfTheBucketReachItsServer",
+	"millrace.bucket.encryption":                                  "broker/TestSettingsOfTheBucketReachItsServer",
 	"millrace.bucket.checksum":                                    "broker/TestSettingsOfTheBucketReachItsServer",
 	"millrace.bucket.credentials":                                 "broker/TestSettingsOfTheBucketReachItsServer",
 	"millrace.bucket.delete.delay.ms":                             "broker/TestObjectsAreDeletedAfterTheirDelay",

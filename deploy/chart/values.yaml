@@ -90,11 +90,13 @@ external:
 bucket:
   # millrace.bucket of the brokers, such as s3://name/prefix. Leave it empty for backups alone.
   url: ""
-  # These four apply to the brokers and to the backups.
+  # These six apply to the brokers and to the backups.
   endpoint: "" # for another server than Amazon S3
   region: ""
   credentials: "" # `instance` allows the role of the node, or EKS Pod Identity
   checksum: "" # crc32c or md5
+  addressing: "" # path or virtual
+  encryption: "" # AES256, aws:kms or aws:kms=KEY, if a policy demands it
   # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
 

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func TestBucketOfRclone(t *testing.T)    { checkS3Server(t, startRclone(t)) }
@@ -25,20 +26,36 @@ func checkS3Server(t *testing.T, s *s3Server) {
 	t.Run("contract", func(t *testing.T) { storetest.Contract(t, s.open("contract")) })
 	t.Run("probe", func(t *testing.T) { checkProbe(t, s) })
 	t.Run("mistakes", func(t *testing.T) { checkMistakes(t, s) })
+	for name, profile := range storetest.Profiles {
+		t.Run("behind a proxy like "+name, func(t *testing.T) { checkProfile(t, s, profile) })
+	}
 	checkBackupInS3(t, s)
 }
 
 // Both servers ignore a CRC-32C, and check an MD5.
 func checkProbe(t *testing.T, s *s3Server) {
-	for _, checksum := range []string{"crc32c", "md5"} {
+	for _, checksum := range []string{"", "crc32c", "md5"} {
 		objects, err := bucket.Open(t.Context(), bucket.Options{URL: s.url("probe"), Endpoint: s.endpoint, Checksum: checksum})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, f := range bucket.Probe(t.Context(), objects) {
+		for _, f := range bucket.Probe(t.Context(), objects, wait.Limit) {
 			if ignored := f.Step == "checksum" && checksum == "crc32c"; f.Warning != ignored || (f.Err != nil) != ignored {
 				t.Errorf("with %s: %+v", checksum, f)
 			}
+		}
+	}
+}
+
+func checkProfile(t *testing.T, s *s3Server, profile storetest.Profile) {
+	objects, err := bucket.Open(t.Context(),
+		bucket.Options{URL: s.url("profile"), Endpoint: storetest.NewProxy(t, s.endpoint, profile).Endpoint, Encryption: profile.Encryption})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range bucket.Probe(t.Context(), objects, wait.Limit) {
+		if f.Err != nil {
+			t.Errorf("%+v", f)
 		}
 	}
 }
@@ -87,7 +104,7 @@ func checkBackupInS3(t *testing.T, s *s3Server) {
 	}
 	save()
 	s.kill()
-	tool.Must(1, "backup "+s.url("prod")+" -b "+addr, s.endpoint+" refuses the connection")
+	tool.Must(1, "backup "+s.url("prod")+" --timeout 2s -b "+addr, s.endpoint+" refuses the connection")
 	s.start()
 	save()
 	tool.Must(0, "backup verify "+s.url("prod"), "is intact")

@@ -145,7 +145,7 @@ func quoted(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\
 // does.
 func bucketArguments(c *cobra.Command, url string) string {
 	arguments := " --bucket " + quoted(cmp.Or(url, "URL"))
-	for _, name := range []string{"endpoint", "region", "credentials", "checksum"} {
+	for _, name := range []string{"endpoint", "region", "credentials", "checksum", "addressing", "encryption"} {
 		if value := c.Flag("bucket-" + name).Value.String(); value != "" {
 			arguments += " -o " + quoted("millrace.bucket."+name+"="+value)
 		}

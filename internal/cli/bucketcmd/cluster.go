@@ -76,7 +76,8 @@ func askForImage(ctx context.Context, cl *client.Cluster, address string, known 
 // of the keys: only the user decides whether this machine asks its metadata address.
 func settingsOf(ctx context.Context, cl *client.Cluster, broker int32) (o bucket.Options, err error) {
 	settings, err := cl.Settings(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: fmt.Sprint(broker)})
-	fields := map[string]*string{config.Bucket: &o.URL, config.Bucket + ".endpoint": &o.Endpoint, config.Bucket + ".region": &o.Region}
+	fields := map[string]*string{config.Bucket: &o.URL, config.Bucket + ".endpoint": &o.Endpoint, config.Bucket + ".region": &o.Region,
+		config.Bucket + ".addressing": &o.Addressing}
 	for _, s := range settings {
 		if field := fields[s.Name]; field != nil {
 			*field = client.OrEmpty(s.Value)

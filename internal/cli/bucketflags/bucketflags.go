@@ -28,7 +28,9 @@ func Add(c *cobra.Command) *Flags {
 		{&f.options.Endpoint, "bucket-endpoint", "`URL` of an S3 server other than Amazon's (default: AWS_ENDPOINT_URL)"},
 		{&f.options.Region, "bucket-region", "`REGION` of the bucket (default: AWS_REGION)"},
 		{&f.options.Credentials, "bucket-credentials", "`SOURCE` of the keys: default, or instance to also ask the metadata address of the machine"},
-		{&f.options.Checksum, "bucket-checksum", "`CHECKSUM` of each upload: crc32c (default), or md5 for servers that ignore it"},
+		{&f.options.Checksum, "bucket-checksum", "`CHECKSUM` of each upload: crc32c or md5 (default: the one that the server checks)"},
+		{&f.options.Addressing, "bucket-addressing", "`STYLE` of the requests: path, or virtual for the bucket in the host name (default: as the server asks)"},
+		{&f.options.Encryption, "bucket-encryption", "`METHOD` of server-side encryption for uploads: AES256, aws:kms or aws:kms=KEY"},
 	} {
 		c.Flags().StringVar(flag.value, flag.name, "", flag.help)
 		cli.CompleteNoFiles(c, flag.name)
@@ -49,6 +51,7 @@ func (f *Flags) Open(ctx context.Context, url string) (objstore.Store, error) {
 func (f *Flags) OpenWith(ctx context.Context, o bucket.Options) (objstore.Store, error) {
 	o.Endpoint, o.Region = cmp.Or(f.options.Endpoint, o.Endpoint), cmp.Or(f.options.Region, o.Region)
 	o.Credentials, o.Checksum = cmp.Or(f.options.Credentials, o.Credentials), cmp.Or(f.options.Checksum, o.Checksum)
+	o.Addressing, o.Encryption = cmp.Or(f.options.Addressing, o.Addressing), cmp.Or(f.options.Encryption, o.Encryption)
 	s, err := bucket.Open(ctx, o)
 	if e, ok := errors.AsType[*objstore.Error](err); ok {
 		return nil, cli.NewFailure(cli.ExitUsage, "bucket", e.Problem, e.Remedy)

@@ -20,9 +20,6 @@ import (
 	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 )
 
-// probeRequests is the number of requests of bucket.Probe.
-const probeRequests = 6
-
 // addProbe adds the flags that name a bucket. The func tries that bucket from this machine. timeout
 // is the time for one request.
 func addProbe(c *cobra.Command) func(ctx context.Context, timeout time.Duration) ([]check, error) {
@@ -58,10 +55,8 @@ func addProbe(c *cobra.Command) func(ctx context.Context, timeout time.Duration)
 			f := cli.Explain(err)
 			return []check{{"bucket: settings", broken, f.Message, f.Hint}}, nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, probeRequests*timeout)
-		defer cancel()
 		var checks []check
-		for _, f := range bucket.Probe(ctx, s) {
+		for _, f := range bucket.Probe(ctx, s, timeout) {
 			checks = append(checks, probeCheck(s, f))
 		}
 		return checks, nil

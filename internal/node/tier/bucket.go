@@ -13,10 +13,9 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// A request ends after leastPatience, plus the time that its bytes take at slowestRate.
 const (
-	leastPatience = 10 * time.Second
-	slowestRate   = 256 << 10 // bytes per second
+	// patience is the time for which the bytes of a request may stand still.
+	patience = 10 * time.Second
 	// probeEvery is the time in ms between two checks of a bucket that fails.
 	probeEvery = 10_000
 	// warnEvery is the time in ms between two messages about the same kind of failure.
@@ -35,7 +34,7 @@ const (
 
 func (k kind) String() string { return [...]string{"read", "write", "delete"}[k] }
 
-// bucket runs requests with deadlines, and knows whether they fail. Its methods block, except tick.
+// bucket runs requests, and knows whether they fail. Its methods block, except tick.
 type bucket struct {
 	s   *Service
 	ctx context.Context // ends with the service
@@ -80,14 +79,12 @@ func (b *bucket) reloadKeys() {
 	}
 }
 
-// do runs a request that transfers about this many bytes.
-func (b *bucket) do(k kind, bytes int, request func(context.Context, objstore.Store) error) error {
-	ctx, cancel := context.WithTimeout(b.ctx, leastPatience+time.Duration(bytes/slowestRate)*time.Second)
-	defer cancel()
+// do runs a request, and records its result.
+func (b *bucket) do(k kind, request func(context.Context, objstore.Store) error) error {
 	s, err := b.open(b.ctx)
 	if err == nil {
 		b.requests.Add(1)
-		err = request(ctx, s)
+		err = objstore.Watch(b.ctx, s, patience, func(ctx context.Context) error { return request(ctx, s) })
 	}
 	if e, ok := errors.AsType[*objstore.Error](err); ok && e.Denied {
 		b.reloadKeys()
@@ -133,16 +130,16 @@ func (b *bucket) note(k kind, err error) {
 }
 
 func (b *bucket) put(name string, data []byte) error {
-	err := b.do(writing, len(data), func(ctx context.Context, s objstore.Store) error { return s.Put(ctx, name, data) })
+	err := b.do(writing, func(ctx context.Context, s objstore.Store) error { return s.Put(ctx, name, data) })
 	if err == nil {
 		b.uploaded.Add(int64(len(data)))
 	}
 	return err
 }
 
-// get appends an object to dst. expected is its likely size.
-func (b *bucket) get(name string, dst []byte, expected, limit int) (data []byte, err error) {
-	err = b.do(reading, expected, func(ctx context.Context, s objstore.Store) (err error) {
+// get appends an object to dst.
+func (b *bucket) get(name string, dst []byte, limit int) (data []byte, err error) {
+	err = b.do(reading, func(ctx context.Context, s objstore.Store) (err error) {
 		data, err = s.Get(ctx, name, dst, limit)
 		return err
 	})
@@ -154,7 +151,7 @@ func (b *bucket) get(name string, dst []byte, expected, limit int) (data []byte,
 
 // getIndex reads the index of a segment.
 func (b *bucket) getIndex(l *meta.RemoteList, s meta.RemoteSegment) (*remote.Index, error) {
-	data, err := b.get(remote.IndexName(remote.Folder(l, s)), nil, 2<<20, remote.MaxIndexBytes)
+	data, err := b.get(remote.IndexName(remote.Folder(l, s)), nil, remote.MaxIndexBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +189,7 @@ func (b *bucket) checkMark(im *meta.Image) (exists bool, err error) {
 	if name == "" {
 		name = remote.MarkName(im.ClusterID(), 0)
 	}
-	err = b.do(reading, 0, func(ctx context.Context, s objstore.Store) error {
+	err = b.do(reading, func(ctx context.Context, s objstore.Store) error {
 		_, err := s.Get(ctx, name, nil, 1<<20)
 		switch exists = err == nil; {
 		case !errors.Is(err, objstore.ErrNotFound):

@@ -344,7 +344,7 @@ func (c *cache) downloadPart(e *entry, name string) (*vfs.Pin, error) {
 		defer c.mu.Unlock()
 		c.buffers.put(buf, c.partBytes)
 	}()
-	data, err := c.s.bucket.get(name, buf, int(e.info.Size), int(e.info.Size))
+	data, err := c.s.bucket.get(name, buf, int(e.info.Size))
 	if err == nil {
 		e.outline, err = e.info.Check(data)
 	}

@@ -57,16 +57,16 @@ func (s *Service) Check(maxAge int64) <-chan struct{} {
 // findBackup lists the manifest, which may be too large to read. It does not use bucket.do, because
 // its success must not hide that deletions fail.
 func (s *Service) findBackup() *Backup {
-	ctx, cancel := context.WithTimeout(s.bucket.ctx, leastPatience)
-	defer cancel()
 	name, found := s.image.Load().ClusterID()+backupManifest, &Backup{}
 	objects, err := s.bucket.open(s.bucket.ctx)
 	if err == nil {
-		err = objects.List(ctx, name, func(o objstore.Object) error {
-			if o.Name == name {
-				found.At = max(o.Modified.UnixMilli(), 1)
-			}
-			return nil
+		err = objstore.Watch(s.bucket.ctx, objects, patience, func(ctx context.Context) error {
+			return objects.List(ctx, name, func(o objstore.Object) error {
+				if o.Name == name {
+					found.At = max(o.Modified.UnixMilli(), 1)
+				}
+				return nil
+			})
 		})
 	}
 	if err != nil {

@@ -17,8 +17,6 @@ const (
 	collectEvery = 30_000
 	// listedAtOnce limits the names in memory. A larger folder is listed again.
 	listedAtOnce = 10_000
-	// listBytes gives a list the time of a request of this size, because it may have many pages.
-	listBytes = 256 << 20
 )
 
 // collector deletes the objects of dropped segments after millrace.bucket.delete.delay.ms. It works
@@ -124,7 +122,7 @@ func (c *collector) deleteObjects(d *deletion) error {
 	folder := remote.PartitionFolder(c.s.image.Load().ClusterID(), d.list, d.Generation)
 	for {
 		var names []string
-		err := b.do(deleting, listBytes, func(ctx context.Context, s objstore.Store) error {
+		err := b.do(deleting, func(ctx context.Context, s objstore.Store) error {
 			err := s.List(ctx, remote.PrefixOf(folder, d.From, d.Before), func(o objstore.Object) error {
 				if base, _, ok := remote.SegmentOf(folder, o.Name); ok && base < d.Before {
 					names = append(names, o.Name)
@@ -143,7 +141,7 @@ func (c *collector) deleteObjects(d *deletion) error {
 			return err
 		}
 		for _, name := range names {
-			if err := b.do(deleting, 0, func(ctx context.Context, s objstore.Store) error { return s.Delete(ctx, name) }); err != nil {
+			if err := b.do(deleting, func(ctx context.Context, s objstore.Store) error { return s.Delete(ctx, name) }); err != nil {
 				return err
 			}
 			b.deleted.Add(1)

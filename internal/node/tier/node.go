@@ -21,6 +21,8 @@ func BucketOf(c *config.Config) stores.Options {
 		Region:      c.String("millrace.bucket.region"),
 		Credentials: c.String("millrace.bucket.credentials"),
 		Checksum:    c.String("millrace.bucket.checksum"),
+		Addressing:  c.String("millrace.bucket.addressing"),
+		Encryption:  c.String("millrace.bucket.encryption"),
 	}
 }
 

@@ -25,13 +25,14 @@ type callSlots chan struct{}
 
 // call is the file work for one method of a store.
 type call struct {
+	ctx       context.Context
 	mu        sync.Mutex // held while the caller's memory is used
 	abandoned bool       // the method has returned
 }
 
 // run does the work, and returns its error or that of the context.
 func (slots callSlots) run(ctx context.Context, s Store, work func(*call) error) error {
-	c := &call{}
+	c := &call{ctx: ctx}
 	if ctx.Done() == nil {
 		return work(c)
 	}
@@ -47,6 +48,7 @@ func (slots callSlots) run(ctx context.Context, s Store, work func(*call) error)
 		}()
 		select {
 		case err := <-done:
+			Moved(ctx) // a list consists of many calls
 			return err
 		case <-ctx.Done():
 		}
@@ -55,7 +57,7 @@ func (slots callSlots) run(ctx context.Context, s Store, work func(*call) error)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.abandoned = true
-	return fmt.Errorf("%s has not responded: %w", s, ctx.Err())
+	return &SilenceError{Subject: s.String(), Err: ctx.Err()}
 }
 
 // withMemory calls use, unless the caller has left.
@@ -66,6 +68,7 @@ func (c *call) withMemory(use func()) error {
 		return context.Canceled
 	}
 	use()
+	Moved(c.ctx)
 	return nil
 }
 

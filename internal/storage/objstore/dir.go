@@ -30,6 +30,7 @@ type dir struct {
 	fs    vfs.FS
 	root  string
 	calls callSlots
+	drain Drain
 }
 
 // NewDir returns the store in a directory, which several processes may share. The directory must
@@ -72,7 +73,9 @@ func (d *dir) Put(ctx context.Context, name string, data []byte) error {
 			return err
 		}
 		if err = c.write(f, data); err == nil {
+			endDrain := d.drain.Begin(ctx, int64(len(data)))
 			err = f.Sync()
+			endDrain()
 		}
 		if err = cmp.Or(err, f.Close(), ctx.Err()); err == nil {
 			err = d.fs.Rename(temp, d.path(name))
@@ -197,6 +200,7 @@ func (d *dir) readFolder(ctx context.Context, folder, start string) ([]Object, [
 				}
 			case e.Type().IsRegular():
 				info, err := e.Info()
+				Moved(ctx)
 				switch {
 				case absent(err):
 				case err != nil:

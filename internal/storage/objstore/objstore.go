@@ -1,5 +1,5 @@
 // Package objstore is the interface to a bucket of objects. An object is written and read whole, and
-// it never grows. A store does not retry: its callers own the back-off and the deadlines.
+// it never grows. A store does not retry: its callers use Watch or Retry.
 package objstore
 
 import (
@@ -11,8 +11,8 @@ import (
 // A Store holds objects below one prefix. Names are relative to it and have slashes between their
 // parts. A Store is safe for concurrent use.
 type Store interface {
-	// Put creates or replaces an object. Readers see all of it or nothing, and it is durable when
-	// Put returns nil. After an error the object may still appear, also much later.
+	// Put creates or replaces an object. Readers see all of it or nothing, and it is durable and
+	// intact when Put returns nil. After an error the object may still appear, also much later.
 	Put(ctx context.Context, name string, data []byte) error
 	// Get appends an object to dst. An object of more than limit bytes gives ErrTooLarge.
 	Get(ctx context.Context, name string, dst []byte, limit int) ([]byte, error)

@@ -126,7 +126,7 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 	}
 	defer s.dir.close()
 	if o.Bucket != nil {
-		s.segments = openSegments(ctx, o.Bucket)
+		s.segments = newRequests(ctx, o.Bucket)
 		defer s.segments.cancel(nil)
 	}
 	if err := s.resume(); err != nil {

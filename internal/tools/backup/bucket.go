@@ -17,8 +17,8 @@ type Bucket struct {
 	Store objstore.Store
 	// Cluster is the id of the cluster whose backup is read. "" means the only one. Save ignores it.
 	Cluster string
-	// Timeout is the time for which a request that fails is repeated, and the time that a small
-	// one may take.
+	// Timeout is the time for which a request that fails is repeated, and for which its bytes
+	// may stand still.
 	Timeout time.Duration
 	Note    func(text string) // called on several goroutines
 }

@@ -328,8 +328,8 @@ func TestTheLockIsRenewedAndRequestsEnd(t *testing.T) {
 		b.Release()
 		b.Fail(storetest.ErrInjected)
 		began = time.Now()
-		if _, err = createObjects(t.Context(), b.of(""), "id"); !errors.Is(err, storetest.ErrInjected) || time.Since(began) > time.Second {
-			t.Errorf("a bucket that never responds gives %v after %v", err, time.Since(began))
+		if _, err = createObjects(t.Context(), b.of(""), "id"); !errors.Is(err, storetest.ErrInjected) || time.Since(began) != b.timeout {
+			t.Errorf("a bucket that fails from the start gives %v after %v", err, time.Since(began))
 		}
 	})
 }

@@ -90,7 +90,7 @@ func (l *lease) write() error {
 
 // confirm returns an error if another call may have the lock, or may get it within minutes.
 func (l *lease) confirm() error {
-	_, err := l.requests.get(l.name, nil, 0, int64(len(l.text)))
+	_, err := l.requests.get(l.name, nil, int64(len(l.text)))
 	l.mu.Lock()
 	// The monotonic clock stands still while the machine is suspended.
 	age := max(time.Since(l.renewedAt), time.Since(l.renewedAt.Round(0)))

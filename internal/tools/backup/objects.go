@@ -70,7 +70,7 @@ func (o *objects) close() {
 }
 
 func (o *objects) readFile(name string) ([]byte, error) {
-	return o.get(name, nil, 0, maxManifestBytes)
+	return o.get(name, nil, maxManifestBytes)
 }
 
 func (o *objects) replace(name string, text []byte) error {
@@ -192,7 +192,7 @@ func (o *objects) merge(p *partition, files []file, added []byte, bytes int64) (
 			break
 		}
 		at := len(data)
-		data, err = o.get(p.nameOf(&one), data, one.Bytes, one.Bytes)
+		data, err = o.get(p.nameOf(&one), data, one.Bytes)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) || err == nil && record.CRC32C(data[at:]) != one.CRC {
 			o.bucket.Note(fmt.Sprintf("%s/%s is damaged; delete it, and the next backup copies its partition again", o.store, p.nameOf(&one)))
 			return file{}, nil, nil

@@ -63,7 +63,7 @@ func (o *objects) readBatches(p *partition, one *file, buf []byte) (data []byte,
 
 // download reads a file. One that was copied from a directory may have bytes of a later call.
 func (o *objects) download(p *partition, one *file, buf []byte) ([]byte, error) {
-	data, err := o.get(p.nameOf(one), buf[:0], one.Bytes, min(one.Bytes, maxManifestBytes)+2*fileBytes)
+	data, err := o.get(p.nameOf(one), buf[:0], min(one.Bytes, maxManifestBytes)+2*fileBytes)
 	if errors.Is(err, objstore.ErrTooLarge) {
 		err = unreadable{err}
 	}

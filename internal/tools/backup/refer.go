@@ -2,7 +2,6 @@ package backup
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 
@@ -173,11 +172,4 @@ func (s *saver) explainRemote(r *replica, offset int64, err error) error {
 			"put it back, or give up the older records with millrace topic trim %s:%d --before %d", remote.Folder(l, l.At(i)), r.Topic, r.Number, l.At(i).End)
 	}
 	return err
-}
-
-// openSegments returns the requests to the folders of all clusters in a bucket that has responded.
-func openSegments(ctx context.Context, b *Bucket) *requests {
-	r := newRequests(ctx, b)
-	r.responded.Store(true)
-	return r
 }

@@ -29,10 +29,9 @@ func (r *requests) brokenSegments(l *meta.RemoteList, first, end int) (broken []
 		folder := remote.PartitionFolder(writer, l, l.Generation)
 		var bytes []int64
 		var indexed []bool
-		err := r.try(0, func(ctx context.Context, progressed func()) error {
+		err := r.try(func(ctx context.Context) error {
 			bytes, indexed = make([]int64, n), make([]bool, n)
 			return r.store.List(ctx, remote.PrefixOf(folder, l.At(first).Base, l.At(first+n-1).Base+1), func(o objstore.Object) error {
-				progressed()
 				base, name, ok := remote.SegmentOf(folder, o.Name)
 				switch i := l.Find(base) - first; {
 				case !ok || i < 0 || i >= n || l.At(first+i).Base != base || l.At(first+i).Name != name:
@@ -66,7 +65,7 @@ func (r *requests) locate(l *meta.RemoteList, i int) string {
 // that segment is missing or damaged.
 func (r *requests) producersOf(p *partition) ([]byte, error) {
 	last := p.list.At(p.list.Find(p.TieredTo - 1))
-	data, err := r.get(remote.IndexName(remote.Folder(p.list, last)), nil, 2<<20, remote.MaxIndexBytes)
+	data, err := r.get(remote.IndexName(remote.Folder(p.list, last)), nil, remote.MaxIndexBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) {
 		return nil, nil
 	} else if err != nil {

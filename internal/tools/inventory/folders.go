@@ -38,7 +38,7 @@ type Folder struct {
 // cluster runs. im is the metadata of the cluster that was asked.
 func (b *Bucket) Folders(ctx context.Context, im *meta.Image) ([]Folder, error) {
 	var names []string
-	if err := b.try(ctx, func(ctx context.Context, _ func()) (err error) {
+	if err := b.try(ctx, func(ctx context.Context) (err error) {
 		names, err = objstore.Folders(ctx, b.Store, "")
 		return err
 	}); err != nil {

@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/meta"
 )
@@ -16,43 +16,24 @@ import (
 // A Bucket is a store with the limits of a command.
 type Bucket struct {
 	Store objstore.Store
-	// Timeout is the time that a request may take. A list gets it anew with each object.
+	// Timeout is the time for which a request that fails is repeated, and for which its bytes may
+	// stand still.
 	Timeout time.Duration
 	Note    func(text string) // gets sentences about requests that are repeated
+
+	noted sync.Once
 }
 
-const (
-	attempts   = 3
-	retryAfter = 200 * time.Millisecond
-)
-
-// try repeats a request after a temporary failure. The request calls progressed to get its time anew.
-func (b *Bucket) try(ctx context.Context, request func(ctx context.Context, progressed func()) error) error {
-	for attempt := 1; ; attempt++ {
-		limited, cancel := context.WithCancel(ctx)
-		timer := time.AfterFunc(b.Timeout, cancel)
-		err := request(limited, func() { timer.Reset(b.Timeout) })
-		late := !timer.Stop()
-		cancel()
-		switch {
-		case err == nil || ctx.Err() != nil:
-			return ctx.Err()
-		case late:
-			return &objstore.Error{Problem: fmt.Sprintf("%s has not responded within %v", b.Store, b.Timeout),
-				Remedy: "check the endpoint, the network and the server, or raise --timeout"}
-		case !objstore.Temporary(err) || attempt == attempts:
-			return err
-		}
-		_ = clock.Sleep(ctx, retryAfter) // the next attempt checks the context
-	}
+// try repeats a request after a temporary failure.
+func (b *Bucket) try(ctx context.Context, request func(context.Context) error) error {
+	return objstore.Retry(ctx, b.Store, b.Timeout, func(text string) { b.noted.Do(func() { b.Note(text) }) }, request)
 }
 
 // list calls each for the objects with a prefix. It calls reset before each attempt.
 func (b *Bucket) list(ctx context.Context, prefix string, reset func(), each func(objstore.Object)) error {
-	return b.try(ctx, func(ctx context.Context, progressed func()) error {
+	return b.try(ctx, func(ctx context.Context) error {
 		reset()
 		return b.Store.List(ctx, prefix, func(o objstore.Object) error {
-			progressed()
 			each(o)
 			return nil
 		})
@@ -60,7 +41,7 @@ func (b *Bucket) list(ctx context.Context, prefix string, reset func(), each fun
 }
 
 func (b *Bucket) get(ctx context.Context, name string, limit int) (data []byte, err error) {
-	err = b.try(ctx, func(ctx context.Context, _ func()) (err error) {
+	err = b.try(ctx, func(ctx context.Context) (err error) {
 		data, err = b.Store.Get(ctx, name, nil, limit)
 		return err
 	})

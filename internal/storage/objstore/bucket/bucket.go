@@ -22,7 +22,9 @@ type Options struct {
 	// Credentials is "" or "default" for the AWS variables, the shared files and web identity.
 	// "instance" also allows the metadata addresses of the machine and of the container.
 	Credentials string
-	Checksum    string // "" or "crc32c", or "md5"
+	Checksum    string // "crc32c" or "md5"; "": the one that the server checks
+	Addressing  string // "path" or "virtual"; "": the one that the server accepts
+	Encryption  string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
 }
 
 // IsURL reports whether an argument is meant as a URL, and not as a path.
@@ -72,7 +74,8 @@ func invalid(remedy, format string, args ...any) error {
 // parse returns a directory, or the options for S3.
 func (o Options) parse() (dir string, options s3.Options, err error) {
 	o.URL, o.Endpoint, o.Region = strings.TrimSpace(o.URL), strings.TrimSpace(o.Endpoint), strings.TrimSpace(o.Region)
-	options = s3.Options{Endpoint: o.Endpoint, Region: o.Region, Instance: o.Credentials == "instance", MD5: o.Checksum == "md5"}
+	options = s3.Options{Endpoint: o.Endpoint, Region: o.Region, Instance: o.Credentials == "instance", MD5: o.Checksum == "md5",
+		Addressing: strings.TrimSpace(o.Addressing), Encryption: strings.TrimSpace(o.Encryption)}
 	scheme, rest, _ := strings.Cut(o.URL, "://")
 	scheme = strings.ToLower(scheme)
 	name, prefix, _ := strings.Cut(rest, "/")
@@ -87,7 +90,11 @@ func (o Options) parse() (dir string, options s3.Options, err error) {
 			"the URL of the bucket has a user name, a password or a query")
 	case scheme == "s3":
 		options.Bucket, options.Prefix = name, strings.TrimSuffix(prefix, "/")
-		err = cmp.Or(checkPlace(options), s3.CheckEndpoint(o.Endpoint), s3.CheckRegion(o.Region))
+		options.CRC32C = o.Checksum == "crc32c"
+		err = cmp.Or(checkPlace(options), s3.CheckEndpoint(o.Endpoint), s3.CheckRegion(o.Region), s3.CheckEncryption(options.Encryption))
+		if err == nil && (o.Endpoint != "" || options.Addressing != "virtual") { // Open knows the endpoint of the AWS variables
+			err = s3.CheckAddressing(options)
+		}
 	case scheme == "http" || scheme == "https":
 		err = invalid("write it like s3://name/prefix, and set the server as the endpoint", "%q is the URL of a server, not that of a bucket", o.URL)
 	case scheme == "file" && (!isFile || prefix == "" || strings.ContainsFunc(prefix, unicode.IsControl)):
@@ -96,7 +103,7 @@ func (o Options) parse() (dir string, options s3.Options, err error) {
 		err = invalid(urlRemedy, "%q is not the URL of a bucket", o.URL)
 	case options != s3.Options{}:
 		err = invalid("leave them out, or use a bucket like s3://name/prefix",
-			"endpoint, region, credentials and checksum have an effect only on a bucket in S3")
+			"endpoint, region, credentials, checksum, addressing and encryption have an effect only on a bucket in S3")
 	default:
 		dir = rest
 	}

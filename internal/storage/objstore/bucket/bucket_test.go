@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/internal/storage/objstore/storetest"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func TestCheck(t *testing.T) {
@@ -37,6 +38,13 @@ func TestCheck(t *testing.T) {
 		{URL: "s3://name", Region: "EU (Frankfurt)"}:           "such as eu-central-1",
 		{URL: "s3://name", Credentials: "key:hunter2"}:         "neither default nor instance",
 		{URL: "s3://name", Checksum: "sha1"}:                   "crc32c or md5",
+		{URL: "s3://name", Addressing: "host"}:                 "use path or virtual",
+		{URL: "s3://name", Encryption: "hunter2"}:              "not AES256, aws:kms or aws:kms:dsse",
+		{URL: "s3://name", Encryption: "aws:kms="}:             "name a key of KMS",
+		{URL: "file:///dir", Encryption: "AES256"}:             "only on a bucket in S3",
+
+		{URL: "s3://name", Addressing: "virtual", Endpoint: "http://127.0.0.1"}: "is an IP address",
+		{URL: "s3://one.two", Addressing: "virtual", Endpoint: "https://host"}:  `cannot have "one.two"`,
 	} {
 		if err := o.Check(); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || strings.Contains(fmt.Sprint(err), "hunter2") {
 			t.Errorf("%+v gives %v, want %q", o, err, want)
@@ -61,7 +69,7 @@ func TestProbe(t *testing.T) {
 			t.Fatal(err)
 		}
 		var steps []string
-		for _, f := range bucket.Probe(t.Context(), s) {
+		for _, f := range bucket.Probe(t.Context(), s, wait.Limit) {
 			if steps = append(steps, f.Step); f.Err != nil {
 				steps = append(steps, "failed")
 			}
@@ -86,6 +94,42 @@ func TestProbe(t *testing.T) {
 	}
 	if server.LoseAnswers(true); probe(remote) != "put failed" {
 		t.Error("the probe goes on after a failed put")
+	}
+}
+
+func TestProbeOfEachStore(t *testing.T) {
+	storetest.SetEnv(t)
+	server := storetest.NewServer(t, nil)
+	failures := func(profile storetest.Profile, encryption string) (text string) {
+		s, err := bucket.Open(t.Context(),
+			bucket.Options{URL: server.URL("prefix"), Endpoint: storetest.NewProxy(t, server.Endpoint, profile).Endpoint, Encryption: encryption})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range bucket.Probe(t.Context(), s, wait.Limit) {
+			if f.Err != nil {
+				text += fmt.Sprintf("%s, warning %t: %v\n", f.Step, f.Warning, f.Err)
+			}
+		}
+		return text
+	}
+	for name, profile := range storetest.Profiles {
+		if got := failures(profile, profile.Encryption); got != "" {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+	for profile, want := range map[storetest.Profile]string{
+		{Encryption: "AES256"}:                  "millrace.bucket.encryption to AES256",
+		{Encryption: "aws:kms"}:                 "millrace.bucket.encryption to aws:kms",
+		{MaxBodyBytes: 1 << 20}:                 "refuses an object of this size",
+		{IgnoresCRC32C: true, IgnoresMD5: true}: "checksum, warning true",
+	} {
+		if got := failures(profile, ""); !strings.Contains(got, want) {
+			t.Errorf("%+v gives %q, want %q", profile, got, want)
+		}
+	}
+	if left := storetest.Sizes(t, server, ""); len(left) > 0 {
+		t.Errorf("the probes leave %v", left)
 	}
 }
 

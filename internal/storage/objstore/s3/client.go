@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -20,6 +20,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/logging"
+	"github.com/aws/smithy-go/middleware"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/storage/objstore"
@@ -33,19 +34,23 @@ type Options struct {
 	Region   string // "": that of the AWS variables and files, or else us-east-1 for an endpoint
 	// Instance allows credentials from the metadata address of the machine or of the container.
 	Instance bool
-	MD5      bool // a PUT has an MD5 in place of a CRC-32C
+	// MD5 or CRC32C fixes the checksum of a PUT. Without them it is the cheapest that the server checks.
+	MD5, CRC32C bool
+	// Addressing is "path" or "virtual". Without it, an endpoint gets the path until it refuses that.
+	Addressing string
+	Encryption string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
 }
 
-const (
-	idleConnections = 32
-	// maxDocumentBytes limits a response that the SDK reads into memory. A page of a list has about 1 MB.
-	maxDocumentBytes = 16 << 20
-)
+// endpointRegion is the region of an endpoint if no setting names one.
+const endpointRegion = "us-east-1"
 
 // Open reads the AWS variables and files. It sends no request.
 func Open(ctx context.Context, o Options) (*Store, error) {
+	named := &endpoints{}
 	load := []func(*config.LoadOptions) error{
 		config.WithRegion(o.Region),
+		config.WithDefaultRegion(endpointRegion), // for the clients that fetch keys
+		config.WithAPIOptions([]func(*middleware.Stack) error{named.guard}),
 		config.WithHTTPClient(awshttp.NewBuildableClient()),
 		config.WithLogger(logging.Nop{}),
 		config.WithDefaultsMode(aws.DefaultsModeLegacy), // the mode auto asks the metadata address
@@ -60,40 +65,90 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		return nil, &objstore.Error{Problem: "the AWS settings cannot be read: " + text.Printable(err.Error()),
 			Remedy: cmp.Or(encodingRemedy(), "correct the variables AWS_*, such as AWS_PROFILE and AWS_CA_BUNDLE, or the files in ~/.aws")}
 	}
-	transport := awshttp.NewBuildableClient().GetTransport()
-	if c, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok { // it has the certificates of AWS_CA_BUNDLE
-		transport = c.GetTransport()
+	named.read(ctx, cfg)
+	if o.Endpoint == "" {
+		o.Endpoint, _ = named.of(ctx, sdk.ServiceID)
 	}
-	transport.MaxIdleConnsPerHost, transport.DisableCompression = idleConnections, true
-	// With HTTP/2 all requests would share one connection, and a retry would meet the one that hangs.
-	transport.Protocols = new(http.Protocols)
-	transport.Protocols.SetHTTP1(true)
-	transport.TLSClientConfig.NextProtos = nil
+	named.private = o.Endpoint != "" && !isAmazon(o.Endpoint)
+	o.Region = strings.TrimSpace(cmp.Or(o.Region, named.env.Region, named.profile.Region))
+	if o.Endpoint != "" {
+		o.Region = cmp.Or(o.Region, endpointRegion)
+	}
 
 	cfg.Credentials = trimmedKeys{cfg.Credentials}
 	s := &Store{credentials: cfg.Credentials, options: o}
 	if o.Prefix != "" {
 		s.prefix = o.Prefix + "/"
 	}
-	s.client = sdk.NewFromConfig(cfg, func(c *sdk.Options) {
-		c.Region = strings.TrimSpace(c.Region)
-		if s.options.Endpoint = cmp.Or(o.Endpoint, strings.TrimSpace(aws.ToString(c.BaseEndpoint))); s.options.Endpoint != "" {
-			c.BaseEndpoint, c.UsePathStyle, c.Region = new(s.options.Endpoint), true, cmp.Or(c.Region, "us-east-1")
-		}
-		s.options.Region = c.Region
-		c.HTTPClient, c.Retryer, c.RetryMaxAttempts = httpClient{transport}, aws.NopRetryer{}, 0
-		c.RequestChecksumCalculation, c.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
-		c.ContinueHeaderThresholdBytes = -1 // "Expect: 100-continue" costs a round trip
-		c.APIOptions = append(c.APIOptions, v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
-	})
-	if s.options.Region == "" {
+	if o.Region == "" {
 		return nil, &objstore.Error{Problem: fmt.Sprintf("the region of %s is not set", s),
 			Remedy: "set " + regionSetting + "; for another server than Amazon S3, set " + endpointSetting}
 	}
-	if err := cmp.Or(CheckEndpoint(s.options.Endpoint), CheckRegion(s.options.Region)); err != nil {
+	if err := cmp.Or(CheckEndpoint(o.Endpoint), CheckRegion(o.Region), CheckAddressing(o)); err != nil {
 		return nil, err
 	}
+	s.virtual.Store(o.Addressing == "virtual" || (o.Addressing == "" && o.Endpoint == ""))
+	s.client = sdk.NewFromConfig(cfg, func(c *sdk.Options) {
+		c.Region = o.Region
+		c.BaseEndpoint = nil
+		if o.Endpoint != "" {
+			c.BaseEndpoint = &o.Endpoint
+		}
+		c.HTTPClient = newHTTPClient(cfg)
+		c.HTTPSignerV4 = leanSigner{c.HTTPSignerV4}
+		c.Retryer, c.RetryMaxAttempts = aws.NopRetryer{}, 0
+		c.RequestChecksumCalculation, c.ResponseChecksumValidation = aws.RequestChecksumCalculationWhenRequired, aws.ResponseChecksumValidationWhenRequired
+		c.ContinueHeaderThresholdBytes = -1 // "Expect: 100-continue" costs a round trip
+		c.APIOptions = []func(*middleware.Stack) error{v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware}
+	})
 	return s, nil
+}
+
+// CheckAddressing returns an error unless the addressing of the options can have its effect.
+func CheckAddressing(o Options) error {
+	switch o.Addressing {
+	case "", "path":
+		return nil
+	case "virtual":
+		return checkVirtual(o)
+	}
+	return &objstore.Error{Problem: fmt.Sprintf("%q is not an addressing of a bucket", o.Addressing), Remedy: "use path or virtual"}
+}
+
+// checkVirtual returns an error if the SDK would silently put the bucket in the path.
+func checkVirtual(o Options) error {
+	u, err := url.Parse(o.Endpoint)
+	if err != nil {
+		return CheckEndpoint(o.Endpoint)
+	}
+	if net.ParseIP(u.Hostname()) != nil {
+		return &objstore.Error{Problem: "the addressing virtual puts the bucket in the host name, but the endpoint is an IP address",
+			Remedy: "use the name of the server in " + endpointSetting}
+	}
+	labels := []string{o.Bucket}
+	if u.Scheme == "http" { // a certificate covers only one label
+		labels = strings.Split(o.Bucket, ".")
+	}
+	for _, label := range labels {
+		if len(label) < 3 || len(label) > 63 || strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" || label[0] == '-' {
+			return &objstore.Error{Problem: fmt.Sprintf("the addressing virtual puts the bucket in the host name, which cannot have %q", o.Bucket),
+				Remedy: "use a bucket whose name has 3 to 63 small letters, digits and hyphens"}
+		}
+	}
+	return nil
+}
+
+// CheckEncryption returns an error unless the text is a value of Options.Encryption.
+func CheckEncryption(encryption string) error {
+	method, key, hasKey := strings.Cut(encryption, "=")
+	isKMS := method == "aws:kms" || method == "aws:kms:dsse"
+	validKey := key != "" && len(key) <= 2048 && !strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' })
+	if encryption == "" || encryption == "AES256" || (isKMS && (!hasKey || validKey)) {
+		return nil
+	}
+	// The message leaves out the value, which may be a secret key.
+	return &objstore.Error{Problem: "the encryption of the bucket is not AES256, aws:kms or aws:kms:dsse",
+		Remedy: "use one of these words; name a key of KMS like aws:kms=arn:aws:kms:REGION:ACCOUNT:key/ID"}
 }
 
 // CheckEndpoint returns an error unless the text is empty or the URL of a server.
@@ -143,17 +198,3 @@ func (noMetadata) GetMetadata(context.Context, *imds.GetMetadataInput, ...func(*
 }
 
 func (noMetadata) Do(*http.Request) (*http.Response, error) { return nil, errNoContainer }
-
-// httpClient follows no redirects, and limits the responses that are not objects.
-type httpClient struct{ transport *http.Transport }
-
-func (c httpClient) Do(r *http.Request) (*http.Response, error) {
-	response, err := c.transport.RoundTrip(r)
-	if err == nil && (response.StatusCode != http.StatusOK || r.Method != http.MethodGet || r.URL.Query().Has("list-type")) {
-		response.Body = struct {
-			io.Reader
-			io.Closer
-		}{io.LimitReader(response.Body, maxDocumentBytes), response.Body}
-	}
-	return response, err
-}

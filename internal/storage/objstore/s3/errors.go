@@ -6,9 +6,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -29,6 +31,9 @@ const (
 	regionSetting      = "the region (--bucket-region, millrace.bucket.region or AWS_REGION)"
 	credentialsSetting = "--bucket-credentials or millrace.bucket.credentials"
 	checksumSetting    = "--bucket-checksum or millrace.bucket.checksum"
+	addressingSetting  = "--bucket-addressing or millrace.bucket.addressing"
+	// EncryptionSetting names Options.Encryption for users.
+	EncryptionSetting = "--bucket-encryption or millrace.bucket.encryption"
 )
 
 // maxClockSkew is the difference between the clocks from which S3 refuses a signature.
@@ -43,6 +48,9 @@ var (
 	// With such an endpoint the name of the bucket becomes a part of each key, and only lists fail.
 	errBucketInEndpoint = errors.New("the endpoint names a bucket")
 )
+
+// errNoChecksum is in the chain of the error of a PUT that may have a checksum which the server lacks.
+var errNoChecksum = &objstore.Error{Problem: "the server may lack this kind of checksum", Remedy: "leave out " + checksumSetting + ", or set it to md5"}
 
 // server names the other side in a message.
 func (s *Store) server() string {
@@ -60,12 +68,30 @@ func errorCode(err error) string {
 	return ""
 }
 
+// errorText returns the code and the message of the server's response, in small letters and without
+// blanks and hyphens.
+func errorText(err error) string {
+	e, ok := errors.AsType[smithy.APIError](err)
+	if !ok {
+		return ""
+	}
+	return strings.NewReplacer(" ", "", "-", "").Replace(strings.ToLower(e.ErrorCode() + ":" + e.ErrorMessage()))
+}
+
+// refusesPathStyle reports whether a server demands the bucket in the host name. Each server has its
+// own code for that.
+func refusesPathStyle(err error) bool {
+	said := errorText(err)
+	return slices.ContainsFunc([]string{"virtualhost", "pathstyle", "secondleveldomainforbidden", "invalidpathaccess"},
+		func(sign string) bool { return strings.Contains(said, sign) })
+}
+
 // explain returns the error for a request that has failed. what describes the request.
-func (s *Store) explain(what string, err error, keys aws.Credentials) error {
+func (s *Store) explain(verb, what string, err error, keys aws.Credentials) error {
 	var e *objstore.Error
 	response, responded := errors.AsType[*smithyhttp.ResponseError](err)
 	switch code := errorCode(err); {
-	case errors.Is(err, objstore.ErrTooLarge):
+	case errors.Is(err, objstore.ErrTooLarge), errors.Is(err, ErrChecksum):
 		return fmt.Errorf("%s: %w", what, err)
 	case errors.Is(err, errBucketInEndpoint):
 		e = &objstore.Error{Problem: fmt.Sprintf("%s takes the bucket for an object, so this address has the name of a bucket", s.server()),
@@ -74,8 +100,10 @@ func (s *Store) explain(what string, err error, keys aws.Credentials) error {
 		return fmt.Errorf("%s: %w", what, objstore.ErrNotFound)
 	case code == "BadDigest" || code == "InvalidDigest" || code == "XAmzContentChecksumMismatch":
 		return fmt.Errorf("%s: %w", what, ErrChecksum)
+	case verb == writing && responded && lacksChecksum(response.HTTPStatusCode(), errorText(err)):
+		return fmt.Errorf("%s: %s refuses the request (%s), so %w", what, s.server(), clean(rootCause(err).Error(), keys), errNoChecksum)
 	case responded && response.HTTPStatusCode() >= 300:
-		e = s.explainResponse(response.Response.Response, err, keys)
+		e = s.explainResponse(verb, response.Response.Response, err, keys)
 	case errors.Is(err, errNotS3) || responded && response.HTTPStatusCode() > 0 && isSyntaxError(err):
 		e = s.notS3("its response has another format")
 	default:
@@ -83,6 +111,15 @@ func (s *Store) explain(what string, err error, keys aws.Credentials) error {
 	}
 	e.Problem = what + ": " + e.Problem
 	return e
+}
+
+// lacksChecksum reports whether the response to a PUT may mean that the server lacks its checksum.
+// said is the result of errorText.
+func lacksChecksum(status int, said string) bool {
+	if strings.Contains(said, "encryption") {
+		return false
+	}
+	return strings.HasPrefix(said, "notimplemented:") || (status == http.StatusBadRequest && strings.Contains(said, "checksum"))
 }
 
 // isSyntaxError reports whether a body has arrived that the SDK cannot decode.
@@ -95,7 +132,9 @@ func (s *Store) notS3(evidence string) *objstore.Error {
 		Remedy: "check " + endpointSetting + ": it needs the port of the S3 API, the right one of http:// and https://, and no name of a bucket"}
 }
 
-func (s *Store) explainResponse(r *http.Response, err error, keys aws.Credentials) *objstore.Error {
+const checkKeys = "check the keys, and allow them s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket"
+
+func (s *Store) explainResponse(verb string, r *http.Response, err error, keys aws.Credentials) *objstore.Error {
 	code, message, server := errorCode(err), "", s.server()
 	if e, ok := errors.AsType[smithy.APIError](err); ok {
 		message = e.ErrorMessage()
@@ -115,9 +154,20 @@ func (s *Store) explainResponse(r *http.Response, err error, keys aws.Credential
 	deny := func(remedy, format string, args ...any) *objstore.Error {
 		return &objstore.Error{Problem: fmt.Sprintf(format, args...), Remedy: remedy, Denied: true}
 	}
+	// A server that knows only virtual hosts may take the path for the name of an object.
+	orAddressing := ""
+	if !s.virtual.Load() && s.options.Endpoint != "" && !isAmazon(s.options.Endpoint) {
+		orAddressing = "; if the server needs the bucket in the host name, set " + addressingSetting + " to virtual"
+	}
 	switch {
+	case refusesPathStyle(err) && !s.virtual.Load():
+		remedy := "set " + addressingSetting + " to virtual"
+		if e, ok := errors.AsType[*objstore.Error](checkVirtual(s.options)); ok {
+			remedy = e.Remedy
+		}
+		return fail(remedy, "%s needs the bucket in the host name (%s)", server, status)
 	case code == "NoSuchBucket" || code == "InvalidBucketName":
-		return fail("create the bucket, or correct its name or the endpoint", "%s has no bucket %q", server, s.options.Bucket)
+		return fail("create the bucket, or correct its name or the endpoint"+orAddressing, "%s has no bucket %q", server, s.options.Bucket)
 	case dateErr == nil && skew > maxClockSkew && (r.StatusCode == http.StatusForbidden || code == "RequestTimeTooSkewed"):
 		return fail("set both clocks, for example with NTP", "the clocks of this machine and of %s differ by %v", server, skew)
 	case code == "RequestTimeTooSkewed":
@@ -129,15 +179,19 @@ func (s *Store) explainResponse(r *http.Response, err error, keys aws.Credential
 	case code == "InvalidAccessKeyId":
 		return deny("correct AWS_ACCESS_KEY_ID or the profile, and check "+endpointSetting, "%s does not know the access key id", server)
 	case code == "SignatureDoesNotMatch":
-		return deny("correct AWS_SECRET_ACCESS_KEY or the profile", "%s refuses the signature, so the secret access key is wrong", server)
+		return deny("correct AWS_SECRET_ACCESS_KEY or the profile; if the key is right, a proxy changes the path, Host or a header X-Amz-*",
+			"%s refuses the signature, so the secret access key is wrong", server)
 	case code == "ExpiredToken" || code == "InvalidToken" || code == "TokenRefreshRequired":
 		return deny("renew AWS_SESSION_TOKEN and its keys, or remove it", "%s refuses the session token (%s)", server, code)
 	case code == "InvalidObjectState":
 		return fail("restore the object, and remove the bucket's rules that archive objects", "the object is archived")
+	case verb == writing && (r.StatusCode == http.StatusBadRequest || r.StatusCode == http.StatusNotImplemented) &&
+		(strings.Contains(errorText(err), "encryption") || strings.Contains(errorText(err), "kms")):
+		return fail("correct "+EncryptionSetting, "%s refuses the encryption of the request (%s)", server, status)
+	case r.StatusCode == http.StatusForbidden && verb == writing:
+		return deny("if a policy demands encryption, set "+EncryptionSetting+"; else "+checkKeys, "%s denies the access (%s)", server, status)
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
-		return deny("check the keys, and allow them s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket", "%s denies the access (%s)", server, status)
-	case code == "NotImplemented" || !s.options.MD5 && r.StatusCode == http.StatusBadRequest && strings.Contains(strings.ToLower(message), "checksum"):
-		return fail("if the server lacks CRC-32C, set "+checksumSetting+" to md5", "%s refuses the request (%s)", server, status)
+		return deny(checkKeys+orAddressing, "%s denies the access (%s)", server, status)
 	case r.StatusCode >= 500 && r.StatusCode != http.StatusNotImplemented || r.StatusCode == http.StatusTooManyRequests ||
 		r.StatusCode == http.StatusRequestTimeout || code == "RequestTimeout" || code == "OperationAborted" || code == "TemporaryRedirect":
 		return &objstore.Error{Problem: fmt.Sprintf("%s has failed (%s)", server, status),
@@ -147,7 +201,7 @@ func (s *Store) explainResponse(r *http.Response, err error, keys aws.Credential
 	case !isS3:
 		return s.notS3(status)
 	}
-	return fail("look at the settings of the bucket and at the log of the server", "%s refuses the request (%s)", server, status)
+	return fail("look at the settings of the bucket and at the log of the server"+orAddressing, "%s refuses the request (%s)", server, status)
 }
 
 func (s *Store) explainConnection(err error, keys aws.Credentials) *objstore.Error {
@@ -180,6 +234,9 @@ func (s *Store) explainConnection(err error, keys aws.Credentials) *objstore.Err
 
 func (s *Store) explainCredentials(err error) error {
 	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+	if own, ok := errors.AsType[*objstore.Error](err); ok {
+		return own
+	}
 	e := &objstore.Error{Denied: true}
 	switch {
 	case errors.Is(err, errNoKeys):
@@ -192,9 +249,20 @@ func (s *Store) explainCredentials(err error) error {
 		e.Problem, e.Remedy = "the credential_process of the AWS profile has given no credentials", "run that program to see its error"
 	default:
 		e.Problem = fmt.Sprintf("the credentials for %s cannot be fetched: %s", s, clean(rootCause(err).Error(), aws.Credentials{}))
-		e.Remedy, e.Denied, e.Temporary = "check the role or the profile, or "+setKeys, false, true
+		e.Remedy = "check the role or the profile, or " + setKeys
+		e.Denied = false
+		e.Temporary = mayPass(err)
 	}
 	return e
+}
+
+// mayPass reports whether a request for keys may succeed when it is repeated.
+func mayPass(err error) bool {
+	if response, ok := errors.AsType[*smithyhttp.ResponseError](err); ok && response.HTTPStatusCode()/100 == 4 {
+		return response.HTTPStatusCode() == http.StatusTooManyRequests || strings.Contains(errorText(err), "throttl") ||
+			errorCode(err) == "IDPCommunicationError"
+	}
+	return !errors.Is(err, fs.ErrNotExist) // of a token
 }
 
 func rootCause(err error) error {

@@ -1,5 +1,5 @@
-// Package storetest has stores for tests: a wrapper with faults, a small S3 server, and the contract
-// that every store fulfils.
+// Package storetest has stores for tests: a wrapper with faults, a small S3 server, a proxy that
+// behaves like the stores of clouds, and the contract that every store fulfils.
 package storetest
 
 import (

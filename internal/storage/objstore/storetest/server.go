@@ -179,16 +179,20 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) error {
 	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(name(a), name(b)) })
 	entries = slices.Compact(entries)
+	size := s.PageSize
+	if asked, _ := strconv.Atoi(query.Get("max-keys")); asked > 0 { // most requests lack it
+		size = min(size, asked)
+	}
 	page := struct {
 		XMLName                  xml.Name `xml:"ListBucketResult"`
 		Name                     string
 		IsTruncated              bool
 		NextContinuationToken    string `xml:",omitempty"`
 		Contents, CommonPrefixes []entry
-	}{Name: Bucket, IsTruncated: len(entries) > s.PageSize}
+	}{Name: Bucket, IsTruncated: len(entries) > size}
 	if page.IsTruncated {
-		entries = entries[:s.PageSize]
-		page.NextContinuationToken = name(entries[s.PageSize-1])
+		entries = entries[:size]
+		page.NextContinuationToken = name(entries[size-1])
 	}
 	for _, e := range entries {
 		if e.Key != "" {
