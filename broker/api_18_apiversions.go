@@ -88,7 +88,7 @@ func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int
 	}
 	resp.FinalizedFeaturesEpoch = im.Index()
 	im.EachFeature(func(name string, level int16) bool {
-		if name == meta.LevelFeature || name == meta.ReplicationFeature || name == meta.SeparateFeature {
+		if name == meta.LevelFeature || name == meta.ReplicationFeature || name == meta.SeparateFeature || name == meta.IDFeature {
 			return true
 		}
 		f := resp.AddFinalizedFeature()

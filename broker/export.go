@@ -1,7 +1,10 @@
 package broker
 
 import (
+	"math/rand/v2"
+
 	"github.com/millrace/millrace/internal/node/backupapi"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
@@ -12,6 +15,7 @@ import (
 //   - Without an authorizer there are no super users. Every client gets the metadata, but without
 //     credentials and passwords.
 //   - The request may pause EndTxn, so that the backup finds all coordinators at one moment.
+//   - A cluster that may share its id first chooses its folder, which also identifies its backups.
 //   - The request is not served on the controller listener, and is never forwarded.
 
 func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) {
@@ -37,8 +41,16 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 	if rules != nil && request.Known < 0 {
 		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())
 	}
-	n.workers.Check.Go(func() { // the image may be very large
-		reply.Buf = backupapi.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
-		reply.Send()
-	})
+	respond := func() {
+		n.workers.Check.Go(func() { // the image may be very large
+			reply.Buf = backupapi.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
+			reply.Send()
+		})
+	}
+	if request.Known >= 0 || !n.image().CanChooseBucketFolder() {
+		respond()
+		return
+	}
+	// After an error the image lacks the folder, and the backup asks again.
+	n.broker.member.Client.ChangeRemote(&meta.RemoteChange{Folder: &meta.BucketFolderChange{Random: rand.Uint64()}}, func(error) { respond() })
 }

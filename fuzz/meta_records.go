@@ -50,6 +50,7 @@ func metaSeeds() []meta.Record {
 		meta.TokenRecord{Token: meta.Token{ID: "u", Owner: "a", Requester: "b"}},
 		meta.RemoveTokenRecord{ID: "u"},
 		meta.BucketMarkRecord{Name: "fuzz/mark-1"},
+		meta.BucketFolderRecord{Name: "fuzz.1", FormerMark: "fuzz/mark-1"},
 		meta.RemoteListRecord{List: &meta.RemoteList{TopicID: id, Topic: "orders", Partition: 1, Generation: 1, Start: 5,
 			Drops: []meta.RemoteDrop{{Before: 5, Bytes: 100, At: 7}}}},
 		remoteSegment(id, 0, 1), remoteSegment(id, 10, 1), remoteSegment(id, 20, 3),

@@ -131,6 +131,10 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		e.setDropTimes(r.At)
 	case RemoteForgetRecord:
 		e.forgetDrops(r)
+	case BucketFolderRecord:
+		e.setBucketFolder(r)
+	case FormerListRecord:
+		e.putFormerList(r.List)
 	case BucketMarkRecord:
 		e.remote.mark = r.Name
 	default:

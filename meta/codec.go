@@ -44,6 +44,8 @@ const (
 	kindBucketMark         kind = 27
 	kindToken              kind = 30
 	kindRemoveToken        kind = 31
+	kindBucketFolder       kind = 32
+	kindFormerList         kind = 33
 
 	kindControllerRegistration kind = 28
 	kindUnregisterController   kind = 29
@@ -261,6 +263,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = binary.AppendVarint(dst, r.At)
 	case RemoteForgetRecord:
 		dst = appendVarints(append(dst, r.TopicID[:]...), int64(r.Partition), int64(r.Generation), r.Before)
+	case BucketFolderRecord:
+		dst = appendString(appendString(dst, r.Name), r.FormerMark)
+	case FormerListRecord:
+		dst = r.List.append(dst)
 	case BucketMarkRecord:
 		dst = appendString(dst, r.Name)
 	default:

@@ -119,6 +119,10 @@ func (d *decoder) record(k kind, version byte) Record {
 		return RemoteTimeRecord{d.int64()}
 	case kindRemoteForget:
 		return RemoteForgetRecord{d.uuid(), d.int32(), d.int32(), d.int64()}
+	case kindBucketFolder:
+		return BucketFolderRecord{d.string(), d.string()}
+	case kindFormerList:
+		return FormerListRecord{d.remoteList()}
 	case kindBucketMark:
 		return BucketMarkRecord{d.string()}
 	}

@@ -38,6 +38,8 @@ const (
 	ListenerLevel int16 = 6
 	// CordonLevel is the level from which single log directories can be cordoned.
 	CordonLevel int16 = 6
+	// FolderLevel is the level from which a cluster can choose its folder in a bucket.
+	FolderLevel int16 = 7
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

@@ -108,6 +108,10 @@ func Describe(r Record) string {
 		return fmt.Sprintf("remote time %d", r.At)
 	case RemoteForgetRecord:
 		return fmt.Sprintf("remote forget %s/%d generation=%d before=%d", r.TopicID, r.Partition, r.Generation, r.Before)
+	case BucketFolderRecord:
+		return fmt.Sprintf("bucket folder %q former mark %q", r.Name, r.FormerMark)
+	case FormerListRecord:
+		return "former " + r.List.String()
 	case BucketMarkRecord:
 		return fmt.Sprintf("bucket mark %q", r.Name)
 	}

@@ -62,6 +62,8 @@ type remoteState struct {
 	lists           sorted[remoteKey, *RemoteList]
 	segments, drops int // of all lists
 	mark            string
+	folder          BucketFolderRecord
+	former          sorted[remoteKey, *RemoteList]
 }
 
 // Topic settings of tiered storage that the controller itself uses.
@@ -98,7 +100,11 @@ func (im *Image) BucketMark() string { return im.remote.mark }
 
 // OwnsBucketMark reports whether the mark lies in the folder of this cluster. After a restore it
 // lies in that of the old cluster.
-func (im *Image) OwnsBucketMark() bool { return strings.HasPrefix(im.remote.mark, im.clusterID+"/") }
+func (im *Image) OwnsBucketMark() bool { return im.isInOwnFolder(im.remote.mark) }
+
+func (im *Image) isInOwnFolder(object string) bool {
+	return strings.HasPrefix(object, im.BucketFolder()+"/")
+}
 
 // EachRemoteChange calls f for every list that is new or has changed. old may be nil.
 func EachRemoteChange(old, new *Image, f func(*RemoteList)) {
@@ -113,6 +119,13 @@ func EachRemoteChange(old, new *Image, f func(*RemoteList)) {
 }
 
 func (s *remoteState) eachRecord(f func(Record)) {
+	if s.folder.Name != "" {
+		f(s.folder) // before the lists, which would otherwise become former lists
+	}
+	s.former.each(func(_ remoteKey, l *RemoteList) bool {
+		f(FormerListRecord{l})
+		return true
+	})
 	if s.mark != "" {
 		f(BucketMarkRecord{s.mark})
 	}
@@ -153,7 +166,7 @@ func (e *edit) addRemoteSegment(r RemoteSegmentRecord) error {
 		err = l.checkNext(r.Segment, r.Epochs)
 	}
 	if err == nil {
-		e.putList(l.with(r.Segment, r.Epochs, e.clusterID))
+		e.putList(l.with(r.Segment, r.Epochs, e.BucketFolder()))
 	}
 	return err
 }
@@ -185,6 +198,7 @@ func (e *edit) setDropTimes(at int64) {
 func (l *RemoteList) lacksTime() bool { return len(l.Drops) > 0 && l.Drops[len(l.Drops)-1].At == 0 }
 
 func (e *edit) forgetDrops(r RemoteForgetRecord) {
+	e.forgetFormer(r)
 	if l := e.RemoteList(r.TopicID, r.Partition); l != nil {
 		c := *l
 		c.Drops = slices.DeleteFunc(slices.Clone(l.Drops), func(d RemoteDrop) bool { return d.Generation == r.Generation && d.Before <= r.Before })

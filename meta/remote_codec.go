@@ -12,6 +12,8 @@ func (RemoteStartRecord) kind() kind   { return kindRemoteStart }
 func (RemoteTimeRecord) kind() kind    { return kindRemoteTime }
 func (RemoteForgetRecord) kind() kind  { return kindRemoteForget }
 func (BucketMarkRecord) kind() kind    { return kindBucketMark }
+func (BucketFolderRecord) kind() kind  { return kindBucketFolder }
+func (FormerListRecord) kind() kind    { return kindFormerList }
 
 func appendVarints(dst []byte, numbers ...int64) []byte {
 	for _, n := range numbers {

@@ -19,6 +19,7 @@ type RemoteChange struct {
 	Time   *RemoteTimeRecord   `json:",omitempty"`
 	Forget *RemoteForgetRecord `json:",omitempty"`
 	Mark   *BucketMarkChange   `json:",omitempty"`
+	Folder *BucketFolderChange `json:",omitempty"`
 }
 
 // RemoteAddition is the request of a leader that has uploaded a segment.
@@ -45,6 +46,9 @@ const bucketNeedsUpgrade = "Tiered storage can be used when all nodes of the clu
 
 // ChangeRemote decides on a change. It returns no records for a change that was made before.
 func ChangeRemote(im *Image, c *RemoteChange) ([]Record, error) {
+	if c.Folder != nil {
+		return c.Folder.decide(im), nil
+	}
 	rs, ok := NeedLevel(im, BucketLevel)
 	if !ok {
 		return nil, refused(wire.UnsupportedVersion, bucketNeedsUpgrade)
@@ -69,7 +73,7 @@ func ChangeRemote(im *Image, c *RemoteChange) ([]Record, error) {
 		if l != nil && slices.ContainsFunc(l.Drops, named) {
 			r = *c.Forget
 		}
-	case c.Mark != nil && c.Mark.Was == im.remote.mark && (im.remote.segments == 0 || !im.OwnsBucketMark()):
+	case c.Mark != nil && c.Mark.Was == im.remote.mark && im.isInOwnFolder(c.Mark.Name) && (im.remote.segments == 0 || !im.OwnsBucketMark()):
 		r = BucketMarkRecord{c.Mark.Name}
 	}
 	if r == nil || err != nil {
@@ -88,6 +92,8 @@ func (a *RemoteAddition) decide(im *Image) (Record, error) {
 		return nil, nil
 	case a.Generation != l.Generation || a.Mark != im.remote.mark:
 		return nil, refused(wire.InvalidUpdateVersion, "Tiering was turned off, or the bucket has changed, during the upload.")
+	case im.remote.folder.Name != "" && !im.OwnsBucketMark():
+		return nil, refused(wire.InvalidUpdateVersion, "The cluster has chosen its folder in the bucket during the upload.")
 	case im.remote.segments >= MaxRemoteSegments:
 		return nil, refused(wire.PolicyViolation,
 			"The cluster has %d segments in the bucket, which is the limit. Lower the retention, and raise segment.bytes.", im.remote.segments)

@@ -50,8 +50,8 @@ type RemoteEpoch struct {
 	Start int64
 }
 
-// RemoteWriter names the cluster that has written the segments from an offset on. A restored
-// cluster has a new id, and reads the older segments in the folder of the old one.
+// RemoteWriter names the Image.BucketFolder of the cluster that has written the segments from an
+// offset on. A restored cluster reads the older segments in the folder of the old one.
 type RemoteWriter struct {
 	Cluster string
 	From    int64
@@ -134,7 +134,7 @@ func (l *RemoteList) EndsAt(offset int64) bool {
 	return i < l.Len() && l.At(i).End == offset
 }
 
-// Writer returns the id of the cluster that has written the segment with this base offset.
+// Writer returns the folder of the cluster that has written the segment with this base offset.
 func (l *RemoteList) Writer(base int64) string {
 	i := sort.Search(len(l.Writers), func(i int) bool { return l.Writers[i].From > base })
 	return l.Writers[max(0, i-1)].Cluster

@@ -45,6 +45,9 @@ type bucket struct {
 
 	uploaded, downloaded, deleted, requests, errors atomic.Int64
 
+	hasFolder atomic.Bool // no other cluster writes to the folder of this one
+	choosing  atomic.Bool // a request for such a folder is on its way
+
 	mu       sync.Mutex
 	failures [kinds]failure
 	probing  bool
@@ -187,7 +190,7 @@ func (b *bucket) tick() {
 func (b *bucket) checkMark(im *meta.Image) (exists bool, err error) {
 	name := im.BucketMark()
 	if name == "" {
-		name = remote.MarkName(im.ClusterID(), 0)
+		name = remote.MarkName(im.BucketFolder(), 0)
 	}
 	err = b.do(reading, func(ctx context.Context, s objstore.Store) error {
 		_, err := s.Get(ctx, name, nil, 1<<20)
@@ -218,10 +221,13 @@ var errNewMark = errors.New("the controller does not have the mark of the bucket
 // mark returns the mark of the cluster, which this bucket has. The first node that needs one writes
 // it, and proposes it to the controller.
 func (b *bucket) mark() (string, error) {
+	if err := b.chooseFolder(b.s.image.Load()); err != nil {
+		return "", err
+	}
 	im := b.s.image.Load()
 	b.mu.Lock()
-	if b.proposed == "" {
-		b.proposed = remote.MarkName(im.ClusterID(), b.s.o.Rand())
+	if remote.FolderOfMark(b.proposed) != im.BucketFolder() {
+		b.proposed = remote.MarkName(im.BucketFolder(), b.s.o.Rand())
 	}
 	exists, proposed := b.found != "" && b.found == im.BucketMark(), b.proposed
 	b.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
-// backupManifest is the object that millrace backup writes last, below the id of the cluster.
+// backupManifest is the object that millrace backup writes last, in the folder of the cluster.
 const backupManifest = "/backup/manifest.json"
 
 // Backup describes the last backup of the cluster in its own bucket.
@@ -57,7 +57,7 @@ func (s *Service) Check(maxAge int64) <-chan struct{} {
 // findBackup lists the manifest, which may be too large to read. It does not use bucket.do, because
 // its success must not hide that deletions fail.
 func (s *Service) findBackup() *Backup {
-	name, found := s.image.Load().ClusterID()+backupManifest, &Backup{}
+	name, found := s.image.Load().BucketFolder()+backupManifest, &Backup{}
 	objects, err := s.bucket.open(s.bucket.ctx)
 	if err == nil {
 		err = objstore.Watch(s.bucket.ctx, objects, patience, func(ctx context.Context) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
@@ -26,7 +27,8 @@ const (
 //
 // A drop is a committed fact, so a node that is no longer the controller does no harm.
 type collector struct {
-	s *Service
+	s      *Service
+	warned atomic.Bool // of objects that stay in a shared folder
 
 	mu      sync.Mutex
 	queue   []deletion
@@ -119,12 +121,59 @@ func (c *collector) deleteObjects(d *deletion) error {
 	if err != nil {
 		return err
 	}
-	folder := remote.PartitionFolder(c.s.image.Load().ClusterID(), d.list, d.Generation)
+	im := c.s.image.Load()
+	if remote.FolderOfMark(mark) != im.BucketFolder() {
+		return errNewFolder
+	}
+	if im.NeedsBucketFolder() { // the cluster has not finished its upgrade
+		return c.deleteInSharedFolder(d, mark, nil)
+	}
+	if former := im.FormerMark(); former != "" {
+		if err := c.deleteInSharedFolder(d, former, im.FormerList(d.list)); err != nil {
+			return err
+		}
+	}
+	return c.deleteIn(remote.FolderOfMark(mark), d, func(int64, uint64) bool { return true })
+}
+
+// deleteInSharedFolder deletes in the folder of a mark, to which another restore of the same backup
+// may write. If the folder has another mark, it deletes only the segments of the list own, which may
+// be nil.
+func (c *collector) deleteInSharedFolder(d *deletion, mark string, own *meta.RemoteList) error {
+	b, folder := c.s.bucket, remote.FolderOfMark(mark)
+	unlisted := map[uint64]bool{} // by the names of the segments
+	err := c.deleteIn(folder, d, func(base int64, name uint64) bool {
+		i := own.Find(base)
+		listed := i < own.Len() && own.At(i).Base == base && own.At(i).Name == name
+		if !listed {
+			unlisted[name] = true
+		}
+		return listed
+	})
+	if err != nil || len(unlisted) == 0 {
+		return err
+	}
+	// The writer of these segments has written its mark before them.
+	switch shared, err := b.isShared(mark); {
+	case err != nil:
+		return err
+	case !shared:
+		return c.deleteIn(folder, d, func(_ int64, name uint64) bool { return unlisted[name] })
+	case !c.warned.Swap(true):
+		c.s.o.Log.Warn("objects of deleted records stay in the bucket, because another restore of the same backup may have written them",
+			"folder", folder, "topic", d.list.Topic, "remedy", "delete the folder when millrace bucket status of each cluster shows it as unused")
+	}
+	return nil
+}
+
+// deleteIn deletes those objects of a drop in the folder of a cluster whose segments isOwn accepts.
+func (c *collector) deleteIn(cluster string, d *deletion, isOwn func(base int64, name uint64) bool) error {
+	b, folder := c.s.bucket, remote.PartitionFolder(cluster, d.list, d.Generation)
 	for {
 		var names []string
 		err := b.do(deleting, func(ctx context.Context, s objstore.Store) error {
 			err := s.List(ctx, remote.PrefixOf(folder, d.From, d.Before), func(o objstore.Object) error {
-				if base, _, ok := remote.SegmentOf(folder, o.Name); ok && base < d.Before {
+				if base, name, ok := remote.SegmentOf(folder, o.Name); ok && base < d.Before && isOwn(base, name) {
 					names = append(names, o.Name)
 				}
 				if len(names) == listedAtOnce {

@@ -94,7 +94,7 @@ func (u *upload) begin() {
 		return
 	}
 	name := u.s.o.Rand()
-	u.folder = remote.SegmentFolder(remote.PartitionFolder(u.s.image.Load().ClusterID(), u.list, u.list.Generation), u.base, name)
+	u.folder = remote.SegmentFolder(remote.PartitionFolder(remote.FolderOfMark(u.mark), u.list, u.list.Generation), u.base, name)
 	u.builder, u.failures = remote.NewBuilder(u.base, name, previous), 0
 	u.steps.Store(1)
 	u.s.uploader.wantBuffer(u)

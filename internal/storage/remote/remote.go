@@ -21,7 +21,7 @@ const PartBytes = 8 << 20
 const longestTopic = 200
 
 // TopicsFolder returns the folder with all segments that a cluster has written. Like all folders
-// here it ends with a slash.
+// here it ends with a slash. The argument cluster is always a result of meta.Image.BucketFolder.
 func TopicsFolder(cluster string) string { return cluster + "/topics/" }
 
 // PartitionFolder returns the folder of one generation of a list.
@@ -52,7 +52,16 @@ func PartName(folder string, p *Part) string { return fmt.Sprintf("%s%020d.log",
 
 // MarkName returns the name of an object by which nodes recognise the bucket of their cluster.
 func MarkName(cluster string, random uint64) string {
-	return fmt.Sprintf("%s/mark-%016x", cluster, random)
+	return fmt.Sprintf("%s%016x", MarkPrefix(cluster), random)
+}
+
+// MarkPrefix returns the prefix of all marks in the folder of a cluster.
+func MarkPrefix(cluster string) string { return cluster + "/mark-" }
+
+// FolderOfMark returns the folder of the cluster that has written a mark.
+func FolderOfMark(mark string) string {
+	cluster, _, _ := strings.Cut(mark, "/")
+	return cluster
 }
 
 // SegmentOf returns the segment to which an object belongs. ok is false for any other object.

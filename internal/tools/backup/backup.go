@@ -121,7 +121,7 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 		}
 	}
 	var err error
-	if s.dir, err = createFolder(ctx, o, s.source.image.ClusterID()); err != nil {
+	if s.dir, err = createFolder(ctx, o, s.source.image.BucketFolder()); err != nil {
 		return nil, err
 	}
 	defer s.dir.close()
@@ -172,6 +172,10 @@ func (s *saver) resume() (err error) {
 		if id := s.source.image.ClusterID(); m.ClusterID != "" && m.ClusterID != id {
 			return problem("other_cluster", "use a new directory; a restored cluster has a new id, too",
 				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.dir.path, m.ClusterID, id)
+		}
+		if folder := s.source.image.BucketFolder(); m.Folder != "" && m.Folder != folder {
+			return problem("other_cluster", "use a new directory; two restores of one backup are two clusters",
+				"%s has a backup of the cluster %s, but the brokers belong to the cluster %s", s.dir.path, m.Folder, folder)
 		}
 	}
 	if err := s.checkMetadata(); err != nil {
@@ -315,6 +319,9 @@ func (s *saver) pass(ctx context.Context) error {
 // state returns the partitions as they are now.
 func (s *saver) state() *manifest {
 	m := &manifest{ClusterID: s.source.image.ClusterID()}
+	if folder := s.source.image.BucketFolder(); folder != m.ClusterID {
+		m.Folder = folder
+	}
 	for _, r := range s.sorted(all) {
 		p := r.partition
 		m.Partitions = append(m.Partitions, &p)

@@ -5,17 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/storage/objstore"
+	"github.com/millrace/millrace/meta"
 )
 
-// A Bucket holds the backups of clusters, each in the folder CLUSTER_ID/backup.
+// A Bucket holds the backups of clusters, each in the folder backup below its meta.Image.BucketFolder.
 type Bucket struct {
 	Store objstore.Store
-	// Cluster is the id of the cluster whose backup is read. "" means the only one. Save ignores it.
+	// Cluster is the id or the folder of the cluster whose backup is read. "" means the only one. Save
+	// ignores it.
 	Cluster string
 	// Timeout is the time for which a request that fails is repeated, and for which its bytes
 	// may stand still.
@@ -71,44 +74,79 @@ func openObjects(ctx context.Context, b *Bucket) (_ *folder, begun bool, err err
 	return &folder{newObjects(r), r.store.String()}, true, nil
 }
 
-// chooseCluster returns the wanted cluster, or the only one that has begun a backup. It never takes
-// the newest of several, which may be an empty cluster that has replaced the lost one.
+// chooseCluster returns the folder of the wanted cluster, or of the only one that has begun a backup.
+// It never takes the newest of several, which may be an empty cluster that has replaced the lost
+// one. wanted is the id of a cluster, or a folder. A slash at its end excludes the folders that
+// clusters with this id have chosen.
 func chooseCluster(r *requests, wanted string) (string, error) {
-	if wanted != "" && objstore.CheckName(wanted) == nil {
-		if found, err := r.has(wanted + "/" + backupFolder + "/"); found || err != nil {
-			return wanted, err
+	exact, isFolder := strings.CutSuffix(wanted, "/")
+	hasExact := false
+	if exact != "" && objstore.CheckName(exact) == nil {
+		var err error
+		if hasExact, err = r.has(exact + "/" + backupFolder + "/"); err != nil {
+			return "", err
 		}
 	}
+	if hasExact && (isFolder || meta.ClusterOfFolder(exact) != exact) {
+		return exact, nil
+	}
 	folders, err := r.folders()
-	if err != nil {
+	if e, ok := errors.AsType[*objstore.Error](err); ok && e.Denied && hasExact {
+		return exact, nil // the keys reach only this folder
+	} else if err != nil {
 		return "", err
+	}
+	sameID := slices.DeleteFunc(slices.Clone(folders), func(name string) bool { return meta.ClusterOfFolder(name) != wanted })
+	if len(sameID) > 0 {
+		if found, err := foldersWithBackups(r, sameID); err != nil {
+			return "", err
+		} else if len(found) == 1 {
+			return found[0], nil
+		} else if len(found) > 1 {
+			return "", askForCluster(r, "has several backups of clusters with the id "+wanted, found)
+		}
 	}
 	if len(folders) > maxClusters {
 		return "", problem("which_cluster", "use the URL that millrace backup got, and name the cluster with --cluster",
 			"%s has %d folders, and the command looks for backups in at most %d", r.store, len(folders), maxClusters)
 	}
-	var clusters []string
-	for _, name := range folders {
-		if found, err := r.has(name + "/" + backupFolder + "/"); err != nil {
-			return "", err
-		} else if found {
-			clusters = append(clusters, name)
-		}
-	}
+	clusters, err := foldersWithBackups(r, folders)
 	switch {
+	case err != nil:
+		return "", err
 	case len(clusters) == 0:
 		return "", problem("no_backup", "use the URL that millrace backup got", "%s has no backup", r.store)
-	case len(clusters) == 1 && wanted == "":
-		return clusters[0], nil
+	case wanted != "":
+		return "", askForCluster(r, fmt.Sprintf("has no backup of the cluster %q, only of", wanted), clusters)
+	case len(clusters) > 1:
+		return "", askForCluster(r, "has the backups of several clusters", clusters)
 	}
-	for i, id := range clusters {
-		clusters[i] += " (" + describeBackup(r.in(id+"/"+backupFolder)) + ")"
+	return clusters[0], nil
+}
+
+// foldersWithBackups returns those folders of clusters in which a backup was begun.
+func foldersWithBackups(r *requests, folders []string) (found []string, err error) {
+	for _, name := range folders {
+		if has, err := r.has(name + "/" + backupFolder + "/"); err != nil {
+			return nil, err
+		} else if has {
+			found = append(found, name)
+		}
 	}
-	what := "has the backups of several clusters"
-	if wanted != "" {
-		what = fmt.Sprintf("has no backup of the cluster %q, only of", wanted)
+	return found, nil
+}
+
+// askForCluster returns the error that lists the backups in folders, each by a value for --cluster.
+func askForCluster(r *requests, what string, folders []string) error {
+	var choices []string
+	for _, name := range folders {
+		value := name
+		if slices.ContainsFunc(folders, func(other string) bool { return other != name && meta.ClusterOfFolder(other) == name }) {
+			value += "/"
+		}
+		choices = append(choices, value+" ("+describeBackup(r.in(name+"/"+backupFolder))+")")
 	}
-	return "", problem("which_cluster", "name one of them with --cluster", "%s %s: %s", r.store, what, strings.Join(clusters, ", "))
+	return problem("which_cluster", "name one of them with --cluster", "%s %s: %s", r.store, what, strings.Join(choices, ", "))
 }
 
 // describeBackup returns the facts by which a user chooses among backups.

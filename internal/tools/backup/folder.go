@@ -91,7 +91,7 @@ func openFolder(ctx context.Context, dir string, b *Bucket) (f *folder, m *manif
 			"%s has no %s, so no backup in it was finished", f.path, manifestName)
 	case errors.Is(err, fs.ErrNotExist):
 		err = problem("no_backup", "name the directory that millrace backup has written", "%s is not a backup: it has no %s", f.path, manifestName)
-	case err == nil && b != nil && b.Cluster != "" && b.Cluster != m.ClusterID:
+	case err == nil && b != nil && b.Cluster != "" && !m.isOf(b.Cluster):
 		err = problem("which_cluster", "correct --cluster, or leave it out", "%s has a backup of the cluster %s, not of %s", f.path, m.ClusterID, b.Cluster)
 	case err == nil:
 		if err = m.decodeMetadata(); err == nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -39,9 +40,18 @@ type manifest struct {
 	Deleted       []*deletedTopic `json:"deleted_topics,omitempty"`
 	// Mark is set in a backup that refers to segments. It names an object of their bucket.
 	Mark string `json:"bucket_mark,omitempty"`
+	// Folder is the meta.Image.BucketFolder of a cluster that has chosen one. It tells the cluster from
+	// others with the same id.
+	Folder string `json:"folder,omitempty"`
 
 	image *meta.Image // decoded Metadata
 	sum   string      // checksum in the file
+}
+
+// isOf reports whether the id or the folder of a cluster is that of the backup.
+func (m *manifest) isOf(cluster string) bool {
+	cluster = strings.TrimSuffix(cluster, "/")
+	return cluster == m.ClusterID || cluster == m.Folder
 }
 
 // partition is the copy of a partition.

@@ -16,7 +16,7 @@ import (
 
 // epochDistance is added to the leader epochs of a backup. The cluster has gone on after the backup,
 // and clients that still run ignore metadata with a lower epoch than they have seen.
-const epochDistance = 100_000
+const epochDistance = meta.RestoreEpochs
 
 // nodesOf returns the ids of the nodes and of the voters of a cluster. A node that has only replicas
 // counts, too.
@@ -57,7 +57,9 @@ func controllersOf(im *meta.Image) []int32 {
 // segments, so the restores of all nodes agree on it without contact.
 //
 // The cluster and its directories get new ids. So a node of the old cluster that returns cannot take
-// part in it, and neither can a node from another backup.
+// part in it, and neither can a node from another backup. Two restores of several nodes from one
+// backup have the same ids, so each cluster later chooses its own folder in a bucket. A single node
+// agrees with no other one, and gets random ids.
 type shape struct {
 	backup        *manifest
 	alone         bool // one node has all partitions
@@ -65,13 +67,14 @@ type shape struct {
 	nodes, voters []int32
 	controllers   []int32 // the nodes with only the controller role
 	losses        string  // what the bucket has lost of the backup
+	nonce         uint64  // random; only a single node uses it
 }
 
 // aloneID is the id of a single node that is restored from several. It is the default of node.id.
 const aloneID = 1
 
 func newShape(m *manifest, alone bool) *shape {
-	s := &shape{backup: m, controllers: controllersOf(m.image)}
+	s := &shape{backup: m, controllers: controllersOf(m.image), nonce: rand.Uint64()}
 	s.nodes, s.voters = nodesOf(m.image)
 	if alone && len(s.nodes) != 1 {
 		s.nodes, s.voters, s.controllers = []int32{aloneID}, []int32{aloneID}, []int32{}
@@ -110,11 +113,14 @@ func hasSeparateVoters(im *meta.Image) bool {
 }
 
 // revision rises when a release restores other data from the same backup.
-const revision = 2
+const revision = 3
 
 // random returns the same random numbers for the same purpose in the restore of each node. Nodes
 // with other data get other ids, so they do not form a cluster.
 func (s *shape) random(purpose string) func() uint64 {
+	if s.alone {
+		purpose = fmt.Sprint(purpose, " ", s.nonce)
+	}
 	return rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, s.backup.sum, s.nodes, revision, s.keepAll, purpose+s.losses))).Uint64
 }
 
@@ -161,6 +167,7 @@ func (s *shape) image() (*meta.Image, error) {
 		switch r := r.(type) {
 		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.ControllerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
+		case meta.BucketFolderRecord, meta.FormerListRecord:
 		case meta.FeatureLevelRecord:
 			// Nodes with both roles replicate over their controller listeners.
 			if (!s.alone || r.Name != meta.ReplicationFeature) && (len(s.controllers) > 0 || r.Name != meta.SeparateFeature) {
@@ -185,7 +192,15 @@ func (s *shape) image() (*meta.Image, error) {
 			records = append(records, r)
 		}
 	}
-	im, err := meta.Empty().Apply(records, 0)
+	id := meta.FeatureLevelRecord{Name: meta.IDFeature, Level: meta.SharedID}
+	if s.alone {
+		id.Level = meta.UniqueID
+	}
+	im, err := meta.Empty().Apply(append(records, id), 0)
+	if err == nil && !s.alone {
+		// All nodes run this release, and the choice of the folder must not wait for the last one.
+		im, err = im.Apply(meta.FirstLevel(im, len(s.nodes)), im.Index()+1)
+	}
 	if err != nil {
 		return nil, err
 	}

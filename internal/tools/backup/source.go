@@ -156,6 +156,9 @@ func (s *source) refresh(ctx context.Context) error {
 	if err != nil {
 		return problem("newer_release", "use the release that the brokers run", "the metadata of the cluster cannot be read: %v", err)
 	}
+	if s.image == nil && im.CanChooseBucketFolder() {
+		return errors.New("the restored cluster has not chosen the folder for its backups yet, which needs its controller")
+	}
 	s.index, s.image, s.snapshot, s.redacted = newest.Index, im, newest.Snapshot, newest.Redacted
 	if secure, ok := newest.conn.(*tls.Conn); ok {
 		s.certificate = ownCertificate(secure.ConnectionState().PeerCertificates)

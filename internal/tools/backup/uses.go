@@ -15,14 +15,16 @@ type Uses struct {
 	Clusters []string
 }
 
-// ReadUses reads the last backup of b.Cluster. It returns nil if that has finished none in the bucket.
+// ReadUses reads the last backup in the folder b.Cluster. It returns nil if that has no finished one.
 func ReadUses(ctx context.Context, b *Bucket) (*Uses, error) {
 	r := newRequests(ctx, b)
 	defer r.cancel(nil)
 	if found, err := r.has(b.Cluster + "/" + backupFolder + "/" + manifestName); !found {
 		return nil, err
 	}
-	f, m, err := openFolder(ctx, "", b)
+	exact := *b
+	exact.Cluster += "/"
+	f, m, err := openFolder(ctx, "", &exact)
 	if err != nil {
 		return nil, err
 	}

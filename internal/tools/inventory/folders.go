@@ -51,11 +51,11 @@ func (b *Bucket) Folders(ctx context.Context, im *meta.Image) ([]Folder, error) 
 	byID := map[string]*Folder{}
 	folder := func(id string) *Folder {
 		if byID[id] == nil {
-			byID[id] = &Folder{Cluster: id, Own: id == im.ClusterID(), Backups: []string{}}
+			byID[id] = &Folder{Cluster: id, Own: id == im.BucketFolder(), Backups: []string{}}
 		}
 		return byID[id]
 	}
-	folder(im.ClusterID())
+	folder(im.BucketFolder())
 	eachSegment(im, func(l *meta.RemoteList, s meta.RemoteSegment) {
 		f := folder(l.Writer(s.Base))
 		f.Segments, f.Bytes = f.Segments+1, f.Bytes+s.Bytes
@@ -75,7 +75,7 @@ func (b *Bucket) Folders(ctx context.Context, im *meta.Image) ([]Folder, error) 
 					folder(other).Backups = append(folder(other).Backups, id)
 				}
 			}
-		case isClusterID(id):
+		case isClusterID(meta.ClusterOfFolder(id)):
 			folder(id)
 		}
 	}

@@ -68,7 +68,7 @@ type sum struct {
 // each index, and no records. The cluster may run meanwhile: reread returns its present image.
 func (b *Bucket) Verify(ctx context.Context, before *meta.Image, reread func() (*meta.Image, error)) (*Verdict, error) {
 	sums := map[string]sum{}
-	writers := map[string]bool{before.ClusterID(): true}
+	writers := map[string]bool{before.BucketFolder(): true}
 	eachSegment(before, func(l *meta.RemoteList, s meta.RemoteSegment) { writers[l.Writer(s.Base)] = true })
 	for id := range writers {
 		var found map[string]sum
@@ -201,7 +201,7 @@ func fatesOf(images ...*meta.Image) map[string]*fate {
 	fates := map[string]*fate{}
 	for _, im := range images {
 		of := func(l *meta.RemoteList, generation int32) *fate {
-			folder := remote.PartitionFolder(im.ClusterID(), l, generation)
+			folder := remote.PartitionFolder(im.BucketFolder(), l, generation)
 			if fates[folder] == nil {
 				fates[folder] = &fate{uploadedFrom: math.MaxInt64}
 			}
@@ -232,7 +232,7 @@ func (v *Verdict) addUnlisted(before, after *meta.Image, sums map[string]sum) {
 	eachSegment(before, func(l *meta.RemoteList, s meta.RemoteSegment) { delete(sums, remote.Folder(l, s)) })
 	fates := fatesOf(before, after)
 	for folder, found := range sums {
-		if !strings.HasPrefix(folder, remote.TopicsFolder(before.ClusterID())) {
+		if !strings.HasPrefix(folder, remote.TopicsFolder(before.BucketFolder())) {
 			continue
 		}
 		above, _ := path.Split(strings.TrimSuffix(folder, "/"))

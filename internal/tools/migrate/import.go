@@ -277,7 +277,9 @@ func (i *kafkaImport) make(ctx context.Context, s *stage) error {
 }
 
 func (i *kafkaImport) found(ctx context.Context, s *store) error {
-	if err := s.decide(meta.Bootstrap(i.ClusterID)); err != nil {
+	// Each import of this Kafka gets the same ids, and must not write to the same folder of a bucket.
+	shared := meta.FeatureLevelRecord{Name: meta.IDFeature, Level: meta.SharedID}
+	if err := s.decide(append(meta.Bootstrap(i.ClusterID), shared)); err != nil {
 		return err
 	}
 	for _, records := range i.clusterMetadata.records(i.NodeID, s.dir.ID()) {
