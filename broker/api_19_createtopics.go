@@ -21,7 +21,7 @@ import (
 
 func (h *controllerHalf) handleCreateTopics(c *call, req *wire.CreateTopicsRequest) {
 	var results []meta.TopicResult
-	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
+	decide := func(im *meta.Image, now int64) (rs []meta.Record, err error) {
 		topics, denied := c.creatable(newTopics(req))
 		mutations, rules := c.mutationQuota(im, now, 6), h.member.Controller.Rules()
 		topics = slices.DeleteFunc(topics, func(t meta.NewTopic) bool {
@@ -38,7 +38,8 @@ func (h *controllerHalf) handleCreateTopics(c *call, req *wire.CreateTopicsReque
 			rs = nil
 		}
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
+	}
+	build := func(err error) response {
 		if err != nil {
 			if results == nil { // the request was not decided
 				for i := range req.Topics {
@@ -52,13 +53,11 @@ func (h *controllerHalf) handleCreateTopics(c *call, req *wire.CreateTopicsReque
 				}
 			}
 		}
-		// A response may have the settings of thousands of topics, so it is not encoded on the
-		// quorum's goroutine.
-		h.workers.Check.Go(func() {
-			resp := h.createTopicsResponse(c, results)
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
-	})
+		return createTopicsResponse(c, results)
+	}
+	// The settings of thousands of topics would delay the quorum, and fill its memory of responses.
+	complete := func(resp response) { h.addTopicSettings(req, resp.(*wire.CreateTopicsResponse)) }
+	h.proposeWith(c, oneProposal(decide), responder{build: build, complete: complete, blank: new(wire.CreateTopicsResponse)})
 }
 
 // creatable separates the topics that the client may create from the others. A name that the request
@@ -96,13 +95,13 @@ func newTopics(req *wire.CreateTopicsRequest) []meta.NewTopic {
 	return topics
 }
 
-func (h *controllerHalf) createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopicsResponse {
+// createTopicsResponse returns the response without the settings of the topics.
+func createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopicsResponse {
 	resp := new(wire.CreateTopicsResponse)
 	resp.Default()
 	for i := range results {
 		r, t := &results[i], resp.AddTopic()
 		t.Name, t.ErrorCode, t.ErrorMessage = r.Name, r.Code, wire.StrOrNull(r.Message)
-		t.Configs = []wire.CreateTopicsResponseConfig{}
 		if r.Code != wire.None {
 			continue
 		}
@@ -111,12 +110,31 @@ func (h *controllerHalf) createTopicsResponse(c *call, results []meta.TopicResul
 			continue
 		}
 		t.TopicID, t.NumPartitions, t.ReplicationFactor = r.ID, r.Partitions, r.ReplicationFactor
-		for _, e := range h.config.EffectiveTopic(r.Config) {
+	}
+	return resp
+}
+
+// addTopicSettings adds the settings of the created topics that the client may see.
+func (h *controllerHalf) addTopicSettings(req *wire.CreateTopicsRequest, resp *wire.CreateTopicsResponse) {
+	asked := make(map[string]*wire.CreateTopicsRequestTopic, len(req.Topics))
+	for i := range req.Topics {
+		asked[req.Topics[i].Name] = &req.Topics[i]
+	}
+	for i := range resp.Topics {
+		t := &resp.Topics[i]
+		t.Configs = []wire.CreateTopicsResponseConfig{}
+		if t.ErrorCode != wire.None || t.TopicConfigErrorCode != wire.None || asked[t.Name] == nil {
+			continue
+		}
+		overrides := map[string]string{}
+		for _, s := range asked[t.Name].Configs {
+			overrides[s.Name] = s.Value.Value
+		}
+		for _, e := range h.config.EffectiveTopic(overrides) {
 			s := t.AddConfig()
 			s.Name, s.Value, s.ReadOnly, s.ConfigSource, s.IsSensitive = e.Name, entryValue(e), e.ReadOnly, int8(e.Source), e.Sensitive
 		}
 	}
-	return resp
 }
 
 func entryValue(e config.Entry) wire.NullString {

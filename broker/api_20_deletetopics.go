@@ -16,26 +16,24 @@ import (
 
 func (h *controllerHalf) handleDeleteTopics(c *call, req *wire.DeleteTopicsRequest) {
 	refs := topicRefs(req)
-	if !h.config.Bool("delete.topic.enable") {
-		code := wire.TopicDeletionDisabled
-		if c.header.Version < 3 { // the code was added in version 3
-			code = wire.InvalidRequest
-		}
-		h.respondDeleteTopics(c, refuseAll(refs, code))
-		return
-	}
 	var results []meta.TopicResult
 	h.propose(c, func(im *meta.Image, now int64) (rs []meta.Record, err error) {
+		if !h.config.Bool("delete.topic.enable") {
+			if c.header.Version < 3 { // the code was added in version 3
+				return nil, wire.InvalidRequest
+			}
+			return nil, wire.TopicDeletionDisabled
+		}
 		may, denied := c.deletable(im, refs)
 		rs, results = meta.DeleteTopics(im, may)
 		rs = c.withinQuota(im, now, rs, results)
 		results = append(results, denied...)
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
+	}, func(err error) response {
 		if err != nil {
-			results = refuseAll(refs, member.Code(err))
+			results = refuseAll(refs, err)
 		}
-		h.respondDeleteTopics(c, results)
+		return deleteTopicsResponse(c, results)
 	})
 }
 
@@ -109,15 +107,19 @@ func topicRefs(req *wire.DeleteTopicsRequest) (refs []meta.TopicRef) {
 	return refs
 }
 
-func refuseAll(refs []meta.TopicRef, code wire.Code) []meta.TopicResult {
+func refuseAll(refs []meta.TopicRef, err error) []meta.TopicResult {
+	code, message := member.Code(err), ""
+	if code == wire.RequestTimedOut {
+		_, message = member.Refusal(err) // it says whether the topics may be deleted
+	}
 	results := make([]meta.TopicResult, len(refs))
 	for i, ref := range refs {
-		results[i] = meta.TopicResult{Name: ref.Name, Named: ref.Named, ID: ref.ID, Code: code}
+		results[i] = meta.TopicResult{Name: ref.Name, Named: ref.Named, ID: ref.ID, Code: code, Message: message}
 	}
 	return results
 }
 
-func (h *controllerHalf) respondDeleteTopics(c *call, results []meta.TopicResult) {
+func deleteTopicsResponse(c *call, results []meta.TopicResult) response {
 	resp := new(wire.DeleteTopicsResponse)
 	resp.Default()
 	for i := range results {
@@ -128,5 +130,5 @@ func (h *controllerHalf) respondDeleteTopics(c *call, results []meta.TopicResult
 			t.ErrorMessage = wire.Str(cmp.Or(r.Message, r.Code.Message()))
 		}
 	}
-	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+	return resp
 }

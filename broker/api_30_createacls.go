@@ -12,7 +12,8 @@ import (
 //   - The response is sent when the ACLs are durable and in force on this broker.
 
 func (h *controllerHalf) handleCreateACLs(c *call, req *wire.CreateAclsRequest) {
-	respond := func(results []meta.ACLResult, err error) {
+	var results []meta.ACLResult
+	build := func(err error) response {
 		resp := new(wire.CreateAclsResponse)
 		resp.Default()
 		for i := range req.Creations {
@@ -25,11 +26,7 @@ func (h *controllerHalf) handleCreateACLs(c *call, req *wire.CreateAclsRequest) 
 				r.ErrorCode, r.ErrorMessage = controllerError(err)
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	}
-	if err := c.mayManageACLs(meta.OpAlter); err != nil {
-		respond(nil, err)
-		return
+		return resp
 	}
 	acls := make([]meta.ACL, len(req.Creations))
 	for i := range req.Creations {
@@ -37,11 +34,11 @@ func (h *controllerHalf) handleCreateACLs(c *call, req *wire.CreateAclsRequest) 
 		acls[i] = meta.ACL{Resource: meta.ACLResource(a.ResourceType), Pattern: meta.ACLPattern(a.ResourcePatternType), Name: a.ResourceName,
 			Principal: a.Principal, Host: a.Host, Operation: meta.ACLOperation(a.Operation), Permission: meta.ACLPermission(a.PermissionType)}
 	}
-	var results []meta.ACLResult
 	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+		if err := c.mayManageACLs(meta.OpAlter); err != nil {
+			return nil, err
+		}
 		rs, results, err = meta.CreateACLs(im, acls)
 		return rs, err
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { respond(results, err) }) // a long response is not encoded on the quorum's goroutine
-	})
+	}, build)
 }

@@ -9,7 +9,8 @@ import (
 // decides. The response lists the deleted ACLs by filter.
 
 func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) {
-	respond := func(results []meta.ACLMatches, err error) {
+	var results []meta.ACLMatches
+	build := func(err error) response {
 		resp := new(wire.DeleteAclsResponse)
 		resp.Default()
 		for i := range req.Filters {
@@ -27,11 +28,7 @@ func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) 
 				}
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	}
-	if err := c.mayManageACLs(meta.OpAlter); err != nil {
-		respond(nil, err)
-		return
+		return resp
 	}
 	filters := make([]meta.ACLFilter, len(req.Filters))
 	for i := range req.Filters {
@@ -40,11 +37,11 @@ func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) 
 			Name: f.ResourceNameFilter, Principal: f.PrincipalFilter, Host: f.HostFilter,
 			Operation: meta.ACLOperation(f.Operation), Permission: meta.ACLPermission(f.PermissionType)}
 	}
-	var results []meta.ACLMatches
 	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+		if err := c.mayManageACLs(meta.OpAlter); err != nil {
+			return nil, err
+		}
 		rs, results, err = meta.DeleteACLs(im, filters)
 		return rs, err
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { respond(results, err) }) // a long response is not encoded on the quorum's goroutine
-	})
+	}, build)
 }

@@ -24,7 +24,7 @@ func (h *controllerHalf) handleAlterConfigs(c *call, req *wire.AlterConfigsReque
 		c.fail(errTooManyResources)
 		return
 	}
-	h.alterConfigs(c, replacementsOf(req), req.ValidateOnly, func(results []meta.ResourceResult) {
+	h.alterConfigs(c, replacementsOf(req), req.ValidateOnly, func(results []meta.ResourceResult) response {
 		resp := new(wire.AlterConfigsResponse)
 		resp.Default()
 		for _, r := range results {
@@ -32,7 +32,7 @@ func (h *controllerHalf) handleAlterConfigs(c *call, req *wire.AlterConfigsReque
 			x.ResourceType, x.ResourceName = int8(r.Resource.Type), r.Resource.Name
 			x.ErrorCode, x.ErrorMessage = r.Code, wire.StrOrNull(r.Message)
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	})
 }
 
@@ -55,9 +55,9 @@ func resourceOf(kind int8, name string) meta.Resource {
 	return meta.Resource{Type: meta.ResourceType(kind), Name: name}
 }
 
-// alterConfigs decides on changed settings. It calls done when they are in force, never on an event
-// loop.
-func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly bool, done func([]meta.ResourceResult)) {
+// alterConfigs decides on changed settings. It responds when they are in force, with the response
+// that build makes of the results.
+func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, validateOnly bool, build func([]meta.ResourceResult) response) {
 	self := h.id
 	if c.client.node {
 		self = brokerNamed(changes) // the client has asked that broker, which forwards the request
@@ -72,7 +72,7 @@ func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, va
 			rs = nil
 		}
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
+	}, func(err error) response {
 		if err != nil {
 			if results == nil { // the request was not decided
 				for i := range changes {
@@ -85,13 +85,7 @@ func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, va
 				}
 			}
 		}
-		// A long response is not encoded on the quorum's goroutine.
-		respond := func() { h.workers.Check.Go(func() { done(results) }) }
-		if err != nil {
-			respond()
-		} else {
-			c.afterFollowUp(respond)
-		}
+		return build(results)
 	})
 }
 

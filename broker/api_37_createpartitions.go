@@ -49,24 +49,22 @@ func (h *controllerHalf) handleCreatePartitions(c *call, req *wire.CreatePartiti
 			rs = nil
 		}
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
+	}, func(err error) response {
 		if err != nil && results == nil { // the request was not decided
 			for i := range topics {
 				results = append(results, meta.TopicResult{Name: topics[i].Name})
 			}
 		}
-		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
-			resp := new(wire.CreatePartitionsResponse)
-			resp.Default()
-			for i := range results {
-				r, x := &results[i], resp.AddResult()
-				if err != nil && r.Code == wire.None {
-					r.Code, r.Message = member.Code(err), err.Error()
-				}
-				x.Name, x.ErrorCode, x.ErrorMessage = r.Name, r.Code, wire.StrOrNull(r.Message)
+		resp := new(wire.CreatePartitionsResponse)
+		resp.Default()
+		for i := range results {
+			r, x := &results[i], resp.AddResult()
+			if err != nil && r.Code == wire.None {
+				r.Code, r.Message = member.Code(err), err.Error()
 			}
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
+			x.Name, x.ErrorCode, x.ErrorMessage = r.Name, r.Code, wire.StrOrNull(r.Message)
+		}
+		return resp
 	})
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -13,14 +14,19 @@ import (
 
 func (h *controllerHalf) handleCreateDelegationToken(c *call, req *wire.CreateDelegationTokenRequest) {
 	caller := delegation.Caller{User: c.userName(), Allowed: c.allowed}
-	var resp *wire.CreateDelegationTokenResponse
-	h.proposeForToken(c, func(im *meta.Image) (rs []meta.Record, err error) {
-		rs, resp, err = h.tokens.Create(im, h.wall(), caller, req)
+	var created *wire.CreateDelegationTokenResponse
+	decide := func(im *meta.Image) (rs []meta.Record, err error) {
+		rs, created, err = h.tokens.Create(im, h.wall(), caller, req)
 		return rs, err
-	}, func(code wire.Code) {
-		if code != wire.None {
-			resp = delegation.CreateResponse(req, caller.User, code)
+	}
+	build := func(err error) response {
+		if err != nil {
+			return delegation.CreateResponse(req, caller.User, member.Code(err))
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+		public := *created
+		public.HMAC = []byte{} // the metadata log must not have the secret
+		return &public
+	}
+	complete := func(resp response) { h.tokens.AddSecret(h.image(), resp.(*wire.CreateDelegationTokenResponse)) }
+	h.proposeForToken(c, decide, responder{build: build, complete: complete, blank: new(wire.CreateDelegationTokenResponse)})
 }

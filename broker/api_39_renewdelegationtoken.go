@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -12,14 +13,15 @@ import (
 //   - tokens.go has the conditions of all requests for delegation tokens.
 
 func (h *controllerHalf) handleRenewDelegationToken(c *call, req *wire.RenewDelegationTokenRequest) {
-	resp := new(wire.RenewDelegationTokenResponse)
+	var expires int64
 	h.proposeForToken(c, func(im *meta.Image) (rs []meta.Record, err error) {
-		rs, resp.ExpiryTimestampMs, err = h.tokens.Renew(im, h.wall(), c.userName(), req)
+		rs, expires, err = h.tokens.Renew(im, h.wall(), c.userName(), req)
 		return rs, err
-	}, func(code wire.Code) {
-		if code != wire.None {
-			resp.ErrorCode, resp.ExpiryTimestampMs = code, delegation.NoTime(code)
+	}, responder{build: func(err error) response {
+		if err != nil {
+			code := member.Code(err)
+			return &wire.RenewDelegationTokenResponse{ErrorCode: code, ExpiryTimestampMs: delegation.NoTime(code)}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+		return &wire.RenewDelegationTokenResponse{ExpiryTimestampMs: expires}
+	}})
 }

@@ -35,18 +35,16 @@ func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersReque
 		}
 		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, h.member.Controller.Rules())
 		return rs, err
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
-			resp := new(wire.ElectLeadersResponse)
-			resp.Default()
-			if err != nil {
-				code, message := member.Refusal(err)
-				resp.ErrorCode = code
-				results = allRefused(topics, results, code, message)
-			}
-			addElectionResults(resp, topics, results)
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
+	}, func(err error) response {
+		resp := new(wire.ElectLeadersResponse)
+		resp.Default()
+		if err != nil {
+			code, message := member.Refusal(err)
+			resp.ErrorCode = code
+			results = allRefused(topics, results, code, message)
+		}
+		addElectionResults(resp, topics, results)
+		return resp
 	})
 }
 

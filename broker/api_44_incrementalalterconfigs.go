@@ -23,7 +23,7 @@ func (h *controllerHalf) handleIncrementalAlterConfigs(c *call, req *wire.Increm
 		}
 	}
 	loggers := h.logger.alter(c, req)
-	respond := func(decided []meta.ResourceResult) {
+	build := func(decided []meta.ResourceResult) response {
 		resp := new(wire.IncrementalAlterConfigsResponse)
 		resp.Default()
 		for i := range req.Resources {
@@ -35,13 +35,13 @@ func (h *controllerHalf) handleIncrementalAlterConfigs(c *call, req *wire.Increm
 			x.ResourceType, x.ResourceName = int8(r.Resource.Type), r.Resource.Name
 			x.ErrorCode, x.ErrorMessage = r.Code, wire.StrOrNull(r.Message)
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	}
 	if len(changes) == 0 {
-		respond(nil)
+		c.respondWith(build(nil))
 		return
 	}
-	h.alterConfigs(c, changes, req.ValidateOnly, respond)
+	h.alterConfigs(c, changes, req.ValidateOnly, build)
 }
 
 // changeOf returns the change of one resource.

@@ -34,30 +34,28 @@ func (h *controllerHalf) handleAlterPartitionReassignments(c *call, req *wire.Al
 		}
 		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, h.member.Controller.Rules())
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
-			resp := new(wire.AlterPartitionReassignmentsResponse)
-			resp.Default()
-			resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-			if err != nil {
-				code, message := member.Refusal(err)
-				resp.ErrorCode, resp.ErrorMessage = code, wire.Str(message)
-				if results == nil { // the request was not decided
-					results = make([]meta.PartitionResult, len(asked))
-				}
-				results = allRefused(nil, results, code, message)
+	}, func(err error) response {
+		resp := new(wire.AlterPartitionReassignmentsResponse)
+		resp.Default()
+		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
+		if err != nil {
+			code, message := member.Refusal(err)
+			resp.ErrorCode, resp.ErrorMessage = code, wire.Str(message)
+			if results == nil { // the request was not decided
+				results = make([]meta.PartitionResult, len(asked))
 			}
-			next := 0
-			for i := range req.Topics {
-				topic := resp.AddTopic()
-				topic.Name = req.Topics[i].Name
-				for _, p := range req.Topics[i].Partitions {
-					r, a := &results[next], topic.AddPartition()
-					a.PartitionIndex, a.ErrorCode, a.ErrorMessage = p.PartitionIndex, r.Code, wire.StrOrNull(r.Message)
-					next++
-				}
+			results = allRefused(nil, results, code, message)
+		}
+		next := 0
+		for i := range req.Topics {
+			topic := resp.AddTopic()
+			topic.Name = req.Topics[i].Name
+			for _, p := range req.Topics[i].Partitions {
+				r, a := &results[next], topic.AddPartition()
+				a.PartitionIndex, a.ErrorCode, a.ErrorMessage = p.PartitionIndex, r.Code, wire.StrOrNull(r.Message)
+				next++
 			}
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
+		}
+		return resp
 	})
 }

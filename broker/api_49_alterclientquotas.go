@@ -24,13 +24,15 @@ func (h *controllerHalf) handleAlterClientQuotas(c *call, req *wire.AlterClientQ
 		}
 		changes = append(changes, change)
 	}
-	respond := func(decided []meta.QuotaResult, err error) {
+	var decided []meta.QuotaResult
+	build := func(err error) response {
+		rest := decided
 		resp := new(wire.AlterClientQuotasResponse)
 		resp.Default()
 		for i := range req.Entries {
 			r := results[i]
-			if r.Code == wire.None && len(decided) > 0 {
-				r, decided = decided[0], decided[1:]
+			if r.Code == wire.None && len(rest) > 0 {
+				r, rest = rest[0], rest[1:]
 			}
 			if err != nil && r.Code == wire.None {
 				r.Code, r.Message = member.Refusal(err)
@@ -42,23 +44,19 @@ func (h *controllerHalf) handleAlterClientQuotas(c *call, req *wire.AlterClientQ
 				y.EntityType, y.EntityName = part.EntityType, part.EntityName
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	}
-	if !c.allowedOnCluster(meta.OpAlterConfigs) {
-		clear(results)
-		respond(nil, errClusterDenied)
-		return
-	}
-	var decided []meta.QuotaResult
 	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+		if !c.allowedOnCluster(meta.OpAlterConfigs) {
+			clear(results)
+			return nil, errClusterDenied
+		}
 		rs, decided, err = meta.AlterQuotas(im, changes)
 		if req.ValidateOnly {
 			rs = nil
 		}
 		return rs, err
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { respond(decided, err) }) // a long response is not encoded on the quorum's goroutine
-	})
+	}, build)
 }
 
 // quotaEntityOf reads the entity of a request. It returns Kafka's message if it is invalid.

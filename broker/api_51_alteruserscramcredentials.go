@@ -36,20 +36,18 @@ func (h *controllerHalf) handleAlterUserScramCredentials(c *call, req *wire.Alte
 		}
 		rs, results = meta.AlterScramCredentials(im, deletions, upsertions, secret)
 		return rs, nil
-	}, func(_ *meta.Image, err error) {
-		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
-			if err != nil {
-				code, message := member.Refusal(err)
-				results = refusedUsers(req, code, message)
-			}
-			resp := new(wire.AlterUserScramCredentialsResponse)
-			resp.Default()
-			for _, r := range results {
-				x := resp.AddResult()
-				x.User, x.ErrorCode, x.ErrorMessage = r.User, r.Code, wire.StrOrNull(r.Message)
-			}
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
+	}, func(err error) response {
+		if err != nil {
+			code, message := member.Refusal(err)
+			results = refusedUsers(req, code, message)
+		}
+		resp := new(wire.AlterUserScramCredentialsResponse)
+		resp.Default()
+		for _, r := range results {
+			x := resp.AddResult()
+			x.User, x.ErrorCode, x.ErrorMessage = r.User, r.Code, wire.StrOrNull(r.Message)
+		}
+		return resp
 	})
 }
 

@@ -29,7 +29,7 @@ func (h *controllerHalf) handleUpdateFeatures(c *call, req *wire.UpdateFeaturesR
 			rs = nil
 		}
 		return rs, err
-	}, func(_ *meta.Image, err error) {
+	}, func(err error) response {
 		resp := new(wire.UpdateFeaturesResponse)
 		resp.Default()
 		if err != nil {
@@ -39,6 +39,6 @@ func (h *controllerHalf) handleUpdateFeatures(c *call, req *wire.UpdateFeaturesR
 				resp.AddResult().Feature = u.Name
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	})
 }

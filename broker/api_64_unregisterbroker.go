@@ -18,13 +18,13 @@ func (h *controllerHalf) handleUnregisterBroker(c *call, req *wire.UnregisterBro
 			return nil, errClusterDenied
 		}
 		return meta.UnregisterBroker(im, req.BrokerID, h.member.Controller.Rules())
-	}, func(_ *meta.Image, err error) {
+	}, func(err error) response {
 		resp := new(wire.UnregisterBrokerResponse)
 		resp.Default()
 		resp.ErrorMessage = wire.Str("")
 		if err != nil {
 			resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	})
 }

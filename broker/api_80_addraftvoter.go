@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -25,18 +26,25 @@ func (h *controllerHalf) handleAddRaftVoter(c *call) {
 		c.fail(err)
 		return
 	}
-	respond := func(err error) {
+	build := func(err error) response {
 		resp := new(wire.AddRaftVoterResponse)
 		resp.Default()
 		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	}
-	if err := c.mayChangeVoters(req.ClusterID); err != nil {
-		respond(err)
-		return
+		return resp
 	}
 	over := time.Now().Add(time.Duration(max(req.TimeoutMs, 0)) * time.Millisecond)
-	h.member.Controller.AddVoter(req.VoterID, req.VoterDirectoryID, over, respond)
+	h.proposeVoters(c, req.ClusterID, build, func(propose forward.Propose, done func(error)) {
+		h.member.Controller.AddVoter(propose, req.VoterID, req.VoterDirectoryID, over, done)
+	})
+}
+
+// proposeVoters runs a change of the voters, if the client may make it. A refusal is a decision,
+// too, because a repeated request must get its first response.
+func (h *controllerHalf) proposeVoters(c *call, clusterID wire.NullString, build func(error) response, change proposals) {
+	if err := c.mayChangeVoters(clusterID); err != nil {
+		change = oneProposal(func(*meta.Image, int64) ([]meta.Record, error) { return nil, err })
+	}
+	h.proposeWith(c, change, responder{build: build})
 }
 
 // mayChangeVoters returns the error for a client that lacks the right, or names another cluster.

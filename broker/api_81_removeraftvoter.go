@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -21,15 +22,13 @@ func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
 		c.fail(err)
 		return
 	}
-	respond := func(err error) {
+	build := func(err error) response {
 		resp := new(wire.RemoveRaftVoterResponse)
 		resp.Default()
 		resp.ErrorCode, resp.ErrorMessage = controllerError(err)
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	}
-	if err := c.mayChangeVoters(req.ClusterID); err != nil {
-		respond(err)
-		return
-	}
-	h.member.Controller.RemoveVoter(req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), respond)
+	h.proposeVoters(c, req.ClusterID, build, func(propose forward.Propose, done func(error)) {
+		h.member.Controller.RemoveVoter(propose, req.VoterID, req.VoterDirectoryID, time.Now().Add(removeVoterWithin), done)
+	})
 }

@@ -20,22 +20,22 @@ func (h *controllerHalf) handleUnregisterController(c *call, req *wire.Unregiste
 		}
 		return meta.UnregisterController(im, req.ControllerID, h.quorum.Leader())
 	}
-	respond := func(_ *meta.Image, err error) {
+	build := func(err error) response {
 		resp := new(wire.UnregisterControllerResponse)
 		resp.Default()
 		resp.ErrorMessage = wire.Str("")
 		if err != nil {
 			resp.ErrorCode, resp.ErrorMessage = controllerError(err)
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		return resp
 	}
 	if !c.belowControllerLevel() {
-		h.propose(c, decide, respond)
+		h.propose(c, decide, build)
 		return
 	}
 	_, err := decide(h.image(), 0)
 	if err == nil { // the node has never registered, and UnregisterBroker removes it
 		err = meta.LevelTooLow(h.image().Level(), "UnregisterController")
 	}
-	respond(nil, err)
+	c.respondWith(build(err))
 }

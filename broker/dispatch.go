@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/security/acl"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )
@@ -38,17 +39,22 @@ type call struct {
 	bodyAt    int   // position of the response's body in reply.Buf
 	// trusted is true for a request that another node sends for itself.
 	trusted bool
-	// over is the time at which this node stops looking for a controller that decides the request.
-	// It is zero while no other node has been asked.
-	over time.Time
+	// forwarding is the state of a client's request that the controller decides, from its first
+	// attempt on.
+	forwarding *member.Forwarding
+	// forwardedAs identifies a request that another node may send again. It may be nil.
+	forwardedAs *forward.ID
 	// refusals is the result of checkSettingsFirst, on this node or on the one that has forwarded the
 	// request. nil: it has not run.
 	refusals *settingsRefusals
 	// followUp runs between the controller's decision on changed settings and the response, never on
 	// an event loop. nil: the response is sent at once.
 	followUp func(respond func())
-	// tokenRefusal is the result of refuseTokenRequest.
-	tokenRefusal error
+	// refusal is the result of a request that must not be proposed, or for which no controller was
+	// found.
+	refusal error
+	// loggers has the results of rootLogger.alter, once that has run.
+	loggers map[int]meta.ResourceResult
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}
@@ -164,6 +170,7 @@ func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *w
 	case from != nil:
 		c.caller = acl.Caller{Principal: from.Principal, Host: from.Host}
 		c.refusals = from.Refusals
+		c.forwardedAs = from.Request
 	case c.client.node:
 		c.trusted = true
 	case a.decided || n.permissions.rules != nil:
@@ -283,6 +290,9 @@ func (c *call) drop() {
 
 // finish returns the call to the pool. The caller keeps the reply.
 func (c *call) finish() {
+	if c.forwarding != nil {
+		c.forwarding.End()
+	}
 	*c = call{}
 	calls.Put(c)
 }

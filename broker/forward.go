@@ -8,65 +8,108 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/quotas"
 	"github.com/millrace/millrace/internal/nodecall"
-	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
-// propose lets the quorum decide a client's request. If this node ceases to be the leader
-// meanwhile, the next leader is asked, because clients expect the brokers to find the controller.
-// The first leader may have decided the request, too. It is then decided twice, as in Kafka: the
-// topic exists already, for example.
-func (h *controllerHalf) propose(c *call, decide func(im *meta.Image, now int64) ([]meta.Record, error), done func(im *meta.Image, err error)) {
-	c.keep()
-	h.quorum.Propose(decide, func(im *meta.Image, err error) {
-		switch {
-		case err == nil || member.Code(err) != wire.NotController:
-			done(im, err)
-		case c.client.node:
-			// The request is undecided. The node that has forwarded it sends it again.
-			c.respond(func(dst []byte) []byte { return dst })
-		case !h.member.Client.Repeats(c.over):
-			done(im, err)
-		default:
-			h.forward(c)
-		}
-	})
+// forwardingOf returns the state of a client's request that the controller decides.
+func (h *controllerHalf) forwardingOf(c *call) *member.Forwarding {
+	if c.forwarding == nil {
+		c.forwarding = h.member.Client.BeginForwarding()
+	}
+	return c.forwarding
 }
 
 // forward sends a client's request to the controller, and its response to the client.
-func (h *controllerHalf) forward(c *call) {
-	c.keep()
-	if c.over.IsZero() {
-		c.over = time.Now().Add(member.AskFor)
+func (h *controllerHalf) forward(c *call) { h.forwardWith(c, h.member.Client.Forward) }
+
+// forwardAfter continues a client's request that this node has tried to decide. err is the reason
+// why it could not. inLog reports whether its decision may still be committed.
+func (h *controllerHalf) forwardAfter(c *call, r *responder, err error, inLog bool) {
+	if inLog {
+		c.forwarding.Unanswered()
 	}
-	frame := bytes.Clone(c.reply.Frame)
-	switch {
-	case h.image().Level() >= accessLevel:
-		frame = (&origin{c.caller.Principal, c.caller.Host, c.refusals}).wrap(frame)
-	case c.hasAuthorizer() && !h.permissions.rules.IsSuper(c.caller.Principal):
+	if !c.forwarding.InDoubt() && !h.member.Client.Repeats(time.Time{}) {
+		h.respondDecided(c, r, err) // there is no other controller, so the client learns the reason of this one
+		return
+	}
+	h.forwardWith(c, h.member.Client.ForwardAgain)
+}
+
+func (h *controllerHalf) forwardWith(c *call, send func(*member.Forwarding, func(*forward.ID) []byte, func([]byte, error))) {
+	c.keep()
+	withOrigin := h.image().Level() >= accessLevel
+	if !withOrigin && c.hasAuthorizer() && !h.permissions.rules.IsSuper(c.caller.Principal) {
 		c.fail(errOldController)
 		return
 	}
-	h.member.Client.Forward(frame, c.over, func(response []byte) {
-		a := apiFor(c.header.Key)
-		if response == nil { // this node is the controller, or responds that it is not
-			a.control(h, c)
+	f := h.forwardingOf(c)
+	f.Timeout = time.Duration(c.timeoutMs()) * time.Millisecond
+	f.ReadOnly = c.header.Key == wire.KeyDescribeQuorum
+	frame := func(id *forward.ID) []byte {
+		if !withOrigin {
+			return bytes.Clone(c.reply.Frame)
+		}
+		return (&origin{c.caller.Principal, c.caller.Host, c.refusals, id}).wrap(c.reply.Frame)
+	}
+	send(f, frame, func(response []byte, err error) {
+		if response != nil {
+			h.passOn(c, response)
 			return
 		}
-		r := c.reply
-		c.throttle(int64(quotas.Read(&c.header, response)) * 1000) // the controller cannot mute the client
-		if a.amend != nil {
-			response = a.amend(c, response)
-		}
-		r.Buf = append(r.Buf, response...)
-		c.afterFollowUp(func() {
-			c.finish()
-			r.Send()
-		})
+		c.refusal = err // without one this node is the controller, or closes the connection
+		apiFor(c.header.Key).control(h, c)
 	})
+}
+
+// passOn sends the response of a controller, with its header, to the client.
+func (h *controllerHalf) passOn(c *call, response []byte) {
+	r := c.reply
+	c.throttle(int64(quotas.Read(&c.header, response)) * 1000) // the controller cannot mute the client
+	if a := apiFor(c.header.Key); a.amend != nil {
+		response = a.amend(c, response)
+	}
+	r.Buf = append(r.Buf, response...)
+	c.afterFollowUp(func() {
+		c.finish()
+		r.Send()
+	})
+}
+
+// timeoutMs returns the time for which the client waits. It is 0 for a request without that field.
+func (c *call) timeoutMs() int32 {
+	switch c.header.Key {
+	case wire.KeyCreateTopics:
+		return decodedOrZero[wire.CreateTopicsRequest](c).TimeoutMs
+	case wire.KeyDeleteTopics:
+		return decodedOrZero[wire.DeleteTopicsRequest](c).TimeoutMs
+	case wire.KeyCreatePartitions:
+		return decodedOrZero[wire.CreatePartitionsRequest](c).TimeoutMs
+	case wire.KeyElectLeaders:
+		return decodedOrZero[wire.ElectLeadersRequest](c).TimeoutMs
+	case wire.KeyAlterPartitionReassignments:
+		return decodedOrZero[wire.AlterPartitionReassignmentsRequest](c).TimeoutMs
+	case wire.KeyUpdateFeatures:
+		return decodedOrZero[wire.UpdateFeaturesRequest](c).TimeoutMs
+	case wire.KeyAddRaftVoter:
+		return decodedOrZero[wire.AddRaftVoterRequest](c).TimeoutMs
+	}
+	return 0
+}
+
+// decodedOrZero returns the request of a call. The handler reports one that cannot be decoded.
+func decodedOrZero[R any, P interface {
+	*R
+	Decode(version int16, body []byte) error
+}](c *call) P {
+	req := P(new(R))
+	if req.Decode(c.header.Version, c.body) != nil {
+		return new(R)
+	}
+	return req
 }
 
 // errOldController is the reason for which a connection is closed.
@@ -79,6 +122,7 @@ type origin struct {
 	Principal string
 	Host      netip.Addr
 	Refusals  *settingsRefusals `json:",omitempty"` // older nodes ignore it
+	Request   *forward.ID       `json:",omitempty"` // from forward.Level on
 }
 
 // maxOrigin is the largest size of an encoded origin in bytes.

@@ -31,8 +31,11 @@ func (l *rootLogger) entries() []config.Entry {
 }
 
 // alter applies the changes of loggers in a request. It returns their results by the index
-// of the resource.
+// of the resource. A request that is handled again, for another controller, changes nothing more.
 func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
+	if c.loggers != nil {
+		return c.loggers
+	}
 	times := map[string]int{}
 	for i := range req.Resources {
 		if r := &req.Resources[i]; r.ResourceType == brokerLoggerResource {
@@ -59,6 +62,7 @@ func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) ma
 		}
 		results[i] = result
 	}
+	c.loggers = results
 	return results
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/delegation"
@@ -28,9 +27,9 @@ var errTokenLevel = &meta.Refusal{Code: wire.UnsupportedVersion, Message: "Deleg
 // forwarded gets its refusal from the handler of this node.
 func (n *Node) refuseTokenRequest(c *call, a *api) bool {
 	if !c.client.auth.MayManageTokens() {
-		c.tokenRefusal = wire.DelegationTokenRequestNotAllowed
+		c.refusal = wire.DelegationTokenRequestNotAllowed
 	} else if _, ok := meta.NeedLevel(n.image(), meta.TokenLevel); !ok {
-		c.tokenRefusal = errTokenLevel
+		c.refusal = errTokenLevel
 	} else {
 		return false
 	}
@@ -38,28 +37,21 @@ func (n *Node) refuseTokenRequest(c *call, a *api) bool {
 	return true
 }
 
-// proposeForToken lets the quorum decide a request that changes a token, and calls done with the
-// result. It logs the message of a refusal, because the responses have only a code.
-func (h *controllerHalf) proposeForToken(c *call, decide func(*meta.Image) ([]meta.Record, error), done func(wire.Code)) {
-	decided := func(_ *meta.Image, err error) {
-		if err == nil {
-			done(wire.None)
-			return
-		}
+// proposeForToken lets the quorum decide a request that changes a token. It logs the message of a
+// refusal, because the responses have only a code.
+func (h *controllerHalf) proposeForToken(c *call, decide func(*meta.Image) ([]meta.Record, error), r responder) {
+	build := r.build
+	r.build = func(err error) response {
 		var refusal *meta.Refusal
 		if errors.As(err, &refusal) && h.permissions.denials.first(h.now(), denial{principal: c.caller.Principal, name: refusal.Code.String()}) {
 			h.log.Warn("a request for a delegation token was refused", "principal", c.caller.Principal, "err", refusal)
 		}
-		done(member.Code(err))
+		return build(err)
 	}
-	switch {
-	case c.tokenRefusal != nil:
-		decided(nil, c.tokenRefusal)
-	case c.trusted: // the request has come to the controller listener without a client's identity
-		decided(nil, wire.DelegationTokenRequestNotAllowed)
-	default:
-		h.propose(c, func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }, decided)
+	if c.trusted { // the request has come to the controller listener without a client's identity
+		c.refusal = wire.DelegationTokenRequestNotAllowed
 	}
+	h.proposeWith(c, oneProposal(func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }), r)
 }
 
 // userName returns the name of the client's principal, for a request that the controller decides.

@@ -49,6 +49,7 @@ func metaSeeds() []meta.Record {
 		meta.TokenRecord{Token: meta.Token{ID: "t", Digest: id, Owner: "a", Requester: "b", Renewers: []string{"c"}, Issued: 1, Expires: 2, Max: 3}},
 		meta.TokenRecord{Token: meta.Token{ID: "u", Owner: "a", Requester: "b"}},
 		meta.RemoveTokenRecord{ID: "u"},
+		meta.ForwardedRecord{Broker: 1, Incarnation: id, Oldest: 2, Sequence: 3, Response: []byte("response")},
 		meta.BucketMarkRecord{Name: "fuzz/mark-1"},
 		meta.BucketFolderRecord{Name: "fuzz.1", FormerMark: "fuzz/mark-1"},
 		meta.RemoteListRecord{List: &meta.RemoteList{TopicID: id, Topic: "orders", Partition: 1, Generation: 1, Start: 5,

@@ -117,6 +117,8 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		return e.tokens.put(r.Token)
 	case RemoveTokenRecord:
 		return e.tokens.remove(r.ID)
+	case ForwardedRecord:
+		return e.rememberForwarded(r)
 	case ACLRecord:
 		return e.changeACL(r, offset)
 	case QuotaRecord:

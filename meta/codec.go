@@ -46,6 +46,7 @@ const (
 	kindRemoveToken        kind = 31
 	kindBucketFolder       kind = 32
 	kindFormerList         kind = 33
+	kindForwarded          kind = 36
 
 	kindControllerRegistration kind = 28
 	kindUnregisterController   kind = 29
@@ -236,6 +237,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = r.Token.append(dst)
 	case RemoveTokenRecord:
 		dst = appendString(dst, r.ID)
+	case ForwardedRecord:
+		dst = r.append(dst)
 	case ACLRecord:
 		a := &r.ACL
 		dst = append(dst, byte(a.Resource), byte(a.Pattern))

@@ -104,6 +104,8 @@ func (d *decoder) record(k kind, version byte) Record {
 		return TokenRecord{d.token()}
 	case kindRemoveToken:
 		return RemoveTokenRecord{d.string()}
+	case kindForwarded:
+		return d.forwarded()
 	case kindACL:
 		return ACLRecord{ACL{Resource: ACLResource(d.byte()), Pattern: ACLPattern(d.byte()), Name: d.string(), Principal: d.string(), Host: d.string(),
 			Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}, d.flag()}

@@ -54,6 +54,7 @@ type Image struct {
 	// topicsChanged is the offset of the last record that has added or removed a topic or a partition.
 	topicsChanged int64
 	remote        remoteState
+	forwarded     map[int32][]ForwardedRecord // see Forwarded
 }
 
 // Topic is one topic. It is immutable.

@@ -86,6 +86,8 @@ func Describe(r Record) string {
 		return r.Token.String()
 	case RemoveTokenRecord:
 		return fmt.Sprintf("remove token %q", r.ID)
+	case ForwardedRecord:
+		return r.describe()
 	case ACLRecord:
 		if r.Remove {
 			return "remove acl " + r.ACL.String()
@@ -162,6 +164,7 @@ func (im *Image) String() string {
 		return true
 	})
 	im.remote.eachRecord(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
+	im.eachForwarded(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.EachACL(func(a *ACL) bool {
 		fmt.Fprintf(&b, "acl %s\n", a)
 		return true

@@ -109,6 +109,7 @@ func (im *Image) eachRecord(f func(Record)) {
 		return true
 	})
 	im.remote.eachRecord(f)
+	im.eachForwarded(f)
 }
 
 func eachSetting(r Resource, m map[string]string, f func(Record)) {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -19,6 +20,9 @@ type Client struct {
 
 	stopped  atomic.Bool // requests are not repeated any more
 	failover failoverWait
+
+	sender    *forward.Sender
+	releasing atomic.Bool // a release is on its way
 }
 
 // AskFor is the time for which a request is repeated while there is no controller. An election
@@ -43,15 +47,25 @@ func (c *Client) Repeats(over time.Time) bool {
 // node has the image that contains the decision. While there is no controller the request is
 // repeated, at most for AskFor. It must not be called on an event loop.
 func (c *Client) askController(a *controllerRequest, done func(*controllerResponse)) {
-	c.askControllerUntil(a, time.Now().Add(AskFor), done)
+	var r forward.Request
+	if a.mayUndoOthers() {
+		r = c.sender.Begin(c.image())
+	}
+	c.askControllerUntil(a, &r, time.Now().Add(AskFor), done)
 }
 
-func (c *Client) askControllerUntil(a *controllerRequest, over time.Time, done func(*controllerResponse)) {
-	c.askControllerOnce(a, func(b *controllerResponse) {
-		if b.Code == wire.NotController && c.Repeats(over) {
-			time.AfterFunc(askAgain, func() { c.askControllerUntil(a, over, done) })
-			return
+func (c *Client) askControllerUntil(a *controllerRequest, r *forward.Request, over time.Time, done func(*controllerResponse)) {
+	attempt := *a
+	attempt.Request = r.ID()
+	c.askControllerOnce(&attempt, func(b *controllerResponse) {
+		if b.Code == wire.NotController {
+			r.Unanswered()
+			if c.Repeats(over) {
+				time.AfterFunc(askAgain, func() { c.askControllerUntil(a, r, over, done) })
+				return
+			}
 		}
+		r.End()
 		c.images.when(func(im *meta.Image) bool { return im.Index() >= b.Index }, func() { done(b) })
 	})
 }
@@ -70,53 +84,6 @@ func (c *Client) askControllerOnce(a *controllerRequest, done func(*controllerRe
 		return
 	}
 	askOver(l.ask, a.encode(), done)
-}
-
-// undecided is the largest length of a response that has only a header, in bytes. A node that is no
-// longer the controller sends one.
-const undecided = 5
-
-// Forward sends a client's request to the controller. done gets the response as soon as this node
-// has applied the decision, so a client that continues at once finds its result here. done gets nil
-// if this node has to handle the request itself: because it is the controller now, because none was
-// found before over, or because the controller has refused the request as broken. The frame must
-// stay valid until then.
-func (c *Client) Forward(frame []byte, over time.Time, done func(response []byte)) {
-	leader := c.quorum.Leader()
-	again := func() {
-		if !c.Repeats(over) {
-			done(nil)
-			return
-		}
-		time.AfterFunc(askAgain, func() { c.Forward(frame, over, done) })
-	}
-	l := c.links.to(leader)
-	switch {
-	case leader == c.id:
-		done(nil)
-		return
-	case l == nil:
-		again()
-		return
-	}
-	l.ask.Ask(frame, func(response []byte, err error) {
-		switch {
-		case err == nil && len(response) == 0:
-			done(nil)
-		case err != nil || len(response) <= undecided:
-			again()
-		default:
-			c.whenDecided(l, func() { done(response) })
-		}
-	})
-}
-
-// whenDecided calls then when this node has applied all decisions that the leader has made so far.
-// If the leader is gone, the index is 0 and then is called at once: its response is still valid.
-func (c *Client) whenDecided(leader *nodeLinks, then func()) {
-	askOver(leader.ask, []byte("{}"), func(at *controllerResponse) {
-		c.images.when(func(im *meta.Image) bool { return im.Index() >= at.Index }, then)
-	})
 }
 
 // CreateTopics asks the controller to create missing topics that a client needs, with the default

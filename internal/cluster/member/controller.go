@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
@@ -28,6 +29,9 @@ type Controller struct {
 	}
 	elections        elections
 	uncleanElections atomic.Int64
+
+	expiry   forward.Expiry // it belongs to the quorum's goroutine
+	expiring atomic.Bool    // a proposal of forgetRequests is open
 }
 
 func (c *Controller) newSessions() *meta.Sessions {
@@ -45,6 +49,7 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		b.Index = im.Index()
 		done(b)
 	}
+	once := c.proposeOnce(a, b)
 	switch {
 	case a.Register != nil:
 		c.decideRegistration(a.Register, a.Epoch, decided)
@@ -61,9 +66,9 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 			return rs, err
 		}, decided)
 	case a.Create != nil:
-		c.decideTopics(a.Create, b, decided)
+		c.decideTopics(once, a.Create, b, decided)
 	case a.Streams != nil:
-		c.decideStreamsTopics(a.Streams, b, decided)
+		c.decideStreamsTopics(once, a.Streams, b, decided)
 	case a.Offsets:
 		c.decideOffsetsTopic(decided)
 	case a.Transactions:
@@ -71,9 +76,9 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	case a.ShareStates:
 		c.decideShareStateTopic(decided)
 	case a.DeadLetters != "":
-		c.decideDeadLetterTopic(a.DeadLetters, decided)
+		c.decideDeadLetterTopic(once, a.DeadLetters, decided)
 	case a.Schemas != "":
-		c.decideSchemasTopic(a.Schemas, decided)
+		c.decideSchemasTopic(once, a.Schemas, decided)
 	case a.Alter != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 			rs, results, err := meta.AlterPartition(im, a.Alter.Broker, a.Alter.Epoch, a.Alter.Changes, c.Rules())
@@ -86,13 +91,15 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	case a.Remote != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeRemote(im, a.Remote) }, decided)
 	case a.Found != nil:
-		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		once(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 			return meta.MoveReplicas(im, a.From, a.Found, c.Rules())
 		}, decided)
 	case a.Cordons != nil:
-		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeCordons(im, a.Cordons), nil }, decided)
+		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeCordons(im, a.Cordons), nil }, decided)
 	case a.Endpoints != nil:
-		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeEndpoints(im, a.Endpoints) }, decided)
+		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeEndpoints(im, a.Endpoints) }, decided)
+	case a.Release != nil:
+		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return forward.Release(im, a.Release), nil }, decided)
 	case a.Admit != nil:
 		c.decideAdmission(a, decided)
 	case a.FirstUsers != nil:
@@ -103,7 +110,7 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		c.search.ask() // the node may not have run at the last search
 		decided(c.image(), wire.InvalidRequest)
 	case a.Join != nil:
-		c.AddVoter(a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(c.image(), err) })
+		c.AddVoter(c.quorum.Propose, a.Join.ID, a.Join.Directory, time.Now(), func(err error) { decided(c.image(), err) })
 	default:
 		// An empty request asks for the index of an image with all decisions so far. The present
 		// image may lack some, because a new leader applies older entries at its first commit.

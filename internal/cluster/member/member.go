@@ -21,7 +21,7 @@
 //
 // The nodes talk over their controller listeners (listener.go): Raft messages, heartbeats every 100
 // ms, requests that only the controller can decide (requests.go), client requests that belong to
-// the controller (client.go), and streams of replicated records (replication.go). Every voter
+// the controller (forward.go), and streams of replicated records (replication.go). Every voter
 // gets every heartbeat, so a new controller knows at once which brokers live. Brokers may use another
 // listener among themselves (inter_broker.go).
 //
@@ -39,6 +39,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
@@ -170,7 +171,7 @@ func New(o Options) *Member {
 	m.start.aborted.done = make(chan struct{})
 	m.locator = newLocator(m.start, m.Links)
 	m.locator.listenPort = func() int { return int(m.server.Addr(m.o.Config.ControllerListener().Name).Port()) }
-	m.Client = &Client{local: n, links: m.Links, images: &m.images}
+	m.Client = &Client{local: n, links: m.Links, images: &m.images, sender: forward.NewSender(n.id, o.Incarnation)}
 	m.Controller = &Controller{local: n, search: &m.locator.search, repeats: m.Client.Repeats}
 	m.Controller.sessions.Sessions = m.Controller.newSessions()
 	m.Client.controller, m.Links.died, m.role = m.Controller, m.Controller.onNodeDied, &controllerRole{start: m.start, client: m.Client}
@@ -275,6 +276,12 @@ func (m *Member) run() {
 		}
 		if leader == m.id {
 			m.Controller.tick()
+		}
+		if count%releaseEvery == 0 {
+			m.Client.releaseRequests()
+		}
+		if leader == m.id && count%forgetEvery == 0 {
+			m.Controller.forgetRequests()
 		}
 		m.role.tick(count, leader)
 	}

@@ -3,6 +3,7 @@ package member
 import (
 	"encoding/json"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
@@ -43,6 +44,8 @@ type controllerRequest struct {
 	Cordons *meta.CordonReport `json:",omitempty"`
 	// Endpoints has the changed listeners of a running broker. Nodes know it from level 6 on.
 	Endpoints *meta.EndpointChange `json:",omitempty"`
+	// Release ends the memory of the requests of a broker. Nodes know it from level 7 on.
+	Release *forward.ID `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.
@@ -67,6 +70,8 @@ type details struct {
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.
 	Epoch int64 `json:",omitempty"`
+	// Request identifies a request that must take effect once. Nodes know it from level 7 on.
+	Request *forward.ID `json:",omitempty"`
 	// Level is the level of the cluster that the sender of Admit needs.
 	Level int16 `json:",omitempty"`
 	// Replaces allows Admit to replace a voter with the same node ID, whose directory is lost.

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
-func (c *Controller) decideTopics(names []string, b *controllerResponse, done func(*meta.Image, error)) {
+func (c *Controller) decideTopics(propose forward.Propose, names []string, b *controllerResponse, done func(*meta.Image, error)) {
 	b.Codes = map[string]wire.Code{}
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		var topics []meta.NewTopic
 		for _, name := range names {
 			if im.TopicByName(name) == nil {
@@ -29,9 +30,9 @@ func (c *Controller) decideTopics(names []string, b *controllerResponse, done fu
 	}, done)
 }
 
-func (c *Controller) decideStreamsTopics(topics []meta.NewTopic, b *controllerResponse, done func(*meta.Image, error)) {
+func (c *Controller) decideStreamsTopics(propose forward.Propose, topics []meta.NewTopic, b *controllerResponse, done func(*meta.Image, error)) {
 	b.Reasons = map[string]string{}
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		rs, results := meta.CreateTopics(im, topics, c.Rules(), Random64)
 		for _, r := range results {
 			if r.Code != wire.None && r.Code != wire.TopicAlreadyExists {
@@ -43,7 +44,7 @@ func (c *Controller) decideStreamsTopics(topics []meta.NewTopic, b *controllerRe
 }
 
 func (c *Controller) decideOffsetsTopic(done func(*meta.Image, error)) {
-	c.decideInternal(meta.NewTopic{
+	c.decideInternal(c.quorum.Propose, meta.NewTopic{
 		Name:              meta.OffsetsTopic,
 		Partitions:        int32(c.o.Config.Int("offsets.topic.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("offsets.topic.replication.factor")),
@@ -60,7 +61,7 @@ func (c *Controller) decideOffsetsTopic(done func(*meta.Image, error)) {
 const leastSegment = 1 << 20
 
 func (c *Controller) decideTransactionsTopic(done func(*meta.Image, error)) {
-	c.decideInternal(meta.NewTopic{
+	c.decideInternal(c.quorum.Propose, meta.NewTopic{
 		Name:              meta.TransactionsTopic,
 		Partitions:        int32(c.o.Config.Int("transaction.state.log.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("transaction.state.log.replication.factor")),
@@ -75,7 +76,7 @@ func (c *Controller) decideTransactionsTopic(done func(*meta.Image, error)) {
 }
 
 func (c *Controller) decideShareStateTopic(done func(*meta.Image, error)) {
-	c.decideInternal(meta.NewTopic{
+	c.decideInternal(c.quorum.Propose, meta.NewTopic{
 		Name:              meta.ShareStateTopic,
 		Partitions:        int32(c.o.Config.Int("share.coordinator.state.topic.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("share.coordinator.state.topic.replication.factor")),
@@ -92,8 +93,8 @@ func (c *Controller) decideShareStateTopic(done func(*meta.Image, error)) {
 
 // decideSchemasTopic creates the topic of the schema registry. Small segments let compaction remove
 // deleted schemas soon.
-func (c *Controller) decideSchemasTopic(name string, done func(*meta.Image, error)) {
-	c.decideInternal(meta.NewTopic{
+func (c *Controller) decideSchemasTopic(propose forward.Propose, name string, done func(*meta.Image, error)) {
+	c.decideInternal(propose, meta.NewTopic{
 		Name:              name,
 		Partitions:        1,
 		ReplicationFactor: int16(c.o.Config.Int("offsets.topic.replication.factor")),
@@ -107,18 +108,17 @@ func (c *Controller) decideSchemasTopic(name string, done func(*meta.Image, erro
 }
 
 // decideDeadLetterTopic creates a topic with the default partitions and replicas.
-func (c *Controller) decideDeadLetterTopic(name string, done func(*meta.Image, error)) {
-	c.decideInternal(meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1,
+func (c *Controller) decideDeadLetterTopic(propose forward.Propose, name string, done func(*meta.Image, error)) {
+	c.decideInternal(propose, meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1,
 		Configs: []meta.ConfigValue{{Name: "errors.deadletterqueue.group.enable", Value: "true"}}}, done)
 }
 
 // decideInternal creates an internal topic. In a small cluster it has fewer replicas than t asks
 // for, and min.insync.replicas is at most their number.
-func (c *Controller) decideInternal(t meta.NewTopic, done func(*meta.Image, error)) {
-	var results []meta.TopicResult
+func (c *Controller) decideInternal(propose forward.Propose, t meta.NewTopic, done func(*meta.Image, error)) {
 	configured := t.Configs
 	factor := t.ReplicationFactor
-	c.quorum.Propose(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		// Count the configured voters, too: some of them may not have started yet. A
 		// topic keeps its replication factor.
 		t.ReplicationFactor = min(factor, int16(max(len(c.named), im.BrokerCount(), 1)))
@@ -130,12 +130,10 @@ func (c *Controller) decideInternal(t meta.NewTopic, done func(*meta.Image, erro
 				}
 			}
 		}
-		rs, results = meta.CreateTopics(im, []meta.NewTopic{t}, c.Rules(), Random64)
-		return rs, nil
-	}, func(im *meta.Image, err error) {
-		if err == nil && results[0].Code != wire.None && results[0].Code != wire.TopicAlreadyExists {
-			err = &meta.Refusal{Code: results[0].Code, Message: results[0].Message}
+		rs, results := meta.CreateTopics(im, []meta.NewTopic{t}, c.Rules(), Random64)
+		if r := &results[0]; r.Code != wire.None && r.Code != wire.TopicAlreadyExists {
+			return nil, &meta.Refusal{Code: r.Code, Message: r.Message}
 		}
-		done(im, err)
-	})
+		return rs, nil
+	}, done)
 }

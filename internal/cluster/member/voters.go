@@ -2,8 +2,10 @@ package member
 
 import (
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -38,7 +40,7 @@ func (c *Controller) Voters() (list []meta.Node) {
 
 // AddVoter makes a node a voter as soon as it has caught up with the leader. It tries again until
 // over. done gets the result.
-func (c *Controller) AddVoter(id int32, directory wire.UUID, over time.Time, done func(error)) {
+func (c *Controller) AddVoter(propose forward.Propose, id int32, directory wire.UUID, over time.Time, done func(error)) {
 	if c.alone {
 		done(errAlone)
 		return
@@ -48,46 +50,54 @@ func (c *Controller) AddVoter(id int32, directory wire.UUID, over time.Time, don
 			done(why)
 			return
 		}
-		time.AfterFunc(voterEvery, func() { c.AddVoter(id, directory, over, done) })
+		time.AfterFunc(voterEvery, func() { c.AddVoter(propose, id, directory, over, done) })
 	}
 	c.quorum.Replicas(func(list []quorum.Replica, err error) {
 		if err != nil {
-			done(wire.NotLeaderOrFollower)
+			done(err)
 			return
 		}
-		for _, r := range list {
-			if r.Node == id && r.Directory == directory && !r.Votes && r.CaughtUp < c.o.Wall()-voterLag {
-				again(&meta.Refusal{Code: wire.RequestTimedOut, Message: "The node has not caught up with the metadata log yet"})
-				return
+		behind := slices.ContainsFunc(list, func(r quorum.Replica) bool {
+			return r.Node == id && r.Directory == directory && !r.Votes && r.CaughtUp < c.o.Wall()-voterLag
+		})
+		changeVoters(propose, func(im *meta.Image) ([]meta.Record, error) {
+			if behind { // propose must see the request first, because it may be a repetition
+				return nil, errBehind
 			}
-		}
-		c.changeVoters(func(im *meta.Image) ([]meta.Record, error) { return meta.AddVoter(im, id, directory) }, again, done)
+			return meta.AddVoter(im, id, directory)
+		}, again, done)
 	})
 }
 
 // RemoveVoter makes a node an observer. While another change of the voters is in progress, it tries
 // again until over. done gets the result.
-func (c *Controller) RemoveVoter(id int32, directory wire.UUID, over time.Time, done func(error)) {
+func (c *Controller) RemoveVoter(propose forward.Propose, id int32, directory wire.UUID, over time.Time, done func(error)) {
 	if c.alone {
 		done(errAlone)
 		return
 	}
-	c.changeVoters(func(im *meta.Image) ([]meta.Record, error) { return meta.RemoveVoter(im, id, directory) }, func(why error) {
+	changeVoters(propose, func(im *meta.Image) ([]meta.Record, error) { return meta.RemoveVoter(im, id, directory) }, func(why error) {
 		if !c.repeats(over) {
 			done(why)
 			return
 		}
-		time.AfterFunc(voterEvery, func() { c.RemoveVoter(id, directory, over, done) })
+		time.AfterFunc(voterEvery, func() { c.RemoveVoter(propose, id, directory, over, done) })
 	}, done)
 }
 
-// changeVoters proposes a change of the voters. It calls again if another change is in progress.
-func (c *Controller) changeVoters(decide func(im *meta.Image) ([]meta.Record, error), again, done func(error)) {
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }, func(_ *meta.Image, err error) {
-		if errors.Is(err, quorum.ErrMembersChange) {
+// errBehind has no code, because it is not the result of a request.
+var errBehind = errors.New("the node has not caught up with the metadata log")
+
+// changeVoters proposes a change of the voters. It calls again if the change may be possible later.
+func changeVoters(propose forward.Propose, decide func(im *meta.Image) ([]meta.Record, error), again, done func(error)) {
+	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }, func(_ *meta.Image, err error) {
+		switch {
+		case errors.Is(err, errBehind):
+			again(&meta.Refusal{Code: wire.RequestTimedOut, Message: "The node has not caught up with the metadata log yet"})
+		case errors.Is(err, quorum.ErrMembersChange):
 			again(&meta.Refusal{Code: wire.RequestTimedOut, Message: "Another change of the voters is not finished yet"})
-			return
+		default:
+			done(err)
 		}
-		done(err)
 	})
 }

@@ -76,7 +76,11 @@ func AppendResponse(dst []byte, im *meta.Image, known int64, secrets bool) []byt
 	if secrets {
 		return im.AppendSnapshot(appendHead(dst, wire.None, im.Index(), 0))
 	}
-	records := im.Records()
+	// The remembered responses were meant for other clients, and a restore does not need them.
+	records := slices.DeleteFunc(im.Records(), func(r meta.Record) bool {
+		_, isResponse := r.(meta.ForwardedRecord)
+		return isResponse
+	})
 	redacted := byte(0)
 	if slices.ContainsFunc(records, isSecret) {
 		redacted = 1

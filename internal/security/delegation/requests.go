@@ -63,6 +63,20 @@ func (ts *Tokens) Create(
 	return records, resp, nil
 }
 
+// AddSecret adds the secret to the response for a created token. A node with another key than the
+// token cannot do that, and turns the response into an error.
+func (ts *Tokens) AddSecret(im *meta.Image, resp *wire.CreateDelegationTokenResponse) {
+	if resp.ErrorCode != wire.None {
+		return
+	}
+	secret := ts.secretOf(resp.TokenID)
+	if t := im.Token(resp.TokenID); !ts.Enabled() || (t != nil && t.Digest != digestOf(secret)) {
+		resp.ErrorCode = wire.DelegationTokenAuthDisabled
+		return
+	}
+	resp.HMAC = secret
+}
+
 // atMost returns the period that a client has asked for, or the limit if that is 0 or less.
 func atMost(asked, limit int64) int64 {
 	if asked <= 0 {

@@ -24,6 +24,11 @@ type QuorumResult struct {
 	Copies    int `json:"disks_restored"`
 	Removed   int `json:"unregistered"`
 	Refused   int `json:"mistakes_refused"`
+	// Forwarded counts admin requests. Repeated counts the copies that got the response to another
+	// one, and Late those that came after their request was forgotten.
+	Forwarded int `json:"requests_forwarded"`
+	Repeated  int `json:"requests_repeated"`
+	Late      int `json:"requests_late"`
 }
 
 func (s *QuorumResult) add(r *QuorumResult) {
@@ -34,6 +39,9 @@ func (s *QuorumResult) add(r *QuorumResult) {
 	s.Copies += r.Copies
 	s.Removed += r.Removed
 	s.Refused += r.Refused
+	s.Forwarded += r.Forwarded
+	s.Repeated += r.Repeated
+	s.Late += r.Late
 }
 
 // quorum is three nodes with only the controller role. Package meta decides on their registrations and

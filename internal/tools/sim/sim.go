@@ -31,6 +31,7 @@
 //
 // Two of seven seeds have a bucket, and their brokers run the tiered storage. Type tiering has its
 // invariants. Three of eleven seeds have separate controllers with faults. Type quorum has theirs.
+// Their brokers also forward admin requests, whose invariants are at type forwarding.
 package sim
 
 import (
@@ -38,6 +39,7 @@ import (
 	"io"
 	"math/rand/v2"
 
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -129,8 +131,9 @@ type world struct {
 	consumer   consumer
 	// transactions is nil if there are none
 	transactions *transactions
-	tiering      *tiering // nil without a bucket
-	quorum       *quorum  // nil without separate controllers
+	tiering      *tiering    // nil without a bucket
+	quorum       *quorum     // nil without separate controllers
+	forwarding   *forwarding // nil without separate controllers
 	policy       policy
 	healing      bool
 	produced     int
@@ -206,6 +209,7 @@ func Run(o Options) (Result, error) {
 	w.controller.init(w)
 	if isSeparate(o.Seed) {
 		w.quorum = newQuorum(w)
+		w.forwarding = &forwarding{w: w, senders: map[wire.UUID]*forward.Sender{}}
 	}
 	w.meet()
 	if o.Transactions {
@@ -224,6 +228,9 @@ func Run(o Options) (Result, error) {
 		w.after()
 	}
 	w.heal()
+	if w.forwarding != nil {
+		w.runUntil("forgetting", w.forwarding.settled)
+	}
 	w.runUntil("liveness", w.settled)
 	if w.policy.idleMove && w.failure == nil {
 		w.moveIdle()
@@ -301,6 +308,10 @@ func (w *world) pick(n int, hasWork func(i int) bool) int {
 func (w *world) step() {
 	if w.quorum != nil && w.r.IntN(100) < 4 {
 		w.quorum.step()
+		return
+	}
+	if w.forwarding != nil && w.r.IntN(100) < 4 {
+		w.forwarding.step()
 		return
 	}
 	if w.tiering != nil && w.r.IntN(100) < w.tiering.share() {
