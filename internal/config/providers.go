@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/millrace/millrace/internal/base/javaregexp"
 	"github.com/millrace/millrace/internal/base/textfile"
 )
 
@@ -105,7 +106,7 @@ func newProvider(name string, defined map[string]string) (find func(path, key st
 
 // environmentProvider returns variables of the environment: ${env:NAME}.
 func environmentProvider(params map[string]string) (func(path, key string) (string, error), error) {
-	allowed, err := regexp.Compile("^(?:" + params["allowlist.pattern"] + ")$")
+	allowed, err := javaregexp.CompileWhole(params["allowlist.pattern"])
 	if err != nil {
 		return nil, fmt.Errorf("allowlist.pattern: %w", err)
 	}

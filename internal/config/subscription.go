@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/javaregexp"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -109,14 +110,13 @@ func (s *Subscription) addCondition(condition string) (why string, ok bool) {
 	if len(parts) != 2 || property < 0 {
 		return "", false
 	}
-	// The expression is parsed alone first, because one like a)(b is valid between parentheses.
-	parsed, err := syntax.Parse(strings.TrimSpace(parts[1]), syntax.Perl)
-	if err == nil {
-		s.Match[property], err = regexp.Compile(`\A(?:` + parsed.String() + `)\z`)
-	}
-	if e, is := errors.AsType[*syntax.Error](err); is && e.Code != syntax.ErrMissingParen && e.Code != syntax.ErrUnexpectedParen &&
+	var err error
+	s.Match[property], err = javaregexp.CompileWhole(strings.TrimSpace(parts[1]))
+	if e, is := errors.AsType[*syntax.Error](err); !is && err != nil {
+		why = fmt.Sprintf(" (%v)", err)
+	} else if is && e.Code != syntax.ErrMissingParen && e.Code != syntax.ErrUnexpectedParen &&
 		e.Code != syntax.ErrMissingBracket && e.Code != syntax.ErrMissingRepeatArgument {
-		why = fmt.Sprintf(" (%s; expressions have the syntax of RE2, without look-around and back references)", e.Code)
+		why = fmt.Sprintf(" (%s; expressions have the syntax of Java, without look-around and back references)", e.Code)
 	}
 	return why, err == nil
 }

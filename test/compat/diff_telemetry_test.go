@@ -36,7 +36,7 @@ func telemetryExplanations() explanationTable {
 		{at: `.*metrics[+-]=a: .*`, kafka: `40|"Can't .*`,
 			why: "Elements can be appended to and subtracted from `metrics` and `match` of a subscription. Kafka refuses that."},
 		{at: `.*match=client_id=(\(\?!a\)\.\*: .*|a\{1,2\}: .*ErrorMessage)`,
-			why: "The expressions of a subscription have the syntax of RE2, without look-around and back references."},
+			why: "The expressions of a subscription have the syntax of Java, without look-around and back references."},
 	}
 }
 

@@ -1,18 +1,30 @@
-// Package javaregexp replaces the matches of a regular expression as Java does. Kafka's rules for
-// the names of principals are written for Java.
+// Package javaregexp reads regular expressions and replaces their matches as Java does. Kafka's
+// rules for the names of principals are written for Java.
 package javaregexp
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
+	"regexp/syntax"
 	"strings"
 )
 
-// Compile compiles a pattern. Its error names the parts of Java's syntax that Go lacks.
-func Compile(text string) (*regexp.Regexp, error) {
-	pattern, err := regexp.Compile(text)
-	if err != nil {
+// Compile compiles a pattern of Java. Its error names the parts of Java's syntax that Go lacks.
+func Compile(text string) (*regexp.Regexp, error) { return compile("", text, "") }
+
+// CompileWhole is Compile for a pattern that must match a whole text, as in Java's Matcher.matches.
+func CompileWhole(text string) (*regexp.Regexp, error) { return compile(`\A(?:`, text, `)\z`) }
+
+func compile(before, text, after string) (pattern *regexp.Regexp, err error) {
+	translated, err := Translate(text)
+	if err == nil {
+		pattern, err = regexp.Compile(before + translated + after)
+	}
+	if _, ofGo := errors.AsType[*syntax.Error](err); ofGo {
 		return nil, fmt.Errorf("the pattern cannot be used: %w (look-around and references to groups do not exist here)", err)
+	} else if err != nil {
+		return nil, fmt.Errorf("the pattern cannot be used: %w", err)
 	}
 	return pattern, nil
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/javaregexp"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
@@ -124,7 +124,7 @@ func settingsOf(interval time.Duration, match []string) (map[string]*string, err
 func whyRefused(condition string, refusal error) string {
 	name, expression, hasName := strings.Cut(condition, "=")
 	_, nameErr := config.ParseSubscription(map[string]string{"match": name + "=x"})
-	_, expressionErr := syntax.Parse(strings.TrimSpace(expression), syntax.Perl)
+	_, expressionErr := javaregexp.Translate(strings.TrimSpace(expression))
 	switch {
 	case !hasName:
 		return "the = is missing"
@@ -133,7 +133,7 @@ func whyRefused(condition string, refusal error) string {
 	case expression == "":
 		return "the expression is empty"
 	case expressionErr != nil:
-		return expressionErr.Error() + " (the syntax is that of RE2, without look-around and back references)"
+		return expressionErr.Error() + " (the syntax is that of Java, without look-around and back references)"
 	case strings.Contains(expression, "="):
 		return `an expression cannot contain =; write \x3d for it`
 	}

@@ -53,7 +53,9 @@ func ParseRules(text string) (list Rules, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.text, err)
 		}
-		r.whole = regexp.MustCompile(`\A(?:` + m[2] + `)\z`)
+		if r.whole, err = javaregexp.CompileWhole(m[2]); err != nil {
+			return nil, fmt.Errorf("%s: %w", r.text, err)
+		}
 		if r.replacer, err = javaregexp.NewReplacer(pattern, m[3]); err != nil {
 			return nil, fmt.Errorf("%s: %w", r.text, err)
 		}

@@ -77,7 +77,7 @@ func parseRule(text string) (r rule, err error) {
 		}
 	}
 	if m[3] != "" { // with its parentheses
-		if r.pattern, err = javaregexp.Compile(`\A(?:` + m[3][1:] + `\z`); err != nil {
+		if r.pattern, err = javaregexp.CompileWhole(m[3][1 : len(m[3])-1]); err != nil {
 			return r, err
 		}
 	}
