@@ -103,17 +103,21 @@ func (ls *Listeners) changeSASL() {
 
 // lifetime returns the time in ms for which a session lasts. limited is false if it has no end.
 func (s *saslListener) lifetime(mechanism string, session sasl.Session, now int64) (ms int64, limited bool) {
-	most := s.lifetimes[mechanism]
+	most := min(s.lifetimes[mechanism], longestSession)
 	switch {
 	case s.ofNodes:
 		return 0, false
 	case session.Expires == 0:
 		return max(most, 0), most > 0
 	case most <= 0:
-		return max(session.Expires-now, 0), true
+		most = longestSession
 	}
 	return max(min(session.Expires-now, most), 0), true
 }
+
+// longestSession is 100 years in ms. Clients convert the lifetime of a session to nanoseconds, which
+// overflow at 292 years.
+const longestSession = 100 * 365 * 24 * 60 * 60 * 1000
 
 // newSASLServer returns the broker's side of a mechanism, for one authentication.
 func (ls *Listeners) newSASLServer(s *saslListener, mechanism string) sasl.Server {
