@@ -151,6 +151,7 @@ var observedElsewhere = map[string]string{
 	"remote.log.manager.copy.max.bytes.per.second":                "broker/TestTransfersKeepToTheirRates",
 	"remote.log.manager.fetch.max.bytes.per.second":               "broker/TestTransfersKeepToTheirRates",
 	"remote.log.storage.system.enable":                            "internal/config/TestKafkasSwitchFollowsTheBucket",
+	"sasl.kerberos.min.time.before.relogin":                       "internal/config/TestTheLeastTimeBetweenKerberosLogins",
 	"sasl.kerberos.principal.to.local.rules":                      "broker/TestKerberosLogins",
 	"sasl.kerberos.service.name":                                  "internal/config/TestKerberosSettings",
 	"sasl.jaas.config":                                            "broker/TestUsersOfPlainChangeAtRunTime",

@@ -35,7 +35,8 @@ func OfSecurity(name string) bool {
 func CheckEffect(c *Config, name, text string) (warning string, err error) {
 	why := c.state.Load().withoutEffect(name, strings.TrimSpace(text))
 	_, base := brokerSetting(name) // Kafka also has num.network.threads for a single listener
-	if why != "" && (OfSecurity(name) && base != "num.network.threads" || name == "config.providers") {
+	protects := OfSecurity(name) && base != "num.network.threads" && base != minRelogin
+	if why != "" && (protects || name == "config.providers") {
 		//lint:ignore ST1005 Kafka's wording
 		return "", fmt.Errorf("Cannot update %s dynamically: %s", printable(name), why)
 	}

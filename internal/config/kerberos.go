@@ -19,6 +19,7 @@ type Kerberos struct {
 
 const (
 	serviceName    = "sasl.kerberos.service.name"
+	minRelogin     = "sasl.kerberos.min.time.before.relogin"
 	principalRules = "sasl.kerberos.principal.to.local.rules"
 )
 
@@ -40,6 +41,7 @@ func (s Scope) Kerberos() (*Kerberos, error) {
 	if k.Login.Keytab == "" || k.Login.Principal.IsZero() {
 		return nil, wrong(own.key(jaasLine), "a listener needs the options useKeyTab, keyTab and principal; write: %s", sasl.Example(sasl.GSSAPI))
 	}
+	k.Login.MinRelogin = own.Duration(minRelogin)
 	switch first := k.Login.Principal.Names[0]; k.Login.Service {
 	case first:
 	case "":

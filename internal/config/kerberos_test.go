@@ -88,3 +88,20 @@ func TestKerberosInContainers(t *testing.T) {
 		{name: "a missing JAAS file", variables: listeners + options, refused: "jaas.conf: no such file"},
 	})
 }
+
+// librdkafka's tests change this setting on a broker without SASL.
+func TestTheLeastTimeBetweenKerberosLogins(t *testing.T) {
+	c, err := load(t, kerberosStart+krb5Line+"="+krb5Module+krb5Options+";\n"+minRelogin+"=58000")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if k, err := ScopeOf(c, "SASL_PLAINTEXT").Kerberos(); err != nil || k.Login.MinRelogin.Milliseconds() != 58000 {
+		t.Errorf("the login is %+v: %v", k, err)
+	}
+	if c, err = load(t, "listeners=PLAINTEXT://127.0.0.1:0"); err != nil {
+		t.Fatal(err)
+	}
+	if warning, err := CheckEffect(c, minRelogin, "58000"); err != nil || warning == "" {
+		t.Errorf("without Kerberos a change gives the warning %q and the error %v", warning, err)
+	}
+}

@@ -233,13 +233,12 @@ func (set *SASL) admitNodes(s Scope, login *NodeLogin) error {
 	return nil
 }
 
-// logsInWithTokens reports whether this node may log in with OAUTHBEARER at a listener of other
-// nodes.
-func (st *state) logsInWithTokens(l Listener) bool {
+// logsInWith reports whether this node may log in with a mechanism at a listener of other nodes.
+func (st *state) logsInWith(l Listener, mechanism string) bool {
 	if l == st.controller {
-		return slices.Contains(st.mechanismsOf(l), sasl.OAuthBearer)
+		return slices.Contains(st.mechanismsOf(l), mechanism)
 	}
-	return l.Name == st.interBroker.Listener && strings.EqualFold(st.scope(l.Name).String(interBrokerMechanism), sasl.OAuthBearer)
+	return l.Name == st.interBroker.Listener && strings.EqualFold(st.scope(l.Name).String(interBrokerMechanism), mechanism)
 }
 
 // newBrokerLoginMistake returns the mistake with which a change at run time would end the login of

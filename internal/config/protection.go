@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // protection refuses settings that ask for a protection which this node would not give. Users must
@@ -76,7 +78,13 @@ func (st *state) unusedProtection(name, text string) string {
 		if !st.uses(func(o Listener) bool { return concerned(o) && o.SASL() }) {
 			return "it protects nothing: no listener authenticates clients with it"
 		}
-		if slices.Contains(tokenSourceSettings, s.Name) && !st.uses(func(o Listener) bool { return concerned(o) && o.SASL() && st.logsInWithTokens(o) }) {
+		logsInWith := func(mechanism string) bool {
+			return st.uses(func(o Listener) bool { return concerned(o) && o.SASL() && st.logsInWith(o, mechanism) })
+		}
+		if s.Name == minRelogin && !logsInWith(sasl.GSSAPI) {
+			return "this node does not log in at others with GSSAPI"
+		}
+		if slices.Contains(tokenSourceSettings, s.Name) && !logsInWith(sasl.OAuthBearer) {
 			return "this node does not log in at others with OAUTHBEARER"
 		}
 		if strings.HasPrefix(s.Name, "sasl.kerberos.") && !st.uses(func(o Listener) bool { return concerned(o) && st.enablesKerberos(o) }) {

@@ -531,7 +531,7 @@ var Broker = []Setting{
 	{Name: "sasl.jaas.config", Type: Password, Null: true, Update: PerBroker, Sensitive: true, Doc: "JAAS login configuration of a listener."},
 	{Name: "sasl.kerberos.kinit.cmd", Type: String, Default: "/usr/bin/kinit", Update: PerBroker, Support: NoEffect, Doc: "Path of kinit."},
 	{Name: "sasl.kerberos.min.time.before.relogin", Type: Long, Default: "60000", Min: minLong, Max: maxLong,
-		Update: PerBroker, Support: NoEffect, Doc: "Least milliseconds between two Kerberos logins."},
+		Update: PerBroker, Doc: "Least milliseconds between two logins of this node at the KDC, while its ticket is valid."},
 	{Name: "sasl.kerberos.principal.to.local.rules", Type: List, Default: "DEFAULT", Update: PerBroker,
 		Doc: "Rules that make the name of a user from a Kerberos principal. The first one that matches applies."},
 	{Name: "sasl.kerberos.service.name", Type: String, Null: true, Update: PerBroker,

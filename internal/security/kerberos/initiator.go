@@ -185,7 +185,14 @@ func (i *Initiator) grantingTicket(ctx context.Context) (*credential, error) {
 		return nil, err
 	}
 	i.tgt, err = i.kdc.logIn(ctx, k, i.login.Keytab)
-	return i.tgt, err
+	if err != nil {
+		return nil, err
+	}
+	// As in Kafka, the least time does not apply if the ticket would end before it has passed.
+	if earliest := i.now().Add(i.login.MinRelogin); earliest.After(i.tgt.renewAt) && earliest.Before(i.tgt.end) {
+		i.tgt.renewAt = earliest
+	}
+	return i.tgt, nil
 }
 
 // client is the client's side of one login.

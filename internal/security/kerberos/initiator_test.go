@@ -268,3 +268,24 @@ func TestARefusalHasTheTextOfTheKDC(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAValidGrantingTicketIsKeptForTheLeastTime(t *testing.T) {
+	t.Parallel()
+	kdc := kerberostest.Start(t)
+	broker := acceptorOf(kdc.Login("kafka/localhost", kdc.Keytab("kafka/localhost")))
+	login := kdc.Login("alice", kdc.Keytab("alice"))
+	left := func(least time.Duration) (untilRenewal, untilEnd time.Duration) {
+		login.MinRelogin = least
+		i, began := NewInitiator(login), time.Now()
+		checkLogin(t, i, "localhost", broker, "alice")
+		return i.tgt.renewAt.Sub(began), i.tgt.end.Sub(began)
+	}
+	usual, life := left(0)
+	least := (usual + life) / 2
+	if got, _ := left(least); got < least {
+		t.Errorf("the next login is due after %v, want at least %v", got, least)
+	}
+	if got, end := left(2 * life); got >= end {
+		t.Errorf("the next login is due after %v, but the ticket ends after %v", got, end)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/internal/security/sasl"
 )
@@ -31,6 +32,8 @@ type Login struct {
 	Cache       string // empty: the default cache
 	Service     string // first name in the principals of the brokers; empty: kafka
 	Environment Environment
+	// MinRelogin is the least time for which a valid ticket-granting ticket from the keytab is kept.
+	MinRelogin time.Duration
 }
 
 // harmlessOptions of Krb5LoginModule say how Java handles its credentials, and change nothing here.
