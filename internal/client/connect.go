@@ -34,6 +34,7 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 		kgo.WithDecompressor(newDecompressor()),
 		kgo.DialTimeout(t.Timeout),
 		kgo.RetryTimeout(t.Timeout),
+		kgo.MetadataMinAge(250 * time.Millisecond), // by default a new leader is found only after 5 s
 		// Is added to the time limit of the request itself. The library accepts only this range.
 		kgo.RequestTimeoutOverhead(min(max(t.Timeout, 100*time.Millisecond), 15*time.Minute)),
 	}, t.Security.Options()...)

@@ -127,7 +127,7 @@ func (f *produceFlags) options(c *cobra.Command) ([]kgo.Opt, []kgo.RecordHeader,
 	options := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(),
 		// A topic that is created on first use becomes available shortly afterwards.
-		kgo.UnknownTopicRetries(10),
+		kgo.UnknownTopicRetries(40),
 		kgo.ProducerLinger(5 * time.Millisecond),
 		kgo.MaxBufferedBytes(64 << 20),
 	}
