@@ -9,9 +9,14 @@ import (
 	"github.com/millrace/millrace/internal/security/certs"
 )
 
+// keytoolIterations is the number of iterations that keytool writes today. A store with more would
+// exceed the budget of a target without a fault of the reader.
+const keytoolIterations = 10_000
+
 // JKSStore reads any bytes as a Java keystore. The sum at the end is made right, because the fuzzer
 // cannot guess it. The store then has the same entries with and without the password.
 func JKSStore(t T, store []byte, password string) {
+	defer certs.LimitIterations(keytoolIterations)()
 	defer budget(t, len(store)+len(password), 4<<20)()
 	if _, err := certs.ParseJKS(store, password); err == nil && password != "" && len(store) < sha1.Size {
 		t.Fatal("a store without a sum is accepted")
@@ -45,6 +50,7 @@ func JKSStore(t T, store []byte, password string) {
 // KeyStore reads any bytes as a keystore and as a truststore, whatever their format is. Each key must
 // have its certificate. Errors must be short, because they go into the log.
 func KeyStore(t T, store []byte, password string) {
+	defer certs.LimitIterations(keytoolIterations)()
 	defer budget(t, len(store)+len(password), 16<<20)()
 	s := certs.Stores{KeyStorePassword: password}
 	list, err := s.Identities(store)

@@ -57,3 +57,14 @@ func FuzzPrincipalRules(f *testing.F) {
 	}
 	blind.Fuzz(f, PrincipalRules)
 }
+
+// A store may ask for far more work than the budget of a target allows. That is no fault of the reader.
+func TestKeyStoreSkipsCostlyDerivations(t *testing.T) {
+	text, err := os.ReadFile("../internal/security/certs/testdata/keys-encrypted.pem")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range bytes.Split(text, []byte("# "))[1:] {
+		KeyStore(t, key, "secret")
+	}
+}

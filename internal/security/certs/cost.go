@@ -1,9 +1,11 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"fmt"
+	"sync/atomic"
 
 	"golang.org/x/crypto/scrypt"
 )
@@ -11,10 +13,10 @@ import (
 // Limits of the work that a store or an encrypted key may ask for before its password can be checked.
 // keytool and openssl write less than a hundredth of them, but a damaged file may have any number.
 const (
-	maxIterations        = 10_000_000
-	maxIterationsOfStore = 4 * maxIterations // of all its parts together
-	maxMemory            = 256 << 20         // of scrypt, in bytes
-	maxParallel          = 16                // of scrypt
+	maxIterations = 10_000_000
+	partsOfStore  = 4         // all parts of a store together get so many times the iterations
+	maxMemory     = 256 << 20 // of scrypt, in bytes
+	maxParallel   = 16        // of scrypt
 )
 
 var (
@@ -22,8 +24,20 @@ var (
 	oidScrypt = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 11591, 4, 11}
 )
 
+// fewerIterations replaces maxIterations unless it is 0.
+var fewerIterations atomic.Int32
+
+// LimitIterations lowers the limit of one derivation in the whole process, until restore is called.
+// The fuzz targets use it, because one changed byte can ask for seconds of work.
+func LimitIterations(n int32) (restore func()) {
+	old := fewerIterations.Swap(n)
+	return func() { fewerIterations.Store(old) }
+}
+
+func iterationLimit() int { return int(cmp.Or(fewerIterations.Load(), maxIterations)) }
+
 func tooManyIterations(n int) error {
-	return fmt.Errorf("it asks for %d iterations to check the password, and at most %d are made; the file may be damaged", n, maxIterations)
+	return fmt.Errorf("it asks for %d iterations to check the password, and at most %d are made; the file may be damaged", n, iterationLimit())
 }
 
 // scrypt derives a key as in RFC 7914. Java cannot read such keys, but openssl writes them on request.

@@ -51,11 +51,12 @@ func (p *password) spend(iterations int) error {
 	if iterations < 1 {
 		return errDamaged
 	}
-	if iterations > maxIterations {
+	if iterations > iterationLimit() {
 		return tooManyIterations(iterations)
 	}
-	if p.spent += iterations; p.spent > maxIterationsOfStore {
-		return fmt.Errorf("its parts ask for more than %d iterations together; the file may be damaged", maxIterationsOfStore)
+	p.spent += iterations
+	if limit := partsOfStore * iterationLimit(); p.spent > limit {
+		return fmt.Errorf("its parts ask for more than %d iterations together; the file may be damaged", limit)
 	}
 	return nil
 }
