@@ -25,7 +25,7 @@ func ask[R kmsg.Response](n *node, req kmsg.Request) (resp R, err error) {
 	if n == nil || n.broker == nil {
 		return resp, errDown
 	}
-	conn, err := net.DialTimeout("tcp", n.client.addr, patience)
+	conn, err := net.DialTimeout("tcp", n.client.Addr.String(), patience)
 	if err != nil {
 		return resp, err
 	}

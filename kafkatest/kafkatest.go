@@ -68,13 +68,13 @@ func Start(t testing.TB, options ...Option) *Cluster {
 			t.Fatalf("kafkatest: no free port on 127.0.0.1: %v", err)
 		}
 		if len(k.nodes) > 1 {
-			voters = append(voters, fmt.Sprintf("%d@%s", n.id, n.controller.addr))
+			voters = append(voters, fmt.Sprintf("%d@%s", n.id, n.controller.Addr.String()))
 		}
 	}
 	k.voters = strings.Join(voters, ",")
 	for _, n := range k.nodes {
 		b := kmsg.NewMetadataResponseBroker()
-		b.NodeID, b.Host, b.Port = int32(n.id), loopback, int32(n.client.number)
+		b.NodeID, b.Host, b.Port = int32(n.id), loopback, int32(n.client.Addr.Port())
 		k.faults.brokers = append(k.faults.brokers, b)
 	}
 	k.start(k.nodes)
@@ -84,7 +84,7 @@ func Start(t testing.TB, options ...Option) *Cluster {
 // Addr returns the address of the first broker that runs, as host:port. Clients find the other
 // brokers by themselves.
 func (k *Cluster) Addr() string {
-	return cmp.Or(k.up(), k.nodes[0]).client.addr
+	return cmp.Or(k.up(), k.nodes[0]).client.Addr.String()
 }
 
 // Addrs returns the addresses of all brokers, in the order of their IDs. They stay the same when
@@ -92,7 +92,7 @@ func (k *Cluster) Addr() string {
 func (k *Cluster) Addrs() []string {
 	var all []string
 	for _, n := range k.nodes {
-		all = append(all, n.client.addr)
+		all = append(all, n.client.Addr.String())
 	}
 	return all
 }
@@ -104,7 +104,7 @@ func (k *Cluster) SchemasURL() string {
 		k.t.Helper()
 		k.t.Fatalf("kafkatest: the cluster has no schema registry: start it with kafkatest.Start(t, kafkatest.Schemas())")
 	}
-	return "http://" + cmp.Or(k.up(), k.nodes[0]).schemas.addr
+	return "http://" + cmp.Or(k.up(), k.nodes[0]).schemas.Addr.String()
 }
 
 // Kill stops brokers at once, like kill -9. Data that they have written but not synced is still
@@ -206,6 +206,7 @@ func (k *Cluster) start(nodes []*node) {
 			Intercept:  k.faults.intercept,
 			Fatal:      func(err error) { k.t.Errorf("kafkatest: broker %d has failed: %v", n.id, err) },
 		}
+		n.admit(true)
 		b, err := broker.Start(o)
 		if err != nil {
 			k.t.Errorf("kafkatest: broker %d does not start: %v", n.id, err)
@@ -219,12 +220,12 @@ func (k *Cluster) start(nodes []*node) {
 }
 
 func (k *Cluster) propertiesOf(n *node) string {
-	p := fmt.Sprintf("node.id=%d\nlisteners=PLAINTEXT://%s", n.id, n.client.addr)
+	p := fmt.Sprintf("node.id=%d\nlisteners=PLAINTEXT://%s", n.id, n.client.Addr.String())
 	if k.voters != "" {
-		p += ",CONTROLLER://" + n.controller.addr + "\ncontroller.quorum.voters=" + k.voters
+		p += ",CONTROLLER://" + n.controller.Addr.String() + "\ncontroller.quorum.voters=" + k.voters
 	}
 	if k.schemas {
-		p += "\nmillrace.schemas.listener=" + n.schemas.addr
+		p += "\nmillrace.schemas.listener=" + n.schemas.Addr.String()
 	}
 	// Small segments keep the indexes in memory small.
 	return p + fmt.Sprintf(`

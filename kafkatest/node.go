@@ -4,67 +4,38 @@ package kafkatest
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
 // node is a broker with its machine.
 type node struct {
 	id                 int
-	client, controller port
-	schemas            port // unused without the option Schemas
+	client, controller *tcpport.Reservation
+	schemas            *tcpport.Reservation // nil without the option Schemas
 	disk               *disk
 	boots              int          // starts of the machine
 	broker             *broker.Node // nil while it is down
 }
 
-// port is an address that belongs to a broker while it is down, too.
-type port struct {
-	addr   string
-	number int
-	fd     int // bound to the port
-}
-
 const loopback = "127.0.0.1"
 
-// reservePort binds a socket to a free port and does not listen. The kernel then gives the port to
-// no other program, and a broker can still listen on it, because both sockets have SO_REUSEADDR.
-func reservePort() (p port, err error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return p, err
-	}
-	defer func() {
-		if err != nil {
-			_ = unix.Close(fd) // the first error is returned
-		}
-	}()
-	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
-		return p, err
-	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		return p, err
-	}
-	at, err := unix.Getsockname(fd)
-	if err != nil {
-		return p, err
-	}
-	number := at.(*unix.SockaddrInet4).Port
-	return port{fmt.Sprint(loopback, ":", number), number, fd}, nil
+func reservePort() (*tcpport.Reservation, error) {
+	return tcpport.Reserve(netip.AddrPortFrom(netip.MustParseAddr(loopback), 0))
 }
 
-func (p port) release() {
-	if p.addr != "" {
-		_ = unix.Close(p.fd)
-	}
+// admit says whether a broker can listen on the ports of the node. No program can while it is down.
+func (n *node) admit(listeners bool) {
+	n.client.Admit(listeners)
+	n.controller.Admit(listeners)
+	n.schemas.Admit(listeners)
 }
 
 func (n *node) reserve(cluster, schemas bool) (err error) {
@@ -80,13 +51,14 @@ func (n *node) reserve(cluster, schemas bool) (err error) {
 // end releases everything at the end of the test.
 func (n *node) end() {
 	n.kill()
-	n.client.release()
-	n.controller.release()
-	n.schemas.release()
+	n.client.Release()
+	n.controller.Release()
+	n.schemas.Release()
 }
 
 func (n *node) kill() {
 	if n.broker != nil {
+		n.admit(false)
 		n.broker.Kill()
 		n.broker = nil
 	}
@@ -98,6 +70,7 @@ func (n *node) stop() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+	n.admit(false)
 	err := n.broker.Shutdown(ctx)
 	n.broker = nil
 	return err

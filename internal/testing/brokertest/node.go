@@ -11,6 +11,7 @@ package brokertest
 
 import (
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"testing"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
@@ -89,6 +91,22 @@ func (n *Node) StartAndAwait() *Node {
 func (n *Node) Stop() {
 	n.T.Helper()
 	n.check(n.Process.Stop(wait.Limit))
+	n.keepPort()
+}
+
+// Kill ends the process with SIGKILL.
+func (n *Node) Kill() {
+	n.Process.Kill()
+	n.keepPort()
+}
+
+// keepPort reserves the port for clients until the test ends, because the node may return to it.
+func (n *Node) keepPort() {
+	if at, err := netip.ParseAddrPort(n.Kafka); err == nil {
+		if r, err := tcpport.Reserve(at); err == nil { // otherwise a start on this port reports the cause
+			n.T.Cleanup(r.Release)
+		}
+	}
 }
 
 // Restart stops the node, starts it again and waits until it is ready.
