@@ -12,10 +12,14 @@ import (
 //     its owner.
 //   - Tokens that were created with another key are left out, because their secrets are unknown
 //     here.
+//   - delegation.HolderType lets an administrator list the tokens of any user.
 
 func (n *Node) handleDescribeDelegationToken(c *call, req *wire.DescribeDelegationTokenRequest) {
 	if c.client.node || !c.client.auth.MayManageTokens() {
 		resp := &wire.DescribeDelegationTokenResponse{ErrorCode: wire.DelegationTokenRequestNotAllowed}
+		if !n.tokens.Enabled() && delegation.AsksForHolders(req) {
+			resp.ErrorCode = wire.DelegationTokenAuthDisabled // `user delete` then has nothing to warn of
+		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}

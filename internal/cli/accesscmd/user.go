@@ -273,9 +273,12 @@ type (
 		Error string `json:"error,omitempty"`
 	}
 	userDeletions struct {
+		endsTokens bool
+
 		Schema  string         `json:"schema"`
 		Applied bool           `json:"applied"`
 		Users   []userDeletion `json:"users"`
+		Tokens  []userToken    `json:"tokens,omitempty"`
 	}
 )
 
@@ -284,6 +287,9 @@ func newUserDelete() *cobra.Command {
 		Use:   "delete USER... [--yes]",
 		Short: "Delete users; their connections close",
 		Long: `The ACLs of a user stay. They apply again if the user is added again.
+
+The delegation tokens that a user owns or has requested stay valid, and the command names them. --end-tokens ends them.
+With --if-exists it also ends those of a user that was deleted earlier, or that logs in without a password.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace user delete alice
@@ -295,13 +301,14 @@ func newUserDelete() *cobra.Command {
 	output := cli.AddOutput(c, "text", "json")
 	agreed := cli.AddConsent(c)
 	lenient := c.Flags().Bool("if-exists", false, "do not fail if a user does not exist")
+	endsTokens := c.Flags().Bool("end-tokens", false, "also end the delegation tokens of the users")
 	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
 		names = cli.DistinctNames(names)
 		users, err := listUsers(c.Context(), cl, names...)
 		if err != nil {
 			return err
 		}
-		plan := userDeletions{Schema: "millrace.user.delete/v1", Users: []userDeletion{}}
+		plan := userDeletions{Schema: "millrace.user.delete/v1", Users: []userDeletion{}, endsTokens: *endsTokens}
 		found := map[string]userRow{}
 		for _, name := range names {
 			at := slices.IndexFunc(users, func(u userRow) bool { return u.Name == name })
@@ -312,6 +319,9 @@ func newUserDelete() *cobra.Command {
 			if at >= 0 {
 				found[name] = users[at]
 			}
+		}
+		if err := plan.findTokens(c.Context(), cl); err != nil {
+			return err
 		}
 		return plan.carryOut(c.Context(), cl, found, *output, agreed)
 	})
@@ -328,9 +338,14 @@ func (p *userDeletions) carryOut(ctx context.Context, cl *client.Cluster, found 
 				}
 			}
 		}
+		if p.endsTokens {
+			if err := p.printTokens("would end"); err != nil {
+				return err
+			}
+		}
 	}
 	var err error
-	if len(found) > 0 {
+	if len(found) > 0 || (p.endsTokens && len(p.Tokens) > 0) {
 		p.Applied, err = agreed.Given(output, "deleted")
 	}
 	var failed []string
@@ -348,12 +363,18 @@ func (p *userDeletions) carryOut(ctx context.Context, cl *client.Cluster, found 
 			}
 		}
 	}
+	if p.Applied && p.endsTokens {
+		err = p.endTokens(ctx, cl, output != "json")
+	}
+	if !p.endsTokens {
+		p.warnOfTokens()
+	}
 	if output == "json" {
 		if err := cli.PrintJSON(os.Stdout, p); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(err, cli.AllFailures(failed))
+	return cmp.Or(cli.AllFailures(failed), err)
 }
 
 // deleteUser removes every credential of a user.

@@ -67,7 +67,7 @@ func TestTimesOfATokenHaveTheirLimits(t *testing.T) {
 		c, ts := &cluster{t: t, im: meta.Empty()}, &Tokens{key: "key", lifetime: test.lifetime, maxLifetime: test.maxLifetime}
 		token := c.create(ts, 1000, test.asked)
 		_, renewed, errRenew := ts.Renew(c.im, 1005, "alice", &wire.RenewDelegationTokenRequest{HMAC: token.HMAC, RenewPeriodMs: test.period})
-		_, expired, errExpire := ts.Expire(c.im, 1005, "alice", &wire.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryTimePeriodMs: test.period})
+		_, expired, errExpire := ts.Expire(c.im, 1005, Caller{User: "alice"}, &wire.ExpireDelegationTokenRequest{HMAC: token.HMAC, ExpiryTimePeriodMs: test.period})
 		if token.ExpiryTimestampMs != test.expires || token.MaxTimestampMs != test.max || renewed != test.renewed || expired != test.expired {
 			t.Errorf("%+v: ends at %d, at most %d; renewed %d, %v; expired %d, %v", test, token.ExpiryTimestampMs, token.MaxTimestampMs, renewed, errRenew, expired, errExpire)
 		}

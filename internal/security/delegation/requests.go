@@ -2,6 +2,7 @@ package delegation
 
 import (
 	"crypto/hmac"
+	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -12,6 +13,18 @@ import (
 
 // userType is the type of all principals of a token.
 const userType = "User"
+
+// Kafka lets only the owner and the renewers of a token end it, so nobody can end the tokens of a
+// deleted user. These two values extend its requests for a user with Alter on the cluster. That user
+// could give itself any ACL anyway.
+const (
+	// HolderType is a type of principal in a request to describe tokens. It asks for all tokens that
+	// the user owns or has requested. They are listed without their secrets.
+	HolderType = "MillraceHolder"
+	// RevokePeriod is the period of a request to expire a token that has the token's id in place of
+	// its secret.
+	RevokePeriod = math.MinInt64 + 48
+)
 
 // Caller is the client of a request.
 type Caller struct {
@@ -114,12 +127,36 @@ func (ts *Tokens) Renew(im *meta.Image, now int64, user string, req *wire.RenewD
 }
 
 // Expire decides a request to expire a token. As in Kafka, the new end may be later than the old.
-func (ts *Tokens) Expire(im *meta.Image, now int64, user string, req *wire.ExpireDelegationTokenRequest) (_ []meta.Record, expires int64, _ error) {
+func (ts *Tokens) Expire(im *meta.Image, now int64, c Caller, req *wire.ExpireDelegationTokenRequest) (_ []meta.Record, expires int64, _ error) {
+	if req.ExpiryTimePeriodMs == RevokePeriod {
+		records, err := revoke(im, c, string(req.HMAC))
+		return records, now, err
+	}
 	t, err := ts.find(im, req.HMAC)
 	if err != nil {
 		return nil, 0, err
 	}
-	return meta.ExpireToken(t, user, now, deadline.After(now, req.ExpiryTimePeriodMs))
+	return meta.ExpireToken(t, c.User, now, deadline.After(now, req.ExpiryTimePeriodMs))
+}
+
+func revoke(im *meta.Image, c Caller, id string) ([]meta.Record, error) {
+	if !c.administers() {
+		return nil, wire.DelegationTokenAuthorizationFailed
+	}
+	t := im.Token(id)
+	if t == nil {
+		return nil, wire.DelegationTokenNotFound
+	}
+	return []meta.Record{meta.RemoveTokenRecord{ID: t.ID}}, nil
+}
+
+func (c Caller) administers() bool {
+	return c.Allowed(meta.OpAlter, meta.ACLCluster, meta.ClusterName)
+}
+
+// AsksForHolders reports whether a request has a principal of HolderType.
+func AsksForHolders(req *wire.DescribeDelegationTokenRequest) bool {
+	return slices.ContainsFunc(req.Owners, func(o wire.DescribeDelegationTokenRequestOwner) bool { return o.PrincipalType == HolderType })
 }
 
 // find returns the token that has a secret under the key of this node.
@@ -143,15 +180,26 @@ func (ts *Tokens) Describe(im *meta.Image, c Caller, req *wire.DescribeDelegatio
 		resp.ErrorCode = wire.DelegationTokenAuthDisabled
 		return resp, 0
 	}
-	asked := map[string]bool{}
+	asked, holders := map[string]bool{}, map[string]bool{}
 	for _, o := range req.Owners {
-		if o.PrincipalType == userType {
+		switch o.PrincipalType {
+		case userType:
 			asked[o.PrincipalName] = true
+		case HolderType:
+			holders[o.PrincipalName] = true
 		}
 	}
+	if len(holders) > 0 && !c.administers() {
+		resp.ErrorCode = wire.DelegationTokenAuthorizationFailed
+		return resp, 0
+	}
 	im.EachToken(func(t *meta.Token) bool {
+		if holders[t.Owner] || holders[t.Requester] {
+			describe(resp.AddToken(), t, []byte{})
+			return true
+		}
 		// As in Kafka, the list of owners also selects by requester and renewers.
-		if req.Owners != nil && !involves(t, func(user string) bool { return asked[user] }) || !c.maySee(t) {
+		if (req.Owners != nil && !involves(t, func(user string) bool { return asked[user] })) || !c.maySee(t) {
 			return true
 		}
 		if secret, ok := ts.ownSecret(t); ok {
