@@ -119,7 +119,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		b := record.Batch(x.frame[bytes.Index(x.frame, raw):][:len(raw)])
 		next := uint32(0)
 		x.patch = func([]byte) {
-			const crc, attributes, sequence = 17, 21, 53 // positions in a batch
+			const crc, attributes, sequence = 17, 21, 53 // These are positions in a batch.
 			binary.BigEndian.PutUint32(b[sequence:], next)
 			binary.BigEndian.PutUint32(b[crc:], record.CRC32C(b[attributes:]))
 			next++

@@ -55,7 +55,7 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 
 // timed calls the handler and charges its time on the event loop to the client.
 func (n *Node) timed(c *call, a *api, b *quota.Bucket) {
-	conn, cl, reply := c.conn, c.client, c.reply // the call may be in use again when the handler returns
+	conn, cl, reply := c.conn, c.client, c.reply // The call may be in use again when the handler returns.
 	spent := quotas.HandlerTime{Bucket: b, Began: time.Now(), BeganAt: n.microsOn(conn)}
 	c.spent = spent
 	a.handle(n, c)

@@ -64,7 +64,7 @@ func TestTutorial(t *testing.T) {
 	shell.Dir, shell.Stdout, shell.Stderr = "..", output, output
 	shell.Env = append(shell.Environ(), "TMPDIR="+temporary)
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := shell.Run(); shell.Process == nil {
+	if err := shell.Run(); err != nil && shell.Process == nil {
 		t.Fatal(err)
 	}
 	if syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) == nil {

@@ -109,7 +109,7 @@ func (t *Txn) TruncateTo(offset int64) {
 	// All may have returned the old array, so the next Append copies it.
 	t.mu.entries = t.mu.entries[:n:n]
 	if t.mu.written > n {
-		t.mu.written, t.mu.synced, t.mu.rewrite = n, -1, true // the shorter file is not durable either
+		t.mu.written, t.mu.synced, t.mu.rewrite = n, -1, true // The shorter file is not durable either.
 	}
 }
 

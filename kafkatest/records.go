@@ -44,7 +44,7 @@ func (k *Cluster) produce(topic string, partition int, records []Record) error {
 		return err
 	}
 	q := kmsg.NewPtrProduceRequest()
-	q.Version, q.Acks, q.TimeoutMillis = 12, -1, int32(patience.Milliseconds()) // 13 would need the ID of the topic
+	q.Version, q.Acks, q.TimeoutMillis = 12, -1, int32(patience.Milliseconds()) // Version 13 would need the ID of the topic.
 	qt, qp := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
 	if qp.Records, err = encode(records); err != nil {
 		return permanent{err}

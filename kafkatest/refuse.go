@@ -130,7 +130,7 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 		}
 	case *kmsg.FindCoordinatorRequest:
 		a := resp.(*kmsg.FindCoordinatorResponse)
-		a.ErrorCode, a.NodeID, a.Port = code, -1, -1 // up to version 3
+		a.ErrorCode, a.NodeID, a.Port = code, -1, -1 // The versions up to 3 have these fields.
 		for _, key := range q.CoordinatorKeys {
 			ac := kmsg.NewFindCoordinatorResponseCoordinator()
 			ac.Key, ac.ErrorCode, ac.NodeID, ac.Port = key, code, -1, -1

@@ -93,7 +93,10 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	if im.Controller(b.ID) != nil { // the node has got the broker role
 		first = append(first, UnregisterControllerRecord{b.ID})
 	}
-	b.Epoch, b.Fenced, b.ShutdownOffset, b.Cordoned = 0, true, 0, registeredCordons(im, &b)
+	b.Cordoned = registeredCordons(im, &b)
+	b.Epoch = 0
+	b.Fenced = true
+	b.ShutdownOffset = 0
 	return slices.Concat(first, changesOnReturn(im, was, r, rules), []Record{BrokerRegistrationRecord{b}}), nil
 }
 

@@ -99,7 +99,9 @@ func (s *tokenState) put(t Token) error {
 		s.unindex(old)
 	}
 	count, _ := s.requested.get(t.Requester)
-	s.byID, s.byDigest, s.requested = s.byID.put(t.ID, &t), s.byDigest.put(t.Digest, &t), s.requested.put(t.Requester, count+1)
+	s.byID = s.byID.put(t.ID, &t)
+	s.byDigest = s.byDigest.put(t.Digest, &t)
+	s.requested = s.requested.put(t.Requester, count+1)
 	return nil
 }
 

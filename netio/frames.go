@@ -307,7 +307,8 @@ func (c *Conn) goOn() {
 	if c.dead || c.closing {
 		return
 	}
-	if a := c.in.parts; c.in.stashed() {
+	if c.in.stashed() {
+		a := c.in.parts
 		if len(rest) > 0 {
 			a.stashAt = len(a.stash) - len(rest)
 			if c.out.full {

@@ -378,7 +378,7 @@ func (l *loop) finished(r *Reply) {
 		}
 	}
 	if err != nil || r.outcome == aborted {
-		r.done, r.left, r.outcome = true, 0, aborted // later responses are not sent
+		r.done, r.left, r.outcome = true, 0, aborted // Later responses are not sent.
 		c.Close(err)
 		c.setDirty()
 		return

@@ -225,7 +225,9 @@ func (s *Shard) write(k Key, e *entry, change State, withinEpoch bool) *Error {
 		s.emitSnapshot(k, e)
 		return nil
 	}
-	change.Start, change.Complete, change.Ranges = next.Start, next.Complete, Merge(nil, change.Ranges, next.Start)
+	change.Start = next.Start
+	change.Complete = next.Complete
+	change.Ranges = Merge(nil, change.Ranges, next.Start)
 	s.emit(updateRecord(k, e, &change))
 	return nil
 }

@@ -19,7 +19,8 @@ func counter() func() (int64, bool) {
 func TestRequestsAreCopied(t *testing.T) {
 	s := New(Options{NewProducerID: counter()})
 	frame := []byte("id topic")
-	id, topic, partitions := unsafe.String(&frame[0], 2), unsafe.String(&frame[3], 5), []int32{7, 8}
+	id, topic := unsafe.String(&frame[0], 2), unsafe.String(&frame[3], 5)
+	partitions := []int32{7, 8}
 	s.InitProducerID(0, &InitRequest{TransactionalID: id, TimeoutMs: 1000, ProducerID: -1, ProducerEpoch: -1})
 	s.AddPartitions(0, &PartitionsRequest{TransactionalID: id, Topics: []TopicPartitions{{topic, partitions}}})
 	copy(frame, "XXXXXXXX")

@@ -26,8 +26,8 @@ func Page(w io.Writer, d Document) error {
 	p.put(`<link rel="icon" href="data:,"><style>%s%s</style></head><body><header>`, markup(chart.Style(":root")), markup(pageStyle))
 	p.put(`<p class="kind">Benchmark report</p>`)
 	d.lead(cells).put(&p, &d)
-	if knees := d.knees(); len(cells) == 0 {
-		p.leadFigure(knees[0].chart(placeIn(d.targets(cells))), "Latency by rate")
+	if len(cells) == 0 {
+		p.leadFigure(d.knees()[0].chart(placeIn(d.targets(cells))), "Latency by rate")
 	}
 	d.soundness(&p, cells)
 	if len(cells) == 1 {

@@ -27,7 +27,9 @@ func (r *Ratio) words(m Metric, b string) string {
 	}
 	ratio, low, high, than := r.Ratio, r.Interval.Low, r.Interval.High, more
 	if ratio < 1 {
-		ratio, low, high, than = 1/ratio, 1/high, 1/low, less
+		ratio = 1 / ratio
+		low, high = 1/high, 1/low
+		than = less
 	}
 	if ratio >= 1.5 {
 		return fmt.Sprintf("%s %.1fx %s %s [%.1f, %.1f], n=%d", verb, ratio, than, m.Words, low, high, r.N)
@@ -35,7 +37,8 @@ func (r *Ratio) words(m Metric, b string) string {
 	// small differences are given in per cent, because "1.1x more" is ambiguous
 	ratio, low, high = 100*(r.Ratio-1), 100*(r.Interval.Low-1), 100*(r.Interval.High-1)
 	if ratio < 0 {
-		ratio, low, high = -ratio, -high, -low
+		ratio = -ratio
+		low, high = -high, -low
 	}
 	return fmt.Sprintf("%s %.1f %% %s %s [%.1f %%, %.1f %%], n=%d", verb, ratio, than, m.Words, low, high, r.N)
 }

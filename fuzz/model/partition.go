@@ -222,7 +222,8 @@ func (w *world) check(p *partition, l *engine.Log) error {
 // returns the indexes of the records that are missing for the first time.
 func (w *world) compareBatch(p *partition, b *batch, got secondreader.Batch, start int64) (missing []int) {
 	var records []secondreader.Record
-	if header, want := record.Batch(got), b.bytes; got != nil {
+	if got != nil {
+		header, want := record.Batch(got), b.bytes
 		var err error
 		records, err = got.Records()
 		w.must(err)

@@ -65,7 +65,8 @@ func splitPrincipal(principal string) (kind, name string) {
 func (c *tokenTalk) create(cl *speaker, label string, version int16, maxLifetime int64, owner string, renewers ...string) (token kmsg.CreateDelegationTokenResponse) {
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
 	req.MaxLifetimeMillis = maxLifetime
-	if kind, name := splitPrincipal(owner); owner != "" {
+	if owner != "" {
+		kind, name := splitPrincipal(owner)
 		req.OwnerPrincipalType, req.OwnerPrincipalName = &kind, &name
 	}
 	for _, renewer := range renewers {

@@ -14,7 +14,8 @@ func TestTimersFireAtTheirTime(t *testing.T) {
 	timers := make([]Timer[int], 20)
 	due := map[*Timer[int]]int64{}
 	for now := range int64(5000) {
-		if x := &timers[r.IntN(len(timers))]; r.IntN(5) == 0 {
+		x := &timers[r.IntN(len(timers))]
+		if r.IntN(5) == 0 {
 			q.Cancel(x)
 			delete(due, x)
 		} else {

@@ -23,7 +23,9 @@ func Distance(name, other string, limit int) int {
 				next[j+1] = min(next[j+1], before[j-1]+1)
 			}
 		}
-		before, last, next = last, next, before
+		spare := before
+		before, last = last, next
+		next = spare
 	}
 	return min(last[len(b)], limit)
 }

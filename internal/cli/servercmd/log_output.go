@@ -96,7 +96,9 @@ func (o *logOutput) drain() {
 		o.mu.Unlock()
 		_, _ = o.file.Write(line) // the reader may have gone
 		o.mu.Lock()
-		o.queue[0], o.queue, o.bytes = nil, o.queue[1:], o.bytes-len(line)
+		o.queue[0] = nil
+		o.queue = o.queue[1:]
+		o.bytes -= len(line)
 		if o.dropped > 0 && o.bytes <= queuedLogBytes/2 {
 			var note bytes.Buffer
 			slog.New(slog.NewTextHandler(&note, nil)).Warn("log lines were dropped, because stderr was not read in time", "lines", o.dropped)

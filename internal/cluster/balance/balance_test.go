@@ -238,8 +238,9 @@ func TestCountsAreEvenWithAnySizesAndFactors(t *testing.T) {
 		if replicas, leaders, _ := c.totals(c.planned(t, Even)); spread(replicas) > 1 || spread(leaders) > 1 {
 			t.Errorf("replicas %v, leaders %v", replicas, leaders)
 		}
-		if i := r.IntN(len(c.nodes)); len(c.nodes) > 5 {
-			c.nodes[i].State = Fixed
+		fixed := r.IntN(len(c.nodes))
+		if len(c.nodes) > 5 {
+			c.nodes[fixed].State = Fixed
 			c.planned(t, Even)
 		}
 	})

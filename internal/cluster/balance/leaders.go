@@ -29,7 +29,8 @@ func (l *layout) evenLeaders() {
 		})
 		count(best, -1)
 		at := slices.Index(best.on, to)
-		best.on[0], best.on[at], best.slot[0], best.slot[at] = to, from, best.slot[at], best.slot[0]
+		best.on[0], best.on[at] = to, from
+		best.slot[0], best.slot[at] = best.slot[at], best.slot[0]
 		l.leaders[from]--
 		l.leaders[to]++
 		count(best, 1)

@@ -187,7 +187,7 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 		acquired, err := s.split(d.Ranges, r.Fetch.BatchSize), s.err
 		s.free()
 		if d.Records > 0 {
-			part.Slice, part.Acquired, part.version = got.Slice.Part(d.From, d.To-d.From), acquired, p.state.Version() // with the reference
+			part.Slice, part.Acquired, part.version = got.Slice.Part(d.From, d.To-d.From), acquired, p.state.Version() // The part takes over the reference of the slice.
 			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+part.Slice.Length, int64(part.Slice.Length)/d.Records
 			r.lastAttempt = p.state.IsLastAttempt(&d)
 			p.l.metrics.countDelivery(&d)

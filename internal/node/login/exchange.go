@@ -329,7 +329,9 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 	}
 	resp := new(wire.SaslAuthenticateResponse)
 	resp.Default()
-	resp.ErrorMessage, resp.AuthBytes, resp.SessionLifetimeMs = wire.Str(""), response, lifetime // not null, as in Kafka
+	resp.ErrorMessage = wire.Str("") // not null, as in Kafka
+	resp.AuthBytes = response
+	resp.SessionLifetimeMs = lifetime
 	q.respond(func(version int16, dst []byte) []byte { return resp.Append(version, dst) })
 	q.reply.Send()
 }

@@ -39,7 +39,9 @@ func config() *sarama.Config {
 	c.Producer.RequiredAcks = sarama.WaitForAll
 	if l := contract.Security(); l != nil {
 		c.Net.TLS.Enable, c.Net.TLS.Config = true, l.TLS()
-		c.Net.SASL.Enable, c.Net.SASL.User, c.Net.SASL.Password, c.Net.SASL.Mechanism = true, l.User, l.Password, sarama.SASLMechanism(l.Mechanism)
+		c.Net.SASL.Enable = true
+		c.Net.SASL.User, c.Net.SASL.Password = l.User, l.Password
+		c.Net.SASL.Mechanism = sarama.SASLMechanism(l.Mechanism)
 		c.Net.SASL.GSSAPI = sarama.GSSAPIConfig{AuthType: sarama.KRB5_KEYTAB_AUTH, KeyTabPath: l.Keytab, KerberosConfigPath: os.Getenv("KRB5_CONFIG"),
 			ServiceName: "kafka", Username: l.User, Realm: contract.Realm, DisablePAFXFAST: true}
 		hash := scram.SHA512
