@@ -32,6 +32,12 @@ func TestDataOfRelease0_3_0(t *testing.T) {
 	openDataOf(t, "0.3.0")
 }
 
+// Release 0.4.0 adds the records of level 6, such as subscriptions to the metrics of clients.
+func TestDataOfRelease0_4_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.4.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {
@@ -52,9 +58,12 @@ func openDataOf(t *testing.T, release string) {
 			b.StartAndAwait()
 			want := fillEverything(t, b, dir)
 			settings, newGroups := securitySettings(t, b), ""
-			if release == "0.3.0" {
+			if release >= "0.3.0" {
 				fillNewGroups(t, b)
 				newGroups = newGroupOffsets(t, b)
+			}
+			if release >= "0.4.0" {
+				commands(t, "-b", b.Kafka).Must(0, "config set client-metrics/all metrics=* interval.ms=12345")
 			}
 			c.end(b)
 			if c.removed != "" {
@@ -78,10 +87,13 @@ func openDataOf(t *testing.T, release string) {
 			if got := securitySettings(t, b); got != settings {
 				t.Errorf("users, ACLs and quotas:\n%s\nwant\n%s", got, settings)
 			}
-			if release == "0.3.0" {
+			if release >= "0.3.0" {
 				if got := newGroupOffsets(t, b); got != newGroups {
 					t.Errorf("the new groups are at %s, want %s", got, newGroups)
 				}
+			}
+			if release >= "0.4.0" {
+				commands(t, "-b", b.Kafka).Must(0, "config get client-metrics/all", "12345")
 			}
 			// The open transaction hides the last record until a new producer with its id aborts it.
 			endTransaction(t, b.Client(kgo.TransactionalID("open")), "after", kgo.TryCommit)

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/meta"
 )
 
 // configure changes a setting of a topic or, if broker is set, of a broker.
@@ -39,7 +40,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // and so do the features of level 6.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0"} {
+	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0"} {
 		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
@@ -50,11 +51,14 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	for _, b := range c.Nodes {
 		b.Command[0] = old
 	}
+	if release >= "0.4.0" {
+		c.Set("millrace.schemas.listener=127.0.0.1:0")
+	}
 	c.Start(0, 1, 2)
 	client := c.Client()
 	admin := kadm.NewClient(client)
 	oldReplicas, oldLeast := 1, "1"
-	if release == "0.3.0" {
+	if release >= "0.3.0" {
 		oldReplicas, oldLeast = 3, "2"
 	}
 	two := "2"
@@ -80,7 +84,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.Set("leader.imbalance.check.interval.seconds=1")
 	// The leaders and the coordinators of a share group run different releases.
 	work := func(stage string) {}
-	if release == "0.3.0" {
+	if release >= "0.3.0" {
 		createTopic(t, admin, 6, 3, nil, "jobs")
 		work = func(stage string) { c.AwaitInSync(admin, "jobs"); c.workOff("jobs", stage) }
 	}
@@ -114,7 +118,15 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		six.mustRefuse("when all nodes of the cluster are upgraded")
 		six.mustRefuseTokens()
 	}
-	registryOf(c.Nodes[0]).Want(schemas.NoLeader, "POST /subjects/s/versions", brokertest.AvroBody("R"), "Upgrade the other nodes")
+	if release < "0.4.0" {
+		registryOf(c.Nodes[0]).Want(schemas.NoLeader, "POST /subjects/s/versions", brokertest.AvroBody("R"), "Upgrade the other nodes")
+	} else {
+		for _, b := range c.Nodes {
+			wait.ForNoError(t, "the registry in a cluster of both releases", func() error {
+				return registryOf(b).Try(200, "POST /subjects/s/versions", brokertest.AvroBody("R"), `"id":1,`)
+			})
+		}
+	}
 
 	c.topic(client, "moves", 1)
 	value := make([]byte, 100_000)
@@ -161,6 +173,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		c.Nodes[stays].Stop()
 		six.checkRecords(stays, false)
 	}
+	if release == "0.4.0" {
+		restart(stays, old) // the old release can read all that the new one has written
+	}
 	restart(stays, millrace)
 	wait.ForNoError(t, "a transaction after the upgrade of all nodes", func() error { return c.transact("stale") })
 	wait.ForNoError(t, "the registry after the upgrade of all nodes", func() error {
@@ -180,6 +195,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	brokertest.StopAll(c.Nodes...)
 	if six != nil {
 		six.checkRecords(0, true)
+	}
+	if level := fmt.Sprint(meta.LevelFeature, "=", meta.NewestLevel); !strings.Contains(metadataLog(t, c.dirs[0]), level) {
+		t.Errorf("after the upgrade the metadata log does not have %s", level)
 	}
 }
 
