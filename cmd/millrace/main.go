@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/configcmd"
 	"github.com/millrace/millrace/internal/cli/doctorcmd"
 	"github.com/millrace/millrace/internal/cli/groupcmd"
+	"github.com/millrace/millrace/internal/cli/kafkacmd"
 	"github.com/millrace/millrace/internal/cli/recordcmd"
 	"github.com/millrace/millrace/internal/cli/schemacmd"
 	"github.com/millrace/millrace/internal/cli/servercmd"
@@ -31,7 +32,12 @@ import (
 func main() {
 	cli.Version = versionString()
 	ctx, interrupted := interruptible()
-	code := run(ctx, os.Args[1:])
+	var code int
+	if program := kafkacmd.Program(os.Args[0]); program != "" {
+		code = kafkacmd.Run(ctx, program, os.Args[1:])
+	} else {
+		code = run(ctx, os.Args[1:])
+	}
 	if s := interrupted.Load(); s != 0 && code != cli.ExitOK {
 		code = 128 + int(s)
 	}

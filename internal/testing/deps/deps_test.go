@@ -47,6 +47,7 @@ var packages = []rule{
 	{8, "internal/cli/devcmd", commandImports},
 	{8, "internal/cli/doctorcmd", commandImports},
 	{8, "internal/cli/groupcmd", commandImports},
+	{8, "internal/cli/kafkacmd", commandImports},
 	{8, "internal/cli/logcmd", commandImports},
 	{8, "internal/cli/recordcmd", commandImports},
 	{8, "internal/cli/schemacmd", commandImports},
@@ -69,6 +70,7 @@ var packages = []rule{
 	{7, "internal/admin", "broker internal/node/observe internal/node/telemetry internal/web"},
 	{7, "internal/tools/backup", "internal/security/identity internal/tools/migrate internal/schemas internal/storage/objstore internal/storage/remote internal/node/backupapi quorum engine share txn meta"},
 	{7, "internal/tools/inventory", "internal/tools/backup internal/storage/objstore internal/storage/remote meta"},
+	{7, "internal/tools/kafkatools", "internal/client"},
 	{7, "internal/tools/migrate", "broker quorum engine segment meta internal/storage/inspect internal/storage/kraft"},
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
