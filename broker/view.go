@@ -41,7 +41,7 @@ type NodeStats struct {
 	Version    string
 	Durability string // of topics that do not set their own
 	// TailLost reports that data may have been lost before this start, because it was not synced
-	// and the page cache of a log directory was gone.
+	// and the page cache of a log directory may be gone.
 	TailLost bool
 
 	// Roles is the setting process.roles: broker, controller or broker,controller.

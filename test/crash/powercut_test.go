@@ -145,7 +145,7 @@ func TestPowerCutsReplicated(t *testing.T) {
 			d.powerCut(r, nodes[0], i%2 == 1)
 			p.abandon()
 			nodes[0].StartAndAwait()
-			if told := said(nodes[0], "page cache of the last run is gone"); told != i+1 {
+			if told := said(nodes[0], "its page cache may be lost"); told != i+1 {
 				t.Fatalf("after %d power cuts the broker has told of %d", i+1, told)
 			}
 			ends, err := admin.ListEndOffsets(bounded(t), topic)

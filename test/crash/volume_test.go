@@ -29,7 +29,7 @@ func TestAVolumeIsMountedAgainWithoutAReboot(t *testing.T) {
 }
 
 func mountAgain(t *testing.T, kind string) {
-	const reported = "the page cache of the last run is gone"
+	const reported = "its page cache may be lost"
 	r, d, mode := random(t), newDisk(t, kind, 512), "os"
 	nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
 	b := nodes[0]

@@ -125,8 +125,8 @@ func (s *Set) openDir(path string) (*engine.Dir, error) {
 	o.Path, o.OnOffline = path, func(err error) { s.o.Offline(path, err) }
 	d, err := engine.OpenDir(o)
 	if err == nil && d.TailLost() {
-		o.Log.Warn("the page cache of the last run is gone: topics that are not in fsync mode may have lost the last records that were acknowledged",
-			"dir", path)
+		o.Log.Warn("the last run did not stop cleanly, and its page cache may be lost: "+
+			"topics that are not in fsync mode may lack the last records that were acknowledged", "dir", path)
 	}
 	return d, err
 }
