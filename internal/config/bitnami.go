@@ -3,94 +3,18 @@ package config
 import (
 	"cmp"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/config/images"
 )
-
-// Bitnami's image takes Kafka's settings from variables KAFKA_CFG_*. It has variables of its own for
-// users and certificates, and copies the directory bitnamiMounted into bitnamiConfig at its start.
-const (
-	bitnamiPrefix  = "KAFKA_CFG_"
-	bitnamiMounted = "/bitnami/kafka/config"
-	bitnamiConfig  = "/opt/bitnami/kafka/config"
-)
-
-// bitnamiVariables are not settings of Kafka. With the suffix _FILE each names a file with its value.
-var bitnamiVariables = []string{
-	"KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_USER", "KAFKA_BROKER_PASSWORD",
-	"KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD", "KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD",
-	"KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_TYPE", "KAFKA_TLS_TRUSTSTORE_FILE", "KAFKA_TLS_CLIENT_AUTH", "KAFKA_MOUNTED_CONF_DIR",
-	"KAFKA_NODE_ID_COMMAND", "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND",
-	// These are for Kafka's format step and for the files of Kafka's tools in the image.
-	"KAFKA_ENABLE_KRAFT", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_SKIP_KRAFT_STORAGE_INIT", "KAFKA_INITIAL_CONTROLLERS",
-	"KAFKA_CLIENT_LISTENER", "KAFKA_CLIENT_LISTENER_NAME", "KAFKA_CLIENT_SASL_MECHANISM",
-}
-
-// bitnamiClientAuth matches the variable with ssl.client.auth of one listener.
-var bitnamiClientAuth = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^KAFKA_TLS_(.+)_CLIENT_AUTH$`)
-})
-
-// bitnamiAliases has the settings for which KAFKA_X is stronger than KAFKA_CFG_X in Bitnami's image.
-var bitnamiAliases = []string{"advertised.listeners", "auto.create.topics.enable", "broker.id", "controller.quorum.voters", "default.replication.factor",
-	"delete.topic.enable", "inter.broker.listener.name", "listener.security.protocol.map", "listeners", "log.dirs", "log.flush.interval.messages",
-	"log.flush.interval.ms", "log.retention.bytes", "log.retention.hours", "log.segment.bytes", "message.max.bytes", "node.id", "num.io.threads",
-	"num.network.threads", "num.partitions", "num.recovery.threads.per.data.dir", "offsets.topic.replication.factor", "process.roles",
-	"socket.receive.buffer.bytes", "socket.request.max.bytes", "socket.send.buffer.bytes", "ssl.endpoint.identification.algorithm",
-	"transaction.state.log.min.isr", "transaction.state.log.replication.factor"}
-
-// bitnamiOldNames has the variables of old images with their settings.
-var bitnamiOldNames = map[string]string{
-	"KAFKA_LOGS_DIRS": "log.dirs", "KAFKA_SEGMENT_BYTES": "log.segment.bytes", "KAFKA_MAX_MESSAGE_BYTES": "message.max.bytes",
-}
-
-// bitnamiListenerNames restores the underscore in the two names of listeners that Bitnami knows.
-var bitnamiListenerNames = strings.NewReplacer("name.sasl.ssl.", "name.sasl_ssl.", "name.sasl.plaintext.", "name.sasl_plaintext.")
-
-func isBitnamiVariable(name string) bool {
-	return slices.Contains(bitnamiVariables, name) || slices.Contains(bitnamiVariables, strings.TrimSuffix(name, "_FILE")) ||
-		bitnamiClientAuth().MatchString(name)
-}
-
-// isBitnamiName reports whether only Bitnami's image takes a setting from this variable.
-func isBitnamiName(name string) bool {
-	return strings.HasPrefix(name, bitnamiPrefix) || bitnamiOldNames[name] != ""
-}
-
-// isBitnami reports whether the variables were written for Bitnami's image.
-func (e environment) isBitnami() bool {
-	for name := range e.variables {
-		if strings.HasPrefix(name, bitnamiPrefix) || isBitnamiVariable(name) {
-			return true
-		}
-	}
-	return e.variables["ALLOW_PLAINTEXT_LISTENER"] != ""
-}
-
-// bitnamiFile returns the path of a file in one of Bitnami's directories for the configuration, or
-// "".
-func (e environment) bitnamiFile(name string) string {
-	return firstFile(e.path(cmp.Or(e.variables["KAFKA_MOUNTED_CONF_DIR"], bitnamiMounted), name), e.path(bitnamiConfig, name))
-}
-
-// copiedByBitnami returns the place of a file that Bitnami's image would have copied to the path. It
-// returns other paths unchanged.
-func (e environment) copiedByBitnami(path string) string {
-	if name, ok := strings.CutPrefix(path, bitnamiConfig+"/"); ok {
-		return cmp.Or(e.bitnamiFile(name), path)
-	}
-	return path
-}
 
 // readBitnamiSecrets sets the variables whose values are in files. Bitnami's image skips a file that
 // it cannot read. That would leave a default password in force, so it is a mistake here.
 func (l *loader) readBitnamiSecrets() {
-	for _, name := range bitnamiVariables {
-		path := l.env.variables[name+"_FILE"]
+	for _, name := range images.BitnamiVariables {
+		path := l.env.Variables[name+"_FILE"]
 		if path == "" {
 			continue
 		}
@@ -98,7 +22,7 @@ func (l *loader) readBitnamiSecrets() {
 		if err != nil {
 			l.failAt(name+"_FILE", "%v", err)
 		}
-		l.env.variables[name] = strings.TrimRight(text, "\n")
+		l.env.Variables[name] = strings.TrimRight(text, "\n")
 	}
 }
 
@@ -106,7 +30,7 @@ func (l *loader) readBitnamiSecrets() {
 func (l *loader) completeBitnami() {
 	for _, name := range []string{"node.id", "controller.quorum.voters"} {
 		command := "KAFKA_" + strings.ToUpper(strings.ReplaceAll(name, ".", "_")) + "_COMMAND"
-		if l.env.variables[command] != "" && l.set[name].source != StaticBroker {
+		if l.env.Variables[command] != "" && l.set[name].source != StaticBroker {
 			l.failAt(command, "not supported: this image runs no shell commands; set %s", strings.TrimSuffix(command, "_COMMAND"))
 		}
 	}
@@ -114,7 +38,7 @@ func (l *loader) completeBitnami() {
 	l.keepNodeID()
 	for name, v := range l.set {
 		if strings.HasSuffix(name, "store.location") {
-			v.text = l.env.copiedByBitnami(v.text)
+			v.text = l.env.CopiedByBitnami(v.text)
 			l.set[name] = v
 		}
 	}
@@ -128,7 +52,7 @@ func (l *loader) completeBitnami() {
 // further brokers stay refused, because each of those brokers would become a cluster of its own.
 func (l *loader) dropZooKeeper() {
 	const connect = "zookeeper.connect"
-	if !isBitnamiName(l.set[connect].where) {
+	if !images.IsBitnamiName(l.set[connect].where) {
 		return
 	}
 	for _, name := range []string{
@@ -151,10 +75,10 @@ func (l *loader) keepNodeID() {
 	asked, stored := st.set["node.id"], withoutFile["node.id"]
 	dirs := splitList(l.set["log.dirs"].text)
 	alone := st.voters == nil || st.controls && len(st.voters) == 1 && st.voters[0].ID == AnyNode
-	if !isBitnamiName(asked.where) || asked.text == stored || !alone || len(dirs) == 0 {
+	if !images.IsBitnamiName(asked.where) || asked.text == stored || !alone || len(dirs) == 0 {
 		return
 	}
-	text, _ := textfile.Read(l.env.path(dirs[0], "meta.properties")) // a new directory has none
+	text, _ := textfile.Read(l.env.Path(dirs[0], "meta.properties")) // a new directory has none
 	properties, _ := parseProperties(text)
 	if !slices.ContainsFunc(properties, func(p property) bool { return p.key == "node.id" && p.value == stored }) {
 		return
@@ -167,13 +91,13 @@ func (l *loader) keepNodeID() {
 
 // readBitnamiStores uses the files in the directory certs, unless the settings name other stores.
 func (l *loader) readBitnamiStores() {
-	file := func(name string) string { return l.env.bitnamiFile(filepath.Join("certs", name)) }
+	file := func(name string) string { return l.env.BitnamiFile(filepath.Join("certs", name)) }
 	isSet := func(names ...string) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return l.set[name].text != "" })
 	}
 	keys, key, chain := file("kafka.keystore.jks"), file("kafka.keystore.key"), file("kafka.keystore.pem")
 	trusted := cmp.Or(file("kafka.truststore.jks"), file("kafka.truststore.pem"))
-	if strings.EqualFold(l.env.variables["KAFKA_TLS_TYPE"], "PEM") {
+	if strings.EqualFold(l.env.Variables["KAFKA_TLS_TYPE"], "PEM") {
 		keys, trusted = "", cmp.Or(file("kafka.truststore.pem"), trusted)
 	}
 	switch {
@@ -189,13 +113,13 @@ func (l *loader) readBitnamiStores() {
 			l.setDefault(name, text, path)
 		}
 	default:
-		l.warn("%s/certs has neither kafka.keystore.jks, nor kafka.keystore.key with kafka.keystore.pem", bitnamiMounted)
+		l.warn("%s/certs has neither kafka.keystore.jks, nor kafka.keystore.key with kafka.keystore.pem", images.BitnamiMounted)
 	}
 	if !isSet("ssl.truststore.location", "ssl.truststore.certificates") {
-		l.setDefault("ssl.truststore.location", cmp.Or(l.env.copiedByBitnami(l.env.variables["KAFKA_TLS_TRUSTSTORE_FILE"]), trusted), "")
+		l.setDefault("ssl.truststore.location", cmp.Or(l.env.CopiedByBitnami(l.env.Variables["KAFKA_TLS_TRUSTSTORE_FILE"]), trusted), "")
 	}
 	const variable = "KAFKA_CERTIFICATE_PASSWORD"
-	password, err := variableValue(variable, l.env.variables[variable])
+	password, err := variableValue(variable, l.env.Variables[variable])
 	if err != nil {
 		l.errs = append(l.errs, err)
 	}
@@ -208,7 +132,7 @@ func (l *loader) readBitnamiStores() {
 // listeners demand a certificate of the client.
 func (l *loader) setBitnamiClientAuth(st *state) {
 	const auth, variable = "ssl.client.auth", "KAFKA_TLS_CLIENT_AUTH"
-	switch text := l.env.variables[variable]; {
+	switch text := l.env.Variables[variable]; {
 	case text == "" && l.hasBitnamiListeners():
 		l.setDefault(auth, "required", "")
 	case text == "" || l.set[auth].where == "-o":
@@ -217,8 +141,8 @@ func (l *loader) setBitnamiClientAuth(st *state) {
 	case text != "none":
 		l.warn("%s has no effect on SASL_SSL listeners, as in Kafka; set KAFKA_TLS_NAME_CLIENT_AUTH with the name of the listener", variable)
 	}
-	for name, text := range l.env.variables {
-		if part := bitnamiClientAuth().FindStringSubmatch(name); part != nil && text != "" {
+	for name, text := range l.env.Variables {
+		if part := images.BitnamiClientAuth().FindStringSubmatch(name); part != nil && text != "" {
 			if key := listenerPrefix(part[1]) + auth; l.set[key].where != "-o" {
 				l.put(key, text, name)
 			}
@@ -229,5 +153,5 @@ func (l *loader) setBitnamiClientAuth(st *state) {
 // hasBitnamiListeners reports whether the listeners are defined as only Bitnami's image reads them.
 // Files for other images often have a stray variable of Bitnami, which must not bring its defaults.
 func (l *loader) hasBitnamiListeners() bool {
-	return isBitnamiName(l.set["listeners"].where) || isBitnamiName(l.set[protocolMap].where) || l.env.bitnamiFile("certs") != ""
+	return images.IsBitnamiName(l.set["listeners"].where) || images.IsBitnamiName(l.set[protocolMap].where) || l.env.BitnamiFile("certs") != ""
 }

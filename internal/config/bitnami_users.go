@@ -49,7 +49,7 @@ const (
 // because the nodes do not need it.
 func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 	if !l.preview().uses(Listener.SASL) {
-		if l.env.variables["KAFKA_CLIENT_USERS"] != "" {
+		if l.env.Variables["KAFKA_CLIENT_USERS"] != "" {
 			l.ignore("KAFKA_CLIENT_USERS", "it protects nothing: no listener authenticates clients with it")
 		}
 		return
@@ -60,8 +60,8 @@ func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 	st := l.preview()
 	users := l.bitnamiClients()
 	var replicator []FirstUser
-	if password := l.env.variables["KAFKA_INTER_BROKER_PASSWORD"]; password != "" {
-		replicator = []FirstUser{{cmp.Or(l.env.variables["KAFKA_INTER_BROKER_USER"], "user"), sasl.Secret(password)}}
+	if password := l.env.Variables["KAFKA_INTER_BROKER_PASSWORD"]; password != "" {
+		replicator = []FirstUser{{cmp.Or(l.env.Variables["KAFKA_INTER_BROKER_USER"], "user"), sasl.Secret(password)}}
 	}
 	if users == nil && replicator == nil && !hasJAASFile && l.hasBitnamiListeners() && slices.ContainsFunc(st.listeners, Listener.SASL) && !l.namesUsers() {
 		users = []FirstUser{{BitnamiUser, BitnamiPassword}}
@@ -90,7 +90,7 @@ func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 	}
 	m := strings.ToUpper(cmp.Or(l.set[ofNodes].text, sasl.Plain))
 	if own := st.scope(st.controller.Name).Mechanism(m); st.controller.SASL() && hasPassword(m) && !own.Prefixed(jaasLine) {
-		if l.env.variables["KAFKA_CONTROLLER_PASSWORD"] != "" || !hasJAASFile && l.hasBitnamiListeners() {
+		if l.env.Variables["KAFKA_CONTROLLER_PASSWORD"] != "" || !hasJAASFile && l.hasBitnamiListeners() {
 			l.setDefault(ofNodes, m, "")
 			l.setDefault(own.key(jaasLine), l.bitnamiNodeUser("KAFKA_CONTROLLER", "controller_user").loginWith(m).Line(), "")
 		}
@@ -108,7 +108,7 @@ func (l *loader) addBitnamiBrokerLogin() {
 	st := l.preview()
 	brokers, _ := st.interBrokerListener()
 	m := st.interBrokerMechanism()
-	if !brokers.SASL() || st.controls || !hasPassword(m) || l.env.variables["KAFKA_INTER_BROKER_PASSWORD"] == "" {
+	if !brokers.SASL() || st.controls || !hasPassword(m) || l.env.Variables["KAFKA_INTER_BROKER_PASSWORD"] == "" {
 		return
 	}
 	own := st.scope(brokers.Name).Mechanism(m)
@@ -128,11 +128,11 @@ func (l *loader) addBitnamiBrokerLogin() {
 // and the passwords.
 func (l *loader) bitnamiClients() (users []FirstUser) {
 	split := func(name, old string) []string {
-		return strings.FieldsFunc(cmp.Or(l.env.variables[old], l.env.variables[name]), func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
+		return strings.FieldsFunc(cmp.Or(l.env.Variables[old], l.env.Variables[name]), func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
 	}
 	names, passwords := split("KAFKA_CLIENT_USERS", "KAFKA_BROKER_USER"), split("KAFKA_CLIENT_PASSWORDS", "KAFKA_BROKER_PASSWORD")
 	for _, wrong := range []string{"KAFKA_CLIENT_PASSWORD", "KAFKA_CFG_CLIENT_PASSWORD", "KAFKA_CFG_CLIENT_PASSWORDS"} {
-		if len(passwords) == 0 && l.env.variables[wrong] != "" { // the default password would apply
+		if len(passwords) == 0 && l.env.Variables[wrong] != "" { // the default password would apply
 			l.failAt(wrong, "unknown variable; did you mean KAFKA_CLIENT_PASSWORDS, with KAFKA_CLIENT_USERS?")
 		}
 	}
@@ -157,7 +157,7 @@ func (l *loader) bitnamiClients() (users []FirstUser) {
 // bitnamiNodeUser returns the user of the variables prefix_USER and prefix_PASSWORD, with which the
 // nodes log in at each other.
 func (l *loader) bitnamiNodeUser(prefix, defaultName string) FirstUser {
-	u := FirstUser{cmp.Or(l.env.variables[prefix+"_USER"], defaultName), sasl.Secret(l.env.variables[prefix+"_PASSWORD"])}
+	u := FirstUser{cmp.Or(l.env.Variables[prefix+"_USER"], defaultName), sasl.Secret(l.env.Variables[prefix+"_PASSWORD"])}
 	if u.Password == "" {
 		u.Password = BitnamiPassword
 		l.warn("everybody who reaches the controller listener can log in with the default password of Bitnami's image; set %s_PASSWORD on all nodes", prefix)

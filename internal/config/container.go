@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/config/images"
 )
 
 // MountedFile is the place of the configuration file that a user mounts into a container. It is the
@@ -17,7 +18,7 @@ const MountedFile = "/mnt/shared/config/server.properties"
 // and its user decides which ports others can reach.
 var inContainer = map[string]string{
 	"listeners":               "PLAINTEXT://:9092",
-	"log.dirs":                ownVolume,
+	"log.dirs":                images.OwnVolume,
 	"millrace.admin.listener": ":9644",
 	"millrace.allow.insecure": "true",
 }
@@ -46,7 +47,7 @@ func PeekContainer(file string, environ []string) (*Config, error) {
 
 // loadContainer returns the loader, too, unless the file cannot be read.
 func loadContainer(e environment, defaults map[string]string, file string, overrides []string) (*loader, *Config, error) {
-	file = cmp.Or(file, firstFile(e.path(MountedFile)), e.bitnamiFile("server.properties"))
+	file = cmp.Or(file, images.FirstFile(e.Path(MountedFile)), e.BitnamiFile("server.properties"))
 	all := []map[string]string{inContainer, defaults}
 	if file == "" {
 		all = slices.Insert(all, 0, withoutFile)
@@ -74,14 +75,14 @@ func (l *loader) completeContainer() {
 		l.readSecrets()
 	}
 	jaas := l.env.jaasPath()
-	if l.env.isBitnami() {
+	if l.env.IsBitnami() {
 		l.completeBitnami()
-		jaas = cmp.Or(l.env.copiedByBitnami(jaas), l.env.bitnamiFile("kafka_jaas.conf"))
+		jaas = cmp.Or(l.env.CopiedByBitnami(jaas), l.env.BitnamiFile("kafka_jaas.conf"))
 		l.addBitnamiUsers(jaas != "")
 	}
 	l.readJAASFile(jaas)
 	l.protectReplication()
-	if l.env.isBitnami() {
+	if l.env.IsBitnami() {
 		l.addBitnamiBrokerLogin()
 	}
 	l.readRegistryVariables()

@@ -82,7 +82,7 @@ func (l *loader) interBrokerLogin(st *state, brokers Listener) *sasl.JAAS {
 		return line
 	case hasUser:
 		node = FirstUser{string(line.Get("username")), line.Get("password")}
-	case l.env.isBitnami():
+	case l.env.IsBitnami():
 		node = l.bitnamiNodeUser("KAFKA_INTER_BROKER", "user")
 	default:
 		return nil

@@ -24,7 +24,7 @@ var javaOptions = []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_HEAP_
 func (e environment) javaProperties() map[string]string {
 	set := map[string]string{}
 	for _, name := range javaOptions {
-		for option := range strings.FieldsSeq(e.variables[name]) {
+		for option := range strings.FieldsSeq(e.Variables[name]) {
 			if rest, ok := strings.CutPrefix(strings.Trim(option, `"'`), "-D"); ok {
 				key, text, _ := strings.Cut(rest, "=")
 				set[key] = strings.Trim(text, `"'`)

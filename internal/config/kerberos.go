@@ -100,11 +100,11 @@ func newKerberosMistake(was, is *state, l Listener) error {
 // variable of MIT's library. A program that runs a node by itself has only that variable, so the
 // krb5.conf of the machine does not change the result of its tests.
 func (e environment) kerberos() krbconfig.Environment {
-	if e.variables == nil {
+	if e.Variables == nil {
 		return krbconfig.Environment{Files: os.Getenv("KRB5_CONFIG")}
 	}
 	properties := e.javaProperties()
-	k := krbconfig.Environment{Files: e.variables["KRB5_CONFIG"], DefaultFile: e.path("/", "etc", "krb5.conf"), Cache: e.variables["KRB5CCNAME"],
+	k := krbconfig.Environment{Files: e.Variables["KRB5_CONFIG"], DefaultFile: e.Path("/", "etc", "krb5.conf"), Cache: e.Variables["KRB5CCNAME"],
 		Realm: properties["java.security.krb5.realm"], KDCs: properties["java.security.krb5.kdc"]}
 	if path := properties["java.security.krb5.conf"]; path != "" {
 		k.Files = path

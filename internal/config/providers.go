@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/javaregexp"
 	"github.com/millrace/millrace/internal/base/textfile"
+	"github.com/millrace/millrace/internal/config/kubernetes"
 )
 
 // A value in the file may refer to a config provider (KIP-297), which keeps passwords and keys out
@@ -38,8 +39,8 @@ var providerClasses = map[string]func(params map[string]string) (func(path, key 
 	"org.apache.kafka.common.config.provider.EnvVarConfigProvider":    environmentProvider,
 	"org.apache.kafka.common.config.provider.FileConfigProvider":      fileProvider,
 	"org.apache.kafka.common.config.provider.DirectoryConfigProvider": directoryProvider,
-	"io.strimzi.kafka.KubernetesSecretConfigProvider":                 kubernetesProvider("secrets"),
-	"io.strimzi.kafka.KubernetesConfigMapConfigProvider":              kubernetesProvider("configmaps"),
+	"io.strimzi.kafka.KubernetesSecretConfigProvider":                 kubernetes.Provider("secrets"),
+	"io.strimzi.kafka.KubernetesConfigMapConfigProvider":              kubernetes.Provider("configmaps"),
 }
 
 // reference is a variable such as ${file:/path:key} or ${env:KEY}.

@@ -16,7 +16,7 @@ import (
 // notReaders matches the folders and files whose use of a name gives the setting no effect: tests,
 // clients, tools, and the files of this package that only list, translate or describe settings.
 var notReaders = regexp.MustCompile(`_test\.go$|^(\.[a-z]+|bench|bin|dist|fuzz|kafkatest|test|wire|internal/(testing|tools))$|` +
-	`^internal/config/(tables|bitnami|describe|dynamic|effect|unknown|words)\.go$`)
+	`^internal/config/(tables|bitnami|images/bitnami|describe|dynamic|effect|unknown|words)\.go$`)
 
 // detected has the settings that no code reads, because the content of a store tells its format.
 // They are Honoured in the table: every value works, so none gets a note or is refused at run time.

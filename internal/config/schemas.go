@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/config/images"
 )
 
 // Settings of the schema registry.
@@ -62,16 +64,16 @@ const registryPrefix = "SCHEMA_REGISTRY_"
 // runs beside them.
 func (l *loader) readRegistryVariables() {
 	if text := l.set[SchemasListener].text; text == "" || strings.EqualFold(text, "off") {
-		if l.env.variables[registryPrefix+"LISTENERS"] != "" {
+		if l.env.Variables[registryPrefix+"LISTENERS"] != "" {
 			l.warn("%sLISTENERS has no effect, because the schema registry is off; KAFKA_MILLRACE_SCHEMAS_LISTENER=true starts it", registryPrefix)
 		}
 		return
 	}
 	var unused []string
-	for _, name := range slices.Sorted(maps.Keys(l.env.variables)) {
+	for _, name := range slices.Sorted(maps.Keys(l.env.Variables)) {
 		rest, ok := strings.CutPrefix(name, registryPrefix)
-		text := strings.TrimSpace(l.env.variables[name])
-		if ok && text != "" && rest != "URL" && !ofKubernetes(rest, text) && !l.readRegistryVariable(name, rest, text) {
+		text := strings.TrimSpace(l.env.Variables[name])
+		if ok && text != "" && rest != "URL" && !images.OfKubernetes(rest, text) && !l.readRegistryVariable(name, rest, text) {
 			unused = append(unused, printable(name))
 		}
 	}

@@ -1,4 +1,12 @@
-package config
+// Package kubernetes is the config provider for secrets and config maps. The configuration files
+// that the operator Strimzi writes for its brokers read keys and certificates with it:
+//
+//	config.providers.secrets.class=io.strimzi.kafka.KubernetesSecretConfigProvider
+//	ssl.keystore.key=${secrets:NAMESPACE/SECRET:KEY}
+//
+// The provider asks the API server as the service account of the pod. It does nothing until a value
+// refers to it.
+package kubernetes
 
 import (
 	"cmp"
@@ -21,17 +29,8 @@ import (
 	"time"
 )
 
-// The configuration files that the operator Strimzi writes for its brokers read keys and certificates
-// from the secrets of Kubernetes:
-//
-//	config.providers.secrets.class=io.strimzi.kafka.KubernetesSecretConfigProvider
-//	ssl.keystore.key=${secrets:NAMESPACE/SECRET:KEY}
-//
-// The provider asks the API server as the service account of the pod. It does nothing until a value
-// refers to it.
-
-// kubernetesProvider returns a provider for values of the resource, which is secrets or configmaps.
-func kubernetesProvider(resource string) func(params map[string]string) (func(path, key string) (string, error), error) {
+// Provider returns a provider for values of the resource, which is secrets or configmaps.
+func Provider(resource string) func(params map[string]string) (func(path, key string) (string, error), error) {
 	return func(params map[string]string) (func(path, key string) (string, error), error) {
 		separator := cmp.Or(params["separator"], "\n")
 		read := map[string]map[string]string{}
