@@ -4,23 +4,13 @@
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
-RUN make build licenses OUT=/out && mv bin/millrace /out/ && cd /out && \
-    cat /usr/share/ca-certificates/mozilla/*.crt > ca-certificates.crt && \
-    mkdir -p data kafka/data bitnami/kafka/data tmp/kraft-combined-logs tmp/kafka-logs
+RUN make build licenses OUT=/out && mv bin/millrace /out/ && packaging/layout.sh /out
 
 FROM scratch
-COPY --from=build /out/millrace /millrace
-COPY --from=build /out/licenses.txt /licenses.txt
-# The public certificate authorities, for HTTPS to a bucket.
-COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build --chown=65532:65532 /out/data /var/lib/millrace
-# Compose files for other images mount their volumes at these paths. A new volume gets the owner of
-# the folder in the image.
-COPY --from=build --chown=65532:65532 /out/kafka /var/lib/kafka
-COPY --from=build --chown=65532:65532 /out/bitnami /bitnami
-COPY --from=build --chown=65532:65532 /out/data /data
-COPY --from=build --chown=65532:65532 /out/tmp /tmp
-ENV MILLRACE_CONTAINER=true
+COPY --from=build /out/millrace /out/licenses.txt /
+COPY --from=build /out/system /
+COPY --from=build --chown=65532:0 /out/volumes /
+ENV PATH=/usr/bin MILLRACE_CONTAINER=true
 USER 65532:65532
 WORKDIR /tmp
 VOLUME /var/lib/millrace

@@ -7,6 +7,9 @@ NFPM := $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
 OUT  ?= dist
 HERE := dist/linux-$(shell $(GO) env GOHOSTARCH)/millrace
 
+# The modules of Testcontainers take the tag for a release of Confluent, and refuse KRaft below 7.0.0.
+CONFLUENT_TAG := 7.9.0
+
 # 0.4.0-rc.1 gives 0.4.0~rc.1, which dpkg and rpm order before 0.4.0.
 export PACKAGE_VERSION := $(subst -,~,$(VERSION))
 export PACKAGE_COMMIT  := $(COMMIT)
@@ -54,18 +57,25 @@ image: $(addprefix image-,$(linux)) | $(filter dist,$(MAKECMDGOALS)) ## images f
 	@$(sums); ls -sh1 dist/*.tar
 
 image-%: binary-linux-% licenses
-	@.ci/need buildah
+	@.ci/need buildah update-ca-certificates=ca-certificates
+	@rm -rf dist/image/$*; mkdir -p dist/image/$*/files/out; cp dist/linux-$*/millrace dist/licenses.txt dist/image/$*/files/out/
+	@packaging/layout.sh dist/image/$*/files/out
 	@packaging/shell.sh $* dist/image/$*/shell
-	@rm -rf dist/image/$*/files; mkdir -p dist/image/$*/files/out/{data,kafka/data,bitnami/kafka/data,tmp/kraft-combined-logs,tmp/kafka-logs}; cp dist/linux-$*/millrace dist/licenses.txt dist/image/$*/files/out/
-	@.ci/need update-ca-certificates=ca-certificates; cat /usr/share/ca-certificates/mozilla/*.crt > dist/image/$*/files/out/ca-certificates.crt
 	@packaging/image.sh $* millrace dist/millrace-image-$*.tar --build-context build=dist/image/$*/files .
-	@packaging/image.sh $* millrace-testcontainers dist/millrace-testcontainers-$*.tar --build-context shell=dist/image/$*/shell --build-context millrace=dist/image/$*/files packaging/testcontainers
+	@ALSO_TAG=$(CONFLUENT_TAG) packaging/image.sh $* millrace-testcontainers dist/millrace-testcontainers-$*.tar --build-context shell=dist/image/$*/shell --build-context millrace=dist/image/$*/files packaging/testcontainers
 
 check-dist: ## install, run and remove what `make dist image` has built, in directories and networks of their own
 	@.ci/need mmdebstrap rpm systemd-analyze=systemd ip=iproute2 curl qemu-aarch64-static=qemu-user-static
-	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 4 -timeout 15m ./test/dist -skip '^TestDeploy'
+	$(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags dist -vet=off -count=1 -parallel 4 -timeout 15m ./test/dist -skip '^Test(Deploy|Engine)'
 
-check-deploy: build ## run the chart, the Compose file, the alerts and the dashboard of deploy/ with Kubernetes' control plane and Prometheus
+check-engine: image-$(shell $(GO) env GOHOSTARCH) ## run both images and deploy/compose.yaml in a temporary Podman; ENGINE=docker: in your Docker
+	@[ "$(ENGINE)" = docker ] || .ci/need podman crun iptables ip=iproute2 /usr/lib/podman/netavark=netavark /usr/lib/podman/aardvark-dns=aardvark-dns
+	@command -v micromamba >/dev/null && command -v $(or $(ENGINE),podman) >/dev/null || \
+	  { echo "skipped: the checks with a container engine, which need $(or $(ENGINE),podman), and micromamba to install Docker Compose"; exit 0; }; \
+	  tools=$$(test/dist/tools.sh) && MILLRACE_TEST_TOOLS=$$tools \
+	  $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=-engine.json)) -- -tags dist -vet=off -count=1 -timeout 15m -exec $(CURDIR)/test/dist/engine.sh ./test/dist -run '^TestEngine'
+
+check-deploy: build check-engine ## check-engine, and the chart, the alerts and the dashboard of deploy/ with Kubernetes' control plane and Prometheus
 	@.ci/need ip=iproute2
 	@command -v micromamba >/dev/null || { echo "skipped: the checks of deploy/, which need micromamba to install Kubernetes and Helm"; exit 0; }; \
 	  tools=$$(test/dist/tools.sh) && MILLRACE_TEST_TOOLS=$$tools $(WITH_BINARY) \

@@ -1,14 +1,10 @@
-# The image for the Kafka modules of Testcontainers. They replace the command of the image by a
-# script of their own, so it has a shell and the files of the images of Apache Kafka and Confluent.
-# `make image` gives the two stages shell and millrace.
+# The image with a shell, for Testcontainers and for Compose files that were written for other images.
+# Those replace the command of the image, so it has the scripts of the images of Apache Kafka, Confluent
+# and Bitnami. `make image` gives the two stages shell and millrace.
 FROM scratch
+COPY --from=millrace /out/millrace /out/licenses.txt /
 COPY --from=shell / /
-COPY --from=millrace /out/millrace /usr/bin/millrace
-COPY --from=millrace /out/licenses.txt /licenses.txt
-COPY --chown=65532:65532 rootfs /
-COPY --from=millrace --chown=65532:65532 /out/data /var/lib/millrace
-COPY --from=millrace --chown=65532:65532 /out/tmp /tmp
-ENV PATH=/usr/sbin:/usr/bin:/bin MILLRACE_CONTAINER=true
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin MILLRACE_CONTAINER=true
 USER 65532:65532
 WORKDIR /tmp
 EXPOSE 9092 9093

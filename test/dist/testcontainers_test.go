@@ -21,8 +21,8 @@ type module struct {
 	open    []string // ports that must be open, in hexadecimal
 }
 
-// The steps come from the sources of testcontainers-java 2, testcontainers-go 0.44 and
-// testcontainers-node 11.
+// The steps come from the sources of testcontainers-java 2, testcontainers-go 0.44,
+// testcontainers-node 11 and testcontainers-python 4.
 var modules = []module{
 	{
 		name:    "java/KafkaContainer",
@@ -95,6 +95,20 @@ var modules = []module{
 		text:   []string{"#!/bin/bash", "export KAFKA_ADVERTISED_LISTENERS=BROKER://kafka:9092,PLAINTEXT://MAPPED", "/etc/confluent/docker/run "},
 		port:   "9093",
 		open:   []string{"2385"},
+	},
+	{
+		name:    "python/with_kraft",
+		command: []string{"sh", "-c", "while [ ! -f /tc-start.sh ]; do sleep 0.1; done; sh /tc-start.sh"},
+		env: []string{"KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092,CONTROLLER://0.0.0.0:9094",
+			"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", "KAFKA_BROKER_ID=1", "KAFKA_NODE_ID=1",
+			"KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9094", "KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER"},
+		script: "/tc-start.sh",
+		text: []string{"#!/bin/bash", "sed -i '/KAFKA_ZOOKEEPER_CONNECT/d' /etc/confluent/docker/configure",
+			"echo 'kafka-storage format --ignore-formatted -t MkU3OEVBNTcwNTJENDM2Qk -c /etc/kafka/kafka.properties' >> /etc/confluent/docker/configure",
+			"export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://MAPPED,BROKER://kafka:9092", ". /etc/confluent/docker/bash-config",
+			"/etc/confluent/docker/configure", "/etc/confluent/docker/launch"},
+		awaits: ".*Kafka Server started.*",
+		port:   "9093",
 	},
 }
 

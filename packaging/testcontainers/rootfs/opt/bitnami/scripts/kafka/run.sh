@@ -1,0 +1,2 @@
+#!/bin/sh
+exec /etc/confluent/docker/launch

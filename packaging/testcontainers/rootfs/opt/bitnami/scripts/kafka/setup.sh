@@ -1,0 +1,2 @@
+#!/bin/sh
+# The broker reads the variables KAFKA_* itself.
