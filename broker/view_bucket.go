@@ -55,6 +55,7 @@ func (v View) bucketState() *observe.Bucket {
 	}
 	s := n.tier.Status()
 	b.URL, b.DeleteDelay = n.config.String(config.Bucket), n.config.Duration("millrace.bucket.delete.delay.ms")
+	b.Endpoint = s.Endpoint
 	b.UploadedBytes, b.UploadedSegments, b.DownloadedBytes, b.DeletedObjects = s.UploadedBytes, s.UploadedSegments, s.DownloadedBytes, s.DeletedObjects
 	b.Requests, b.FailedRequests, b.CacheBytes, b.CacheLimit = s.Requests, s.FailedRequests, s.CacheBytes, s.CacheLimit
 	b.Failure, b.Failing, b.LostObjects = s.Failure, deadline.Milliseconds(s.FailingMs), len(s.Losses)

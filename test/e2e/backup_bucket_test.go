@@ -37,6 +37,7 @@ func TestABackupInS3SurvivesAKill(t *testing.T) {
 	})
 	process, end := tool.Begin(save)
 	wait.For(t, "the PUT of the manifest", reached.Load)
+	tool.Must(1, save, "another backup is using", "or delete "+s3.URL(""))
 	if err := process.Kill(); err != nil {
 		t.Fatal(err)
 	}
@@ -44,11 +45,15 @@ func TestABackupInS3SurvivesAKill(t *testing.T) {
 	s3.SetHook(nil)
 	restored("a")
 
-	_, lock, _ := strings.Cut(tool.Must(1, save, "another backup is using"), "or delete "+s3.URL(""))
-	if err := s3.Delete(t.Context(), strings.TrimSpace(lock)); err != nil {
-		t.Fatal(err)
-	}
+	// The manifest of the killed call may still arrive, so its objects stay.
+	before := storetest.Sizes(t, s3, "")
 	tool.Must(0, save)
+	after := storetest.Sizes(t, s3, "")
+	for name := range before {
+		if _, kept := after[name]; !kept && strings.Contains(name, "/records/") {
+			t.Errorf("the next call has deleted %s", name)
+		}
+	}
 	restored("a b")
 }
 

@@ -99,12 +99,13 @@ func newVerify() *cobra.Command {
 		Short: "Read a backup and compare every file with its checksum",
 		Long: `The command needs no cluster and changes nothing. It exits with 4 if a file is missing or damaged, and with 3 if the backup
 lacks records that the cluster had at its moment. If the backup refers to segments of tiered topics, the command checks that
-their objects exist and have their sizes. It does not download them.`,
+their objects exist and have their sizes. It downloads them only with --read-data.`,
 		Example: `  millrace backup verify /backups/prod
   millrace backup verify s3://acme-kafka/prod -o json`,
 		Args: cli.Needs("DIR|URL"),
 	}
 	place := addPlaceToRead(c)
+	c.Flags().BoolVar(&place.readData, "read-data", false, "also download the segments to which the backup refers, and compare their checksums")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		bar := newProgress("checked")

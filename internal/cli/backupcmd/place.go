@@ -20,6 +20,7 @@ type place struct {
 	cluster  string
 	segments string // URL
 	timeout  *time.Duration
+	readData bool
 }
 
 // addPlaceToRead adds the flags of a command that reads a backup, and connects to no broker.
@@ -62,5 +63,5 @@ func (p *place) openURL(c *cobra.Command, url string, bar *progress) (*backup.Bu
 	if err != nil {
 		return nil, err
 	}
-	return &backup.Bucket{Store: s, Cluster: p.cluster, Timeout: *p.timeout, Note: bar.note}, nil
+	return &backup.Bucket{Store: s, Cluster: p.cluster, Timeout: *p.timeout, Note: bar.note, ReadData: p.readData}, nil
 }

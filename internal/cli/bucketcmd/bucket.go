@@ -35,7 +35,7 @@ func New() *cobra.Command {
 
 func newStatus() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "status [URL] [--partitions] [--verify]",
+		Use:   "status [URL] [--partitions] [--verify [--read-data]]",
 		Short: "Show what is in the bucket, what waits for deletion, and which folders are used",
 		Long: `The command changes nothing. It reads the metadata of the cluster, which needs a super user, and the bucket from this machine.
 Without a URL it takes bucket, endpoint and region from the settings of a broker. The keys are those of this user.
@@ -49,6 +49,7 @@ segments. The command cannot see whether another cluster runs in a folder.
 
 --verify lists all objects and reads the index of each segment, but no records. It names missing objects, wrong sizes, damaged
 indexes and unused objects. Unused objects are no failure: a change of the leader leaves some, and retention deletes them later.
+--read-data also downloads all records, and finds changed bytes.
 
 The exit code is 4 if objects are missing or damaged, and 3 for a problem that millrace cluster health also reports. Otherwise it
 is 6 if a permission is missing, and 1 if something else could not be read.`,
@@ -69,8 +70,9 @@ is 6 if a permission is missing, and 1 if something else could not be read.`,
 	output := cli.AddOutput(c, "table", "json")
 	partitions := c.Flags().Bool("partitions", false, "show each partition instead of each topic")
 	verify := c.Flags().Bool("verify", false, "compare all objects with the lists of the cluster")
+	readData := c.Flags().Bool("read-data", false, "verify, and also download all records and compare their checksums")
 	c.RunE = flags.WithCluster(func(c *cobra.Command, args []string, cl *client.Cluster) error {
-		s, err := readStatus(c.Context(), cl, place, strings.Join(args, ""), *verify)
+		s, err := readStatus(c.Context(), cl, place, strings.Join(args, ""), *verify || *readData, *readData)
 		if err = cmp.Or(c.Context().Err(), err); err != nil {
 			return err
 		}

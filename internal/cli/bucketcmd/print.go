@@ -158,6 +158,9 @@ func unusedRows(v *inventory.Verdict) [][]string {
 
 func verdictOf(v *inventory.Verdict) string {
 	found := "no object is missing or has a wrong size"
+	if v.ReadData {
+		found = "no object is missing, and all records match their checksums"
+	}
 	if len(v.Faults) > 0 {
 		found = cli.Counted(len(v.Faults), "fault")
 	}

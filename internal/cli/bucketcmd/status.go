@@ -68,7 +68,7 @@ func (s *status) unseen(gap error) {
 }
 
 // readStatus asks the cluster and the bucket. url is "" for the bucket of the cluster.
-func readStatus(ctx context.Context, cl *client.Cluster, place *bucketflags.Flags, url string, verify bool) (*status, error) {
+func readStatus(ctx context.Context, cl *client.Cluster, place *bucketflags.Flags, url string, verify, readData bool) (*status, error) {
 	im, err := readImage(ctx, cl)
 	if err != nil {
 		return nil, err
@@ -87,6 +87,7 @@ func readStatus(ctx context.Context, cl *client.Cluster, place *bucketflags.Flag
 		if options, err = settingsOf(ctx, cl, nodes[0].Node); err != nil {
 			return nil, err
 		}
+		options.DefaultEndpoint = nodes[0].Endpoint
 	case gap != nil:
 		return nil, gap
 	default:
@@ -101,7 +102,7 @@ func readStatus(ctx context.Context, cl *client.Cluster, place *bucketflags.Flag
 		return nil, err
 	}
 	if err == nil {
-		b := &inventory.Bucket{Store: objects, Timeout: cl.Timeout, Note: cl.Note}
+		b := &inventory.Bucket{Store: objects, Timeout: cl.Timeout, Note: cl.Note, ReadData: readData}
 		err = s.addObjects(ctx, cl, b, im, verify)
 	}
 	if errors.Is(err, inventory.ErrNoMark) {

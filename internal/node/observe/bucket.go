@@ -15,6 +15,8 @@ import (
 type Bucket struct {
 	Node int32  `json:"node"`
 	URL  string `json:"url,omitempty"` // "": the node has no bucket, and reports only the cluster's part
+	// Endpoint is the S3 server that the node uses, also if only its AWS variables name it.
+	Endpoint string `json:"endpoint,omitempty"`
 
 	// The cluster's part, as this node knows it.
 	TieredTopics int `json:"tiered_topics,omitempty"`

@@ -41,7 +41,8 @@ type bucket struct {
 
 	opening  sync.Mutex
 	store    objstore.Store
-	openedAt int64 // ms
+	openedAt int64        // ms
+	endpoint atomic.Value // string; of the last store in S3
 
 	uploaded, downloaded, deleted, requests, errors atomic.Int64
 
@@ -68,6 +69,9 @@ func (b *bucket) open(ctx context.Context) (s objstore.Store, err error) {
 	if b.store == nil {
 		b.store, err = b.s.o.Open(ctx)
 		b.openedAt = b.s.o.Now()
+		if server, ok := b.store.(interface{ Endpoint() string }); ok {
+			b.endpoint.Store(server.Endpoint())
+		}
 	}
 	return b.store, err
 }

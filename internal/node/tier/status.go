@@ -7,6 +7,7 @@ import (
 
 // Status describes the tiered storage of one node. Counters begin with its start.
 type Status struct {
+	Endpoint                        string // of the S3 server, from any source; "": Amazon S3, or a directory
 	UploadedBytes, UploadedSegments int64
 	DownloadedBytes, DeletedObjects int64
 	Requests, FailedRequests        int64
@@ -42,6 +43,7 @@ func (s *Service) Status() Status {
 		UploadedBytes: b.uploaded.Load(), UploadedSegments: u.segments.Load(), DownloadedBytes: b.downloaded.Load(), DeletedObjects: b.deleted.Load(),
 		Requests: b.requests.Load(), FailedRequests: b.errors.Load(), LostObjects: c.lost.Load(), Losses: s.losses.list(),
 	}
+	st.Endpoint, _ = b.endpoint.Load().(string)
 	s.checker.mu.Lock()
 	st.Backup = s.checker.backup
 	s.checker.mu.Unlock()

@@ -67,6 +67,21 @@ func (p *Part) Check(data []byte) (Outline, error) {
 	return o, nil
 }
 
+// CheckDownload is Check for the result of download. It repeats the download once before it reports
+// damage, because bytes can also change on the way.
+func (p *Part) CheckDownload(download func() ([]byte, error)) (err error) {
+	for range 2 {
+		var data []byte
+		if data, err = download(); err != nil {
+			return err
+		}
+		if _, err = p.Check(data); err == nil {
+			return nil
+		}
+	}
+	return err
+}
+
 // Window returns a range of the part that has the header of the first batch which ends above
 // offset. The range begins with a batch. offset must be below the end of the part.
 func (o *Outline) Window(offset int64) (position, length int) {

@@ -24,6 +24,8 @@ type Bucket struct {
 	// may stand still.
 	Timeout time.Duration
 	Note    func(text string) // called on several goroutines
+	// ReadData makes Verify download the segments in this bucket to which a backup refers.
+	ReadData bool
 }
 
 const (

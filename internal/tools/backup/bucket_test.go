@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -305,6 +306,26 @@ func TestLocksInABucket(t *testing.T) {
 	second.close()
 	if left := storetest.Sizes(t, b, ""); len(left) > 0 {
 		t.Errorf("the bucket has %v", left)
+	}
+}
+
+func TestOnlyAProcessOfThisMachineIsKnownToHaveEnded(t *testing.T) {
+	t.Parallel()
+	child := exec.Command("cat")
+	input, err := child.StdinPipe()
+	must(t, errors.Join(err, child.Start()))
+	lock := string(describeProcess(child.Process.Pid))
+	if hasEnded([]byte(lock)) || !hasEnded([]byte(strings.Replace(lock, " start ", " start 1", 1))) {
+		t.Errorf("a running process is not told from an earlier one with its id: %s", lock)
+	}
+	must(t, input.Close())
+	wait.For(t, "the end of a process that has not been reaped", func() bool { return hasEnded([]byte(lock)) })
+	must(t, child.Wait())
+	firstLine, _, _ := strings.Cut(lock, "\n")
+	for text, want := range map[string]bool{lock: true, strings.Replace(lock, " scope ", " scope other", 1): false, firstLine + "\n": false, "": false} {
+		if hasEnded([]byte(text)) != want {
+			t.Errorf("%q: want %t", text, want)
+		}
 	}
 }
 

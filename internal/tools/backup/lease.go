@@ -6,32 +6,38 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
 // A bucket has no locks, and not every store has conditional writes. So a call writes an object of
 // its own to locks/, and then lists that folder. Of two calls at least one sees the other, and gives
 // up. Ages are differences between the store's times, so the clocks of the machines do not matter.
+//
+// The lock of a process that has ended on this machine stops no call. But a manifest of that process
+// may still be on its way. So the lock stays for its time, and no call deletes files meanwhile.
 
 const (
 	locksFolder = "locks/"
 	// leaseTime is the age at which the lock of a call that was killed stops counting.
 	leaseTime  = 10 * time.Minute
 	renewEvery = time.Minute
+	// maxLockBytes limits the lock of another call. A larger object counts as the lock of a running one.
+	maxLockBytes = 4 << 10
 )
 
 // lease is the lock of one call of Save in a bucket.
 type lease struct {
 	requests *requests
 	name     string
-	text     []byte // for an operator who wonders whose lock it is
+	text     []byte // names the process
 	renewer  sync.WaitGroup
+	// followsKill means that a call has ended without releasing its lock less than leaseTime ago.
+	followsKill bool
 
 	mu        sync.Mutex
 	renewedAt time.Time // beginning of the last write that has succeeded
@@ -39,8 +45,7 @@ type lease struct {
 
 // acquireLease takes the lock. The caller releases the lease, also after an error.
 func acquireLease(r *requests) (*lease, error) {
-	host, _ := os.Hostname() // the text is only a hint
-	l := &lease{requests: r, name: locksFolder + rand.Text(), text: fmt.Appendf(nil, "process %d on %s\n", os.Getpid(), host)}
+	l := &lease{requests: r, name: locksFolder + rand.Text(), text: describeProcess(os.Getpid())}
 	if err := l.write(); err != nil {
 		return l, err
 	}
@@ -53,14 +58,26 @@ func acquireLease(r *requests) (*lease, error) {
 		return l, problem("bucket", "use a store that shows each write at once", "%s does not list the lock that this call has written", r.store)
 	}
 	delete(locks, l.name)
+	var expired []string
 	for name, other := range locks {
-		if age := max(own.Modified.Sub(other.Modified), 0); age < leaseTime {
+		age := max(own.Modified.Sub(other.Modified), 0)
+		if age >= leaseTime {
+			expired = append(expired, name)
+			continue
+		}
+		switch text, err := r.get(name, nil, maxLockBytes); {
+		case errors.Is(err, fs.ErrNotExist): // that call has finished
+		case err != nil && !errors.Is(err, objstore.ErrTooLarge):
+			return l, err
+		case hasEnded(text):
+			l.followsKill = true
+		default:
 			return l, problem("in_use",
 				fmt.Sprintf("wait until it has ended; if it was killed, wait %v or delete %s/%s", (leaseTime-age).Round(time.Second), r.store, name),
 				"another backup is using %s", r.store)
 		}
 	}
-	if err := inParallel(slices.Collect(maps.Keys(locks)), r.remove); err != nil {
+	if err := inParallel(expired, r.remove); err != nil {
 		return l, err
 	}
 	l.renewer.Go(func() {

@@ -217,7 +217,7 @@ func (o *objects) size(p *partition, one *file) (int64, error) {
 
 func (o *objects) removeUnused(used map[string]int64) error {
 	unused := slices.DeleteFunc(slices.Collect(maps.Keys(o.sizes)), func(name string) bool { return used[name] > 0 })
-	if len(unused) == 0 {
+	if len(unused) == 0 || o.lease.followsKill {
 		return nil
 	}
 	if err := o.lease.confirm(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/storage/objstore"
@@ -18,7 +19,8 @@ import (
 
 // The segments to which a backup refers belong to its cluster, which deletes the oldest ones some
 // time after retention has dropped them. So Verify and Restore first look which ones are there.
-// They list the objects and read the last index of each partition, but download no records.
+// They list the objects and read the last index of each partition, but download no records
+// unless the user asks for that.
 
 // brokenSegments returns the indexes of the segments from first up to end that lack their index or
 // bytes of their parts.
@@ -83,6 +85,7 @@ type segmentCheck struct {
 	gone           string   // describes the oldest segments, if they are missing
 	damaged        []string // describes the other segments that are not whole
 	lacksProducers bool
+	whole          []int // indexes of the segments whose objects have their sizes
 }
 
 // check raises the start of the copy above the oldest segments, if they are gone.
@@ -110,11 +113,54 @@ func (c *segmentCheck) check(r *requests) error {
 	if c.lacksProducers = producers == nil; c.lacksProducers && !slices.Contains(broken, end-1) {
 		broken = append(broken, end-1)
 	}
-	for _, i := range broken {
-		s := l.At(i)
-		c.damaged = append(c.damaged, fmt.Sprintf("%s has a missing or damaged object (offsets %d to %d of %s)", r.locate(l, i), s.Base, s.End-1, p))
+	for i := first; i < end; i++ {
+		if _, isBroken := slices.BinarySearch(broken, i); isBroken {
+			c.addDamage(r, i)
+		} else if r.bucket.ReadData {
+			c.whole = append(c.whole, i)
+		}
 	}
 	return err
+}
+
+func (c *segmentCheck) addDamage(r *requests, i int) {
+	s := c.p.list.At(i)
+	c.damaged = append(c.damaged, fmt.Sprintf("%s has a missing or damaged object (offsets %d to %d of %s)", r.locate(c.p.list, i), s.Base, s.End-1, c.p))
+}
+
+// readData downloads the segments that look whole, and compares them with their indexes.
+func (c *segmentCheck) readData(r *requests) error {
+	var mu sync.Mutex // guards c.damaged
+	err := inParallel(c.whole, func(i int) error {
+		err := r.readSegment(c.p.list, c.p.list.At(i))
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, objstore.ErrTooLarge) && !errors.Is(err, remote.ErrDamaged) {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		c.addDamage(r, i)
+		return nil
+	})
+	slices.Sort(c.damaged)
+	return err
+}
+
+func (r *requests) readSegment(l *meta.RemoteList, s meta.RemoteSegment) error {
+	folder := remote.Folder(l, s)
+	data, err := r.get(remote.IndexName(folder), nil, remote.MaxIndexBytes)
+	if err != nil {
+		return err
+	}
+	x, err := remote.ParseIndexOf(s, data)
+	if err != nil {
+		return err
+	}
+	for _, part := range x.Parts {
+		if err := part.CheckDownload(func() ([]byte, error) { return r.get(remote.PartName(folder, &part), nil, int64(part.Size)) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // references is the result of checkSegments.
@@ -153,6 +199,9 @@ func (f *folder) checkSegments(ctx context.Context, m *manifest, buckets ...*Buc
 	}
 	if err == nil {
 		err = inParallel(checks, func(c *segmentCheck) error { return c.check(refs.requests) })
+	}
+	for i := 0; err == nil && i < len(checks); i++ {
+		err = checks[i].readData(refs.requests)
 	}
 	if err != nil {
 		refs.close()

@@ -20,6 +20,8 @@ type Bucket struct {
 	// stand still.
 	Timeout time.Duration
 	Note    func(text string) // gets sentences about requests that are repeated
+	// ReadData makes Verify download all parts, and compare their checksums.
+	ReadData bool
 
 	noted sync.Once
 }

@@ -17,20 +17,21 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// parallelRequests is the number of indexes that are read at once.
+// parallelRequests is the number of objects that are read at once.
 const parallelRequests = 16
 
 // The classes of faults.
 const (
 	Missing   = "missing"
 	WrongSize = "wrong_size"
-	Damaged   = "damaged" // only an index, because the records are not read
+	Damaged   = "damaged" // an index; a part only with ReadData
 )
 
 // Verdict is the result of Verify. Its JSON fields are the output of a command.
 type Verdict struct {
-	Segments int     `json:"segments"` // that were checked
-	Faults   []Fault `json:"faults"`   // by object
+	Segments int     `json:"segments"`  // that were checked
+	ReadData bool    `json:"read_data"` // the checksums of their records were compared, too
+	Faults   []Fault `json:"faults"`    // by object
 	// Unused has the objects in the cluster's own folder that no list, upload or deletion knows.
 	Unused []Unused `json:"unused"`
 	// Uploading is the size of the objects above the lists, and Dropped that of those which wait for
@@ -65,7 +66,8 @@ type sum struct {
 }
 
 // Verify checks that the segments of an image have all their objects, with the right sizes. It reads
-// each index, and no records. The cluster may run meanwhile: reread returns its present image.
+// each index, and the records only with ReadData. The cluster may run meanwhile: reread returns its
+// present image.
 func (b *Bucket) Verify(ctx context.Context, before *meta.Image, reread func() (*meta.Image, error)) (*Verdict, error) {
 	sums := map[string]sum{}
 	writers := map[string]bool{before.BucketFolder(): true}
@@ -98,7 +100,7 @@ func (b *Bucket) Verify(ctx context.Context, before *meta.Image, reread func() (
 func (b *Bucket) checkSegments(ctx context.Context, im *meta.Image, sums map[string]sum) (*Verdict, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	v := &Verdict{Segments: im.RemoteSegments(), Faults: []Fault{}, Unused: []Unused{}}
+	v := &Verdict{Segments: im.RemoteSegments(), ReadData: b.ReadData, Faults: []Fault{}, Unused: []Unused{}}
 	var mu sync.Mutex // guards v
 	var running sync.WaitGroup
 	slots := make(chan struct{}, parallelRequests)
@@ -149,12 +151,22 @@ func (b *Bucket) checkSegment(ctx context.Context, l *meta.RemoteList, s meta.Re
 	case err != nil:
 		return nil, nil, err
 	}
+	for i := 0; b.ReadData && i < len(x.Parts); i++ {
+		p := &x.Parts[i]
+		class, detail, err := b.readPart(ctx, remote.PartName(folder, p), p)
+		if err != nil {
+			return nil, nil, err
+		}
+		if class != "" {
+			fault(remote.PartName(folder, p), class, p.Base, p.End, detail)
+		}
+	}
 	want := sum{1 + len(x.Parts), int64(len(data))}
 	for _, p := range x.Parts {
 		want.bytes += int64(p.Size)
 	}
 	if found == want {
-		return nil, nil, nil
+		return faults, nil, nil
 	}
 	var sizes map[string]int64
 	if err := b.list(ctx, folder, func() { sizes = map[string]int64{} }, func(o objstore.Object) { sizes[o.Name] = o.Size }); err != nil {
@@ -163,9 +175,11 @@ func (b *Bucket) checkSegment(ctx context.Context, l *meta.RemoteList, s meta.Re
 	delete(sizes, remote.IndexName(folder))
 	for _, p := range x.Parts {
 		name := remote.PartName(folder, &p)
-		if size, ok := sizes[name]; !ok {
+		switch size, ok := sizes[name]; {
+		case b.ReadData: // readPart has reported it
+		case !ok:
 			fault(name, Missing, p.Base, p.End, "")
-		} else if size != int64(p.Size) {
+		case size != int64(p.Size):
 			fault(name, WrongSize, p.Base, p.End, fmt.Sprintf("%d bytes instead of %d", size, p.Size))
 		}
 		delete(sizes, name)
@@ -176,6 +190,27 @@ func (b *Bucket) checkSegment(ctx context.Context, l *meta.RemoteList, s meta.Re
 		}
 	}
 	return faults, unused, nil
+}
+
+// readPart downloads a part, and returns the class of its fault, or "".
+func (b *Bucket) readPart(ctx context.Context, name string, p *remote.Part) (class, detail string, err error) {
+	size := 0
+	err = p.CheckDownload(func() ([]byte, error) {
+		data, err := b.get(ctx, name, int(p.Size))
+		size = len(data)
+		return data, err
+	})
+	switch {
+	case errors.Is(err, objstore.ErrNotFound):
+		return Missing, "", nil
+	case errors.Is(err, objstore.ErrTooLarge):
+		return WrongSize, fmt.Sprintf("more than %d bytes", p.Size), nil
+	case !errors.Is(err, remote.ErrDamaged):
+		return "", "", err
+	case size != int(p.Size):
+		return WrongSize, fmt.Sprintf("%d bytes instead of %d", size, p.Size), nil
+	}
+	return Damaged, err.Error(), nil
 }
 
 // dropFaultsOutside removes the faults of segments that have left their list during the check.

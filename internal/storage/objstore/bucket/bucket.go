@@ -25,6 +25,8 @@ type Options struct {
 	Checksum    string // "crc32c" or "md5"; "": the one that the server checks
 	Addressing  string // "path" or "virtual"; "": the one that the server accepts
 	Encryption  string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
+	// DefaultEndpoint takes the place of Amazon S3 if no setting names an endpoint.
+	DefaultEndpoint string
 }
 
 // IsURL reports whether an argument is meant as a URL, and not as a path.
@@ -54,6 +56,7 @@ func Open(ctx context.Context, o Options) (objstore.Store, error) {
 	case dir != "":
 		return objstore.NewDir(vfs.OS, dir), nil
 	}
+	options.DefaultEndpoint = o.DefaultEndpoint
 	s, err := s3.Open(ctx, options)
 	if err != nil {
 		return nil, err

@@ -39,6 +39,8 @@ type Options struct {
 	// Addressing is "path" or "virtual". Without it, an endpoint gets the path until it refuses that.
 	Addressing string
 	Encryption string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
+	// DefaultEndpoint takes the place of Amazon S3 if no setting names an endpoint.
+	DefaultEndpoint string
 }
 
 // endpointRegion is the region of an endpoint if no setting names one.
@@ -66,9 +68,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 			Remedy: cmp.Or(encodingRemedy(), "correct the variables AWS_*, such as AWS_PROFILE and AWS_CA_BUNDLE, or the files in ~/.aws")}
 	}
 	named.read(ctx, cfg)
-	if o.Endpoint == "" {
-		o.Endpoint, _ = named.of(ctx, sdk.ServiceID)
-	}
+	namedEndpoint, _ := named.of(ctx, sdk.ServiceID)
+	o.Endpoint = cmp.Or(o.Endpoint, namedEndpoint, o.DefaultEndpoint)
 	named.private = o.Endpoint != "" && !isAmazon(o.Endpoint)
 	o.Region = strings.TrimSpace(cmp.Or(o.Region, named.env.Region, named.profile.Region))
 	if o.Endpoint != "" {

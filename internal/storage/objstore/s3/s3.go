@@ -33,6 +33,9 @@ func (s *Store) String() string {
 	return strings.TrimSuffix("s3://"+s.options.Bucket+"/"+s.prefix, "/")
 }
 
+// Endpoint returns the endpoint that is in force, or "" for Amazon S3.
+func (s *Store) Endpoint() string { return s.options.Endpoint }
+
 // Get appends an object to dst. The body goes there directly.
 func (s *Store) Get(ctx context.Context, name string, dst []byte, limit int) ([]byte, error) {
 	if err := objstore.CheckName(name); err != nil {

@@ -155,6 +155,9 @@ func TestConnectionsAreExplained(t *testing.T) {
 
 func TestEndpointAndRegionOfTheEnvironment(t *testing.T) {
 	storetest.SetEnv(t)
+	if got := open(t, s3.Options{DefaultEndpoint: "http://127.0.0.1:1"}).Endpoint(); got != "http://127.0.0.1:1" {
+		t.Errorf("the default endpoint gives %q", got)
+	}
 	_, err := s3.Open(t.Context(), s3.Options{Bucket: "b"})
 	wantError(t, err, "the region of s3://b is not set", "AWS_REGION")
 	t.Setenv("AWS_ENDPOINT_URL", "http://user:hunter2@127.0.0.1:1")
@@ -162,7 +165,7 @@ func TestEndpointAndRegionOfTheEnvironment(t *testing.T) {
 		t.Errorf("an endpoint with a password gives %v", err)
 	}
 	t.Setenv("AWS_ENDPOINT_URL_S3", storetest.NewServer(t, nil).Endpoint)
-	if err := open(t, s3.Options{}).Put(t.Context(), "x", nil); err != nil {
+	if err := open(t, s3.Options{DefaultEndpoint: "http://127.0.0.1:1"}).Put(t.Context(), "x", nil); err != nil {
 		t.Error(err)
 	}
 }
