@@ -17,13 +17,14 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/internal/tools/backup"
 )
 
 // NewRestore returns the command restore.
 func NewRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "restore DIR|URL [--data-dir DIR] [--node ID] [--combined] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all]",
+		Use:   "restore DIR|URL [--data-dir DIR] [--node ID] [--combined] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all] [--from-segments]",
 		Short: "Create the data directory of a node from a backup",
 		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
 cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
@@ -39,7 +40,10 @@ If the backup refers to the segments of tiered topics, they stay where they are,
 backup that has copied them gives the nodes all records, and turns tiering off.
 
 The topics get the settings that were in force for them, also those from the files of the old nodes. An offset of a group that
-is above the restored records is lowered to their end. Start the nodes with the settings that the command prints.`,
+is above the restored records is lowered to their end. Start the nodes with the settings that the command prints.
+
+--from-segments needs no backup. It restores a single node with the records that a cluster has uploaded to its bucket, and nothing
+else. Retention is turned off.`,
 		Example: `  millrace restore /backups/prod                                         # then: millrace server
   millrace restore /backups/prod --data-dir /var/lib/millrace --node 2   # on the machine of node 2
   millrace restore s3://acme-kafka/prod --bucket-region eu-central-1`,
@@ -51,10 +55,11 @@ is above the restored records is lowered to their end. Start the nodes with the 
 	combined := c.Flags().Bool("combined", false, "restore a cluster without its separate controllers; use it for all brokers or for none")
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
+	fromSegments := c.Flags().Bool("from-segments", false, "restore the uploaded records of tiered topics from a bucket that has no backup")
 	place := addPlaceToRead(c)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Combined: *combined,
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Combined: *combined, FromSegments: *fromSegments,
 			Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
@@ -64,6 +69,8 @@ is above the restored records is lowered to their end. Start the nodes with the 
 			return cli.Usage(c, fmt.Errorf("--node %d: the id of a node is not negative", *node))
 		case *combined && o.Node == backup.Alone:
 			return cli.Usage(c, errors.New("--combined needs --node; a single node has both roles anyway"))
+		case *fromSegments && (o.Node != backup.Alone || place.segments != "" || !bucket.IsURL(args[0])):
+			return cli.Usage(c, errors.New("--from-segments restores a single node from the URL of a bucket, without --node and --bucket"))
 		case *dir == "":
 			return cli.Usage(c, errors.New("--data-dir is empty"))
 		}
@@ -89,7 +96,11 @@ is above the restored records is lowered to their end. Start the nodes with the 
 		}
 		headline := fmt.Sprintf("restored node %d to %s: %s, %s; new cluster id %s",
 			r.NodeID, r.DataDir, cli.Counted(r.Partitions, "partition"), cli.SizeOf(r.Bytes), r.ClusterID)
-		return printLines(slices.Concat([]string{headline}, describe(r.Backup), changes(r, *keepAll), nextSteps(c, r)))
+		content := describe(r.Backup)
+		if *fromSegments {
+			content = slices.Concat(listed("  found     ", r.Found), listed("  lacks     ", r.Backup.Lacks))
+		}
+		return printLines(slices.Concat([]string{headline}, content, changes(r, *keepAll || *fromSegments), nextSteps(c, r)))
 	}
 	return c
 }

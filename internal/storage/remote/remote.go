@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 // PartBytes is the largest size of a part. A larger batch is a part of its own.
@@ -62,6 +63,21 @@ func MarkPrefix(cluster string) string { return cluster + "/mark-" }
 func FolderOfMark(mark string) string {
 	cluster, _, _ := strings.Cut(mark, "/")
 	return cluster
+}
+
+// PartitionOf returns an empty list with the topic, the partition and the generation in whose folder
+// an object lies. ok is false for any other object.
+func PartitionOf(cluster, object string) (l *meta.RemoteList, ok bool) {
+	const idLength = 22
+	rest, _ := strings.CutPrefix(object, TopicsFolder(cluster))
+	topic, rest, _ := strings.Cut(rest, "/")
+	numbers, _, _ := strings.Cut(rest, "/")
+	first, second, _ := strings.Cut(numbers, ".")
+	partition, _ := strconv.ParseUint(first, 10, 30) // the comparison below finds all errors
+	generation, _ := strconv.ParseUint(second, 10, 30)
+	l = &meta.RemoteList{Topic: topic[:max(len(topic)-idLength-1, 0)], Partition: int32(partition), Generation: int32(generation)}
+	l.TopicID, _ = wire.ParseUUID(topic[max(len(topic)-idLength, 0):])
+	return l, meta.CheckName(l.Topic) == "" && !l.TopicID.IsZero() && strings.HasPrefix(object, PartitionFolder(cluster, l, l.Generation))
 }
 
 // SegmentOf returns the segment to which an object belongs. ok is false for any other object.

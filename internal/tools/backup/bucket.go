@@ -117,7 +117,8 @@ func chooseCluster(r *requests, wanted string) (string, error) {
 	case err != nil:
 		return "", err
 	case len(clusters) == 0:
-		return "", problem("no_backup", "use the URL that millrace backup got", "%s has no backup", r.store)
+		return "", problem("no_backup", "use the URL that millrace backup got; restore --from-segments gets back what a cluster has uploaded",
+			"%s has no backup", r.store)
 	case wanted != "":
 		return "", askForCluster(r, fmt.Sprintf("has no backup of the cluster %q, only of", wanted), clusters)
 	case len(clusters) > 1:

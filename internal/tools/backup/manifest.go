@@ -46,6 +46,8 @@ type manifest struct {
 
 	image *meta.Image // decoded Metadata
 	sum   string      // checksum in the file
+	// salvaged means that a restore has made up the manifest from the segments in a bucket.
+	salvaged bool
 }
 
 // isOf reports whether the id or the folder of a cluster is that of the backup.
@@ -78,6 +80,9 @@ type partition struct {
 	// List is a meta.RemoteListRecord with these segments, if the metadata does not have them.
 	List []byte           `json:"remote_list,omitempty"`
 	list *meta.RemoteList // from List or from the metadata; it may have further segments at both ends
+	// aborted is set in a salvaged manifest. The other transactions that are open at TieredTo were
+	// committed, because a segment is uploaded only after its transactions have ended.
+	aborted map[transaction]bool
 }
 
 func (p *partition) clone() partition {

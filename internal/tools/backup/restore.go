@@ -34,6 +34,8 @@ type RestoreOptions struct {
 	Segments *Bucket
 	DataDir  string // a new or empty directory
 	Node     int32  // id of a node of the saved cluster, or Alone
+	// FromSegments restores a single node from the segments in Bucket, without a backup.
+	FromSegments bool
 	// Combined leaves separate controllers out, and lets brokers vote. All nodes need the same value.
 	Combined bool
 	// Authority is the key of the certificate authority, as PEM text. nil: that of the backup, if any.
@@ -57,6 +59,8 @@ type Restored struct {
 	Backup      *Summary  `json:"backup"`
 	Settings    Kept      `json:"settings"`
 	Lowered     []Lowered `json:"lowered_offsets"`
+	// Found has the offsets of the partitions, after a restore with FromSegments.
+	Found []string `json:"found,omitempty"`
 }
 
 // restorer is the state of one call of Restore.
@@ -77,7 +81,7 @@ type restorer struct {
 // Restore creates the data directory of one node. It checks each file that it reads. After an error
 // the directory is empty.
 func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
-	f, m, err := openFolder(ctx, o.Backup, o.Bucket)
+	f, m, err := o.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +103,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, err
 	}
 	defer r.references.close()
-	r.shape.keepAll, r.shape.losses = o.KeepAll, r.references.changes
+	r.shape.keepAll, r.shape.losses = o.KeepAll || m.salvaged, r.references.changes
 	if r.image, err = r.shape.image(); err != nil {
 		return nil, err
 	}
@@ -121,6 +125,9 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	}
 	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
 		Nodes: r.shape.nodes, Voters: r.shape.voters, Controllers: r.shape.controllers, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
+	if m.salvaged {
+		result.Found = m.describeSalvaged()
+	}
 	// A lost object cannot be copied again, so it must not keep all other records from their
 	// restore.
 	r.references.describe(result.Backup)
@@ -165,6 +172,13 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		}
 	}
 	return result, t.finish()
+}
+
+func (o *RestoreOptions) open(ctx context.Context) (*folder, *manifest, error) {
+	if o.FromSegments {
+		return salvage(ctx, o.Bucket)
+	}
+	return openFolder(ctx, o.Backup, o.Bucket)
 }
 
 func (r *restorer) stateOf(p *partition) *meta.Partition {
@@ -278,8 +292,12 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 		if open.TxnFirst < 0 {
 			continue
 		}
+		commit := r.decisions.commits(open)
+		if r.shape.backup.salvaged {
+			commit = !p.aborted[transaction{open.ID, open.TxnFirst}]
+		}
 		_, b := record.AppendControl(nil, record.Marker{
-			Commit: r.decisions.commits(open), ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0), Timestamp: now,
+			Commit: commit, ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0), Timestamp: now,
 		})
 		// The old cluster may have had other records at this offset, so the marker has a new epoch.
 		b.Stamp(l.LogEnd(), r.stateOf(p).LeaderEpoch-1)

@@ -133,7 +133,7 @@ func (c *segmentCheck) readData(r *requests) error {
 	var mu sync.Mutex // guards c.damaged
 	err := inParallel(c.whole, func(i int) error {
 		err := r.readSegment(c.p.list, c.p.list.At(i))
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, objstore.ErrTooLarge) && !errors.Is(err, remote.ErrDamaged) {
+		if !isLost(err) {
 			return err
 		}
 		mu.Lock()

@@ -188,7 +188,7 @@ func (s *shape) keepRecords(im *meta.Image, defaults *config.Config) (*meta.Imag
 	if hasSeparateVoters(s.backup.image) { // the value in the files of the brokers had no effect
 		delete(saved, "unclean.leader.election.enable")
 	}
-	if s.keepAll {
+	if s.keepAll && !s.backup.salvaged {
 		saved["log.cleaner.enable"], saved["offsets.retention.minutes"] = "false", "2147483647"
 	}
 	for _, name := range slices.Sorted(maps.Keys(saved)) {
