@@ -50,6 +50,7 @@ func TestARestoreFromSegmentsAlone(t *testing.T) {
 	dir := t.TempDir()
 	offline.Must(0, restore+dir, "t-0 from offset 0 to 3", "all that was not uploaded", "retention.ms=-1")
 	node, tool := serve(dir)
+	tool.Must(0, "topic alter t -c segment.bytes=1048576")
 	produce(node.Client(plain), "f")
 	produce(node.Client(plain), "g")
 	letters := ""
