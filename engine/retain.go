@@ -19,7 +19,7 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted int, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if l.nothingToRetain(now, c) {
+	if l.nothingToRetain(now, c, hasCopy) {
 		return 0, l.files.offline()
 	}
 	o, err := l.openExisting()
@@ -27,28 +27,28 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 		return 0, err
 	}
 	end := l.offsets.logEnd.Load()
-	n, err := l.countDeletable(o, now, highWatermark, c)
+	n, err := l.countDeletable(o, now, highWatermark, c, hasCopy)
 	if err != nil {
 		return 0, l.files.readFailed(err)
 	}
 	l.slot.startMoved.Store(n+1 < len(o.list.segments) && o.list.nextBase(n) <= l.offsets.logStart.Load())
-	deleteFirst := func(n int) error {
+	deleteFirst := func(n int) (deleted int, err error) {
 		if hasCopy && n > 0 {
-			if err := o.keepProducers(n); err != nil {
-				return err
+			if n, err = o.keepProducers(n, l.offsets.logStart.Load()); err != nil {
+				return 0, err
 			}
 		}
-		return l.deleteSegments(o, n, now)
+		return n, l.deleteSegments(o, n, now)
 	}
 	if n < len(o.list.segments) {
-		return n, deleteFirst(n)
+		return deleteFirst(n)
 	}
 	// Even the active segment has expired. A new one replaces it first, because it keeps the end of
 	// the log.
 	l.mu.Lock()
 	if l.offsets.logEnd.Load() != end {
 		l.mu.Unlock()
-		return n - 1, deleteFirst(n - 1) // an append came in between
+		return deleteFirst(n - 1) // an append came in between
 	}
 	o.roller.rolling = true
 	l.mu.Unlock()
@@ -63,7 +63,7 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 	}
 	if errors.Is(err, ErrDiskFull) {
 		// The deletion of the others makes room for a new segment.
-		return n - 1, deleteFirst(n - 1)
+		return deleteFirst(n - 1)
 	}
 	if err != nil {
 		return 0, err
@@ -71,14 +71,14 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 	if hasCopy { // so that keepProducers need not read the segments
 		_ = l.saveAfterRollIfCurrent(r) // afterRoll repeats it, and reports an error
 	}
-	err = deleteFirst(n)
+	n, err = deleteFirst(n)
 	l.afterRoll(r)
 	return n, err
 }
 
 // nothingToRetain decides for closed logs whether retention has work, without opening them. The
 // caller holds work.
-func (l *Log) nothingToRetain(now int64, c *Config) bool {
+func (l *Log) nothingToRetain(now int64, c *Config, hasCopy bool) bool {
 	switch l.mu.currentPhase() {
 	case phaseNone, phaseGone, phaseUnknown:
 		return true
@@ -93,12 +93,15 @@ func (l *Log) nothingToRetain(now int64, c *Config) bool {
 		return true
 	}
 	// An earlier version did not store the age of a segment whose records have no timestamps.
-	expired := c.RetentionMs >= 0 && (l.files.dir.wall(now)-r.oldest > c.RetentionMs || r.oldest < 0) && r.size > 0
+	age := l.files.dir.wall(now) - r.oldest
+	ageUnknown := r.oldest < 0 || (hasCopy && age < 0)
+	expired := c.RetentionMs >= 0 && (age > c.RetentionMs || ageUnknown) && r.size > 0
 	return !expired && (c.RetentionBytes < 0 || r.size <= c.RetentionBytes)
 }
 
-// countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules.
-func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config) (n int, err error) {
+// countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules. With
+// hasCopy, a segment with a timestamp in the future has the age of its last write.
+func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, hasCopy bool) (n int, err error) {
 	now = l.files.dir.wall(now) // it is compared with timestamps
 	total := o.list.size()
 	for i, s := range o.list.segments {
@@ -116,7 +119,13 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config) (n 
 			if err != nil {
 				return 0, err
 			}
-			if timestamp > now {
+			if timestamp > now && hasCopy {
+				written, err := s.Written()
+				if err != nil {
+					return 0, err
+				}
+				timestamp = written.UnixMilli()
+			} else if timestamp > now {
 				l.files.warnOfFuture(s.Base(), timestamp, now)
 			}
 			over = timestamp >= 0 && now-timestamp > c.RetentionMs

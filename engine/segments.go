@@ -111,46 +111,78 @@ func (ss Segments) Scan(scanner *segment.Scanner, offset int64, f func(h record.
 func (ss Segments) MayBeOlder(now, ms int64) bool {
 	ss.l.work.Lock()
 	defer ss.l.work.Unlock()
-	return ms >= 0 && !ss.l.nothingToRetain(now, &Config{RetentionMs: ms, RetentionBytes: -1})
+	return ms >= 0 && !ss.l.nothingToRetain(now, &Config{RetentionMs: ms, RetentionBytes: -1}, true)
 }
 
 // Retain is Log.Retain with other limits than those of the Config. A negative limit means none. It
-// deletes no segment that reaches above below. The log keeps the producers of the deleted records,
-// unless the disk is full.
+// deletes no segment that reaches above below. The log keeps the producers of the deleted records.
+// A segment with a timestamp in the future has the age of its last write.
 func (ss Segments) Retain(now, below, ms, bytes int64) (deleted int, err error) {
 	return ss.l.retain(now, below, &Config{RetentionMs: ms, RetentionBytes: bytes}, true)
 }
 
-// keepProducers makes sure that a durable producers file lies at the base of the segment with index
-// n, before the earlier segments are deleted. A truncation and a recovery then begin with that
-// file. The roll has written it, unless the disk was full or a crash came in between. The caller
-// holds work.
-func (o *opened) keepProducers(n int) error {
+// KeptFrom returns the offset at which the log would begin after Retain, and deletes nothing.
+func (ss Segments) KeptFrom(now, below, ms, bytes int64) (int64, error) {
+	l, c := ss.l, &Config{RetentionMs: ms, RetentionBytes: bytes}
+	l.work.Lock()
+	defer l.work.Unlock()
+	if l.nothingToRetain(now, c, true) {
+		return l.LogStart(), nil
+	}
+	o, err := l.openExisting()
+	if o == nil {
+		return l.LogStart(), err
+	}
+	n, err := l.countDeletable(o, now, below, c, true)
+	if err != nil {
+		return 0, l.files.readFailed(err)
+	}
+	if n == 0 {
+		return l.LogStart(), nil
+	}
+	return max(l.LogStart(), min(o.list.nextBase(n-1), below)), nil
+}
+
+// keepProducers returns how many of the first n segments may be deleted, because a durable producers
+// file lies at the base of the next one. A truncation and a recovery then begin with that file. That
+// is n, unless the disk has no room for the file. The segments below logStart may always go, so that
+// the total retention can free a full disk. The caller holds work.
+func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error) {
 	o.mu.Lock()
 	producers := o.producers.Len()
 	o.mu.Unlock()
 	if producers == 0 {
-		return nil
+		return n, nil
 	}
-	base := o.list.segments[n].Base()
 	o.slot.mu.Lock()
 	earlier := producerFiles{files: o.files, snapshots: slices.Clone(o.producerFiles.snapshots), sidecars: slices.Clone(o.producerFiles.sidecars)}
 	o.slot.mu.Unlock()
-	if !slices.Contains(earlier.sidecars, base) {
+	hasFile := func(i int) bool { return slices.Contains(earlier.sidecars, o.list.segments[i].Base()) }
+	unneeded := n
+	for unneeded > 0 && o.list.segments[unneeded].Base() > logStart {
+		unneeded--
+	}
+	// The roll has written the file, unless the disk was full or a crash came in between.
+	if base := o.list.segments[n].Base(); !hasFile(n) {
 		list, err := earlier.replay(o.list.segments[:n], base)
 		if isCorrupt(err) {
-			return nil // the deletion removes the damage
+			return n, nil // the deletion removes the damage
 		} else if err != nil {
-			return o.files.readFailed(err)
+			return 0, o.files.readFailed(err)
 		}
-		if err := o.addProducersFile(base, list); err != nil {
-			return unlessFull(o.files.fail(err)) // deletions must work on a full disk
+		if err := o.files.dir.withReserve(func() error { return o.addProducersFile(base, list) }); err != nil {
+			if err := unlessFull(o.files.fail(err)); err != nil || len(list) == 0 {
+				return n, err
+			}
+			for n > unneeded && !hasFile(n) {
+				n--
+			}
 		}
 	}
 	if err := o.files.syncDir(); err != nil {
-		return unlessFull(o.files.syncFailed(err))
+		return unneeded, unlessFull(o.files.syncFailed(err))
 	}
-	return nil
+	return n, nil
 }
 
 // replay derives the producers at end from the newest file and the segments, which end there.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
@@ -121,6 +122,35 @@ func TestSegmentsRetainKeepsTheProducers(t *testing.T) {
 	l := w.d.Log("a", testID, 0, Config{Durable: true})
 	if _, err := SegmentsOf(l).Retain(w.now, 8, -1, 0); err != nil || l.LogStart() != 8 {
 		t.Fatalf("the log begins at %d: %v", l.LogStart(), err)
+	}
+	if err := l.TruncateTo(8); err != nil {
+		t.Fatal(err)
+	}
+	if ids := w.producerIDs(l); !slices.Equal(ids, []int64{0, 1}) {
+		t.Errorf("producers %v", ids)
+	}
+}
+
+// Without room for the producers at offset 8, the log keeps the segment from which it derives them.
+func TestSegmentsRetainKeepsTheProducersOnAFullDisk(t *testing.T) {
+	w := memWorld(t).open()
+	threeSegments(w)
+	w.close()
+	for _, suffix := range []string{producersSuffix, snapshotSuffix} {
+		if err := w.fs.Remove(join(w.path, "a-0", offsetName(8, suffix))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.open()
+	l := w.d.Log("a", testID, 0, Config{Durable: true})
+	w.mem().SetHook(func(op, name string) error {
+		if op == "write" && strings.Contains(name, producersSuffix) {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if n, err := SegmentsOf(l).Retain(w.now, 8, -1, 0); n != 1 || err != nil || l.LogStart() != 4 {
+		t.Fatalf("%d segments are deleted, and the log begins at %d: %v", n, l.LogStart(), err)
 	}
 	if err := l.TruncateTo(8); err != nil {
 		t.Fatal(err)
