@@ -22,6 +22,7 @@ func (h *brokerHalf) newTier() *tier.Service {
 	}
 	return tier.NewOnNode(tier.Options{
 		Config:    h.config,
+		NodeID:    h.id,
 		FS:        h.options.FS,
 		Dirs:      h.disks.Data,
 		Commit:    h.member.Client.ChangeRemote,

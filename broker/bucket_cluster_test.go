@@ -161,3 +161,145 @@ func TestANewReplicaCopiesOnlyTheTailIfTheSettingSaysSo(t *testing.T) {
 		set(t, c.nodes[0], kmsg.ConfigResourceTypeBroker, "", "follower.fetch.last.tiered.offset.enable", new("false"))
 	}
 }
+
+// turnOff asks to turn the tiering of t off, and returns the refusal or "".
+func (c *three) turnOff() string {
+	c.t.Helper()
+	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	r.Resources = append(r.Resources, incremental(kmsg.ConfigResourceTypeTopic, "t", "remote.storage.enable=false", "remote.log.delete.on.disable=true"))
+	if got := ask[*kmsg.IncrementalAlterConfigsResponse](dial(c.t, c.nodes[0]), r).Resources[0]; got.ErrorCode != 0 {
+		return messageOrNone(got.ErrorMessage)
+	}
+	return ""
+}
+
+// assign gives t these replicas, and waits until all nodes know that they are in sync.
+func (c *three) assign(replicas ...int32) {
+	c.t.Helper()
+	var move kadm.AlterPartitionAssignmentsReq
+	move.Assign("t", 0, replicas)
+	if _, err := kadm.NewClient(newClient(c.t, c.nodes[0])).AlterPartitionAssignments(testContext(c.t), move); err != nil {
+		c.t.Fatal(err)
+	}
+	for _, n := range c.nodes {
+		untilImage(c.t, n, "the replicas", func(im *meta.Image) bool {
+			p := im.TopicByName("t").Partitions[0]
+			return slices.Equal(p.Replicas, replicas) && len(p.ISR) == len(replicas)
+		})
+		untilImageHas(c.t, n)
+	}
+}
+
+func newTieredThree(t *testing.T, replicas []int32, settings ...string) *three {
+	c := newThree(t)
+	shared := []string{"millrace.bucket=file://" + t.TempDir()}
+	c.more = [3][]string{shared, shared, shared}
+	c.startTiered(replicas, settings...)
+	return c
+}
+
+func TestTieringStaysOnWhileAReplicaLacksRecordsOfTheDisks(t *testing.T) {
+	t.Parallel()
+	for keptFrom, setting := range map[int]string{0: "local.retention.bytes=-2", 10: fmt.Sprint("local.retention.bytes=", 12*wideBatch)} {
+		t.Run(setting, func(t *testing.T) {
+			t.Parallel()
+			c := newTieredThree(t, []int32{1}, setting)
+			c.addSegment(1, 10, 1)
+			c.addSegment(1, 20, 1)
+			c.addSegment(1, 25)
+			c.untilTiered("the uploads", func() bool {
+				return c.replicaOn(1).RemoteList().End() == 20 && c.replicaOn(1).Log().LogStart() == int64(keptFrom)
+			})
+			c.assign(1, 2)
+			for _, leader := range []int32{2, 1} {
+				got := c.turnOff()
+				if !strings.Contains(got, fmt.Sprintf("broker 2 lacks the offsets %d to 19 of t-0", keptFrom)) || !strings.Contains(got, "trim t:0 --before 20") {
+					t.Fatalf("the change gets %q", got)
+				}
+				c.moveLeader(leader)
+			}
+
+			// The remedy keeps the records.
+			c.assign(1)
+			if got := c.turnOff(); got != "" {
+				t.Fatal(got)
+			}
+			c.assign(1, 2)
+			c.moveLeader(2)
+			dial(t, c.nodes[1]).wantWide("t", keptFrom, 25)
+		})
+	}
+}
+
+// The new leader has only the tail, so it applies local retention to the segments of the list.
+func TestTieringCanBeTurnedOffWhenLocalRetentionHasPassedANewReplica(t *testing.T) {
+	t.Parallel()
+	c := newTieredThree(t, []int32{1}, fmt.Sprint("local.retention.bytes=", 12*wideBatch))
+	c.addSegment(1, 10, 1)
+	c.untilTiered("the upload", func() bool { return c.replicaOn(1).RemoteList().End() == 10 })
+	c.assign(1, 2)
+	c.moveLeader(2)
+	c.addSegment(2, 25)
+	c.untilTiered("the local retention of the follower", func() bool { return c.replicaOn(1).Log().LogStart() == 10 })
+	if got := c.turnOff(); got != "" {
+		t.Fatal(got)
+	}
+}
+
+// The follower has smaller segments, so its own local retention would delete more than the leader's.
+func TestAllReplicasHaveTheLogAfterTieringWasOffAndOn(t *testing.T) {
+	t.Parallel()
+	c := newTieredThree(t, []int32{1, 2}, fmt.Sprint("local.retention.bytes=", 8*wideBatch))
+	c.addSegment(1, 10, 1, 2)
+	c.addSegment(1, 15, 2)
+	c.addSegment(1, 20, 1, 2)
+	c.addSegment(1, 25)
+	c.untilTiered("the local retention", func() bool {
+		p := c.replicaOn(2)
+		return p.RemoteList().End() == 20 && p.Log().LogStart() >= 10 && c.replicaOn(1).Log().LogStart() == 10
+	})
+	if _, err := c.replicaOn(2).Retain(c.nodes[1].now()); err != nil {
+		t.Fatal(err)
+	}
+	if got := c.turnOff(); got != "" {
+		t.Fatal(got)
+	}
+	set(t, c.nodes[0], kmsg.ConfigResourceTypeTopic, "t", "remote.storage.enable", new("true"))
+	c.untilTiered("the upload", func() bool {
+		return c.replicaOn(2).RemoteList().Generation == 1 && c.replicaOn(2).RemoteList().End() == 20
+	})
+	if got := c.replicaOn(2).Log().LogStart(); got != 10 {
+		t.Errorf("the disk of the follower begins at %d", got)
+	}
+	c.moveLeader(2)
+	dial(t, c.nodes[1]).wantWide("t", 10, 25)
+}
+
+func TestAnUncleanLeaderEndsTheTransactionsAsTheBucketShows(t *testing.T) {
+	t.Parallel()
+	c := newTieredThree(t, []int32{1, 2}, "unclean.leader.election.enable=true", "min.insync.replicas=1")
+	stopNode(t, c.nodes[1])
+	c.nodes[1] = nil
+	untilImage(t, c.nodes[0], "one replica in sync", func(im *meta.Image) bool { return len(im.TopicByName("t").Partitions[0].ISR) == 1 })
+	untilImageHas(t, c.nodes[0])
+	const committed, aborted = 1, 2
+	p := c.replicaOn(1)
+	transaction(t, p, committed, 0, nil)
+	transaction(t, p, aborted, 0, nil)
+	end := p.Log().LogEnd()
+	if err := p.Log().Roll(); err != nil {
+		t.Fatal(err)
+	}
+	transaction(t, p, committed, 0, new(true))
+	transaction(t, p, aborted, 0, new(false))
+	c.untilTiered("the upload", func() bool { return c.nodes[2].image().RemoteSegments() == 1 })
+	c.nodes[0].Kill()
+	c.nodes[0] = nil
+	c.start(1)
+	c.untilLedBy(2)
+	p = c.replicaOn(2)
+	c.untilTiered("the markers", func() bool { return p.Log().LastStable(p.HighWatermark()) == end+2 })
+	if list, err := p.Aborted(nil, end, end+2); err != nil || len(list) != 1 || list[0].ProducerID != aborted {
+		t.Errorf("the aborted transactions are %+v: %v", list, err)
+	}
+}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/storage/objstore/storetest"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // The test never sets credentials=instance, because the node would then ask the machine for keys.
@@ -214,4 +216,23 @@ func TestTransfersKeepToTheirRates(t *testing.T) {
 	b.untilParked(1)
 	b.alter("", "remote.log.manager.fetch.max.bytes.per.second=1000000000")
 	wantValues(t, onlyPartition(t, b.c.fetched(correlation)), wideValue(7))
+}
+
+func TestATimestampInTheFutureKeepsNoUploadedSegmentOnTheDisk(t *testing.T) {
+	t.Parallel()
+	for _, restarts := range []bool{false, true} {
+		b := startOnS3(t, Options{})
+		b.create("t", 1, "remote.storage.enable=true", "local.retention.ms=3600000", "retention.ms=-1", "message.timestamp.after.max.ms=9000000000000")
+		future := time.Now().AddDate(1, 0, 0).UnixMilli()
+		wantCode(t, b.c.produce(produceRequest(9, -1, "t", wire.UUID{}, 0, stamped(t, record.None, future))).ErrorCode, wire.None)
+		b.roll("t")
+		b.addSegments("t", 1, 4)
+		b.wantPlaces("t", "0 0 -1 5")
+		if restarts {
+			stopNode(t, b.Node)
+			b.start()
+		}
+		b.pass(2 * time.Hour)
+		b.untilPlaces("t", "0 5 -1 5")
+	}
 }

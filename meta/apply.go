@@ -135,6 +135,8 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		e.forgetDrops(r)
 	case BucketFolderRecord:
 		e.setBucketFolder(r)
+	case LocalStartRecord:
+		return e.setLocalStart(r)
 	case FormerListRecord:
 		e.putFormerList(r.List)
 	case BucketMarkRecord:

@@ -46,6 +46,7 @@ const (
 	kindRemoveToken        kind = 31
 	kindBucketFolder       kind = 32
 	kindFormerList         kind = 33
+	kindLocalStart         kind = 34
 	kindForwarded          kind = 36
 
 	kindControllerRegistration kind = 28
@@ -268,6 +269,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = appendVarints(append(dst, r.TopicID[:]...), int64(r.Partition), int64(r.Generation), r.Before)
 	case BucketFolderRecord:
 		dst = appendString(appendString(dst, r.Name), r.FormerMark)
+	case LocalStartRecord:
+		dst = appendVarints(append(dst, r.TopicID[:]...), int64(r.Partition), int64(r.Broker), r.Start)
 	case FormerListRecord:
 		dst = r.List.append(dst)
 	case BucketMarkRecord:

@@ -78,6 +78,7 @@ var goldenRecords = []struct {
 	{RemoteTimeRecord{9}, "1900 12"},
 	{RemoteForgetRecord{testID, 1, 2, 9}, "1a00" + testIDHex + "02 04 12"},
 	{BucketMarkRecord{"m"}, "1b00 016d"},
+	{LocalStartRecord{testID, 1, AllReplicas, 9}, "2200" + testIDHex + "02 01 12"},
 	{BucketFolderRecord{"f", "m"}, "2000 0166 016d"},
 	{FormerListRecord{&RemoteList{TopicID: testID, Topic: "t"}}, "2100" + testIDHex + "0174 00 00 00 00 00 00 00 00"},
 }

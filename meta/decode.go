@@ -123,6 +123,8 @@ func (d *decoder) record(k kind, version byte) Record {
 		return RemoteForgetRecord{d.uuid(), d.int32(), d.int32(), d.int64()}
 	case kindBucketFolder:
 		return BucketFolderRecord{d.string(), d.string()}
+	case kindLocalStart:
+		return LocalStartRecord{d.uuid(), d.int32(), d.int32(), d.int64()}
 	case kindFormerList:
 		return FormerListRecord{d.remoteList()}
 	case kindBucketMark:

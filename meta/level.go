@@ -40,6 +40,8 @@ const (
 	CordonLevel int16 = 6
 	// FolderLevel is the level from which a cluster can choose its folder in a bucket.
 	FolderLevel int16 = 7
+	// LocalStartLevel is the level from which the lists of remote segments have local starts.
+	LocalStartLevel int16 = 7
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

@@ -112,6 +112,8 @@ func Describe(r Record) string {
 		return fmt.Sprintf("remote forget %s/%d generation=%d before=%d", r.TopicID, r.Partition, r.Generation, r.Before)
 	case BucketFolderRecord:
 		return fmt.Sprintf("bucket folder %q former mark %q", r.Name, r.FormerMark)
+	case LocalStartRecord:
+		return fmt.Sprintf("local start %s/%d broker=%d start=%d", r.TopicID, r.Partition, r.Broker, r.Start)
 	case FormerListRecord:
 		return "former " + r.List.String()
 	case BucketMarkRecord:

@@ -131,6 +131,7 @@ func (s *remoteState) eachRecord(f func(Record)) {
 	}
 	s.lists.each(func(_ remoteKey, l *RemoteList) bool {
 		f(RemoteListRecord{l})
+		l.eachLocalStart(f)
 		return true
 	})
 }
@@ -165,10 +166,16 @@ func (e *edit) addRemoteSegment(r RemoteSegmentRecord) error {
 	if err == nil {
 		err = l.checkNext(r.Segment, r.Epochs)
 	}
-	if err == nil {
-		e.putList(l.with(r.Segment, r.Epochs, e.BucketFolder()))
+	if err != nil {
+		return err
 	}
-	return err
+	isFirst := l.count == 0
+	l = l.with(r.Segment, r.Epochs, e.BucketFolder())
+	if isFirst && e.Level() >= LocalStartLevel {
+		l = l.withLocalStart(AllReplicas, l.Start)
+	}
+	e.putList(l)
+	return nil
 }
 
 func (e *edit) raiseRemoteStart(r RemoteStartRecord) error {

@@ -14,6 +14,7 @@ func (RemoteForgetRecord) kind() kind  { return kindRemoteForget }
 func (BucketMarkRecord) kind() kind    { return kindBucketMark }
 func (BucketFolderRecord) kind() kind  { return kindBucketFolder }
 func (FormerListRecord) kind() kind    { return kindFormerList }
+func (LocalStartRecord) kind() kind    { return kindLocalStart }
 
 func appendVarints(dst []byte, numbers ...int64) []byte {
 	for _, n := range numbers {

@@ -20,6 +20,7 @@ type RemoteChange struct {
 	Forget *RemoteForgetRecord `json:",omitempty"`
 	Mark   *BucketMarkChange   `json:",omitempty"`
 	Folder *BucketFolderChange `json:",omitempty"`
+	Local  *LocalStartChange   `json:",omitempty"`
 }
 
 // RemoteAddition is the request of a leader that has uploaded a segment.
@@ -58,6 +59,8 @@ func ChangeRemote(im *Image, c *RemoteChange) ([]Record, error) {
 	switch {
 	case c.Add != nil:
 		r, err = c.Add.decide(im)
+	case c.Local != nil:
+		r, err = c.Local.decide(im)
 	case c.Trim != nil:
 		r, err = c.Trim.decide(im)
 	case c.Time != nil && c.Time.At > 0:
@@ -134,6 +137,8 @@ func checkTiering(im *Image, topic string, was, set map[string]string) (rs []Rec
 		return nil, "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn to read only, " +
 			"please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage and delete all remote data, " +
 			"please set `remote.storage.enable=false,remote.log.delete.on.disable=true`."
+	case before && !after:
+		return nil, checkReplicasAreWhole(im, im.TopicByName(topic))
 	case before || !after:
 		return nil, ""
 	case Internal(topic):

@@ -118,7 +118,7 @@ func (e *edit) putFormerList(l *RemoteList) {
 		return
 	}
 	c := *l
-	c.Drops = nil
+	c.Drops, c.local = nil, nil
 	e.remote.former = e.remote.former.put(key, &c)
 }
 

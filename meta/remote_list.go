@@ -24,7 +24,8 @@ type RemoteList struct {
 	Writers []RemoteWriter // the clusters in whose folders the segments lie
 	Drops   []RemoteDrop   // oldest first
 
-	droppedTo int64 // Before of the newest drop of this generation, also if it is forgotten
+	local     *localStarts // nil: unknown
+	droppedTo int64        // Before of the newest drop of this generation, also if it is forgotten
 	// chunks holds the packed segments, so that a change copies one chunk. All chunks except the
 	// first and the last have chunkSegments entries.
 	chunks []string
@@ -173,6 +174,7 @@ func (l *RemoteList) EpochEnd(epoch int32) (found int32, end int64, ok bool) {
 func (l *RemoteList) Until(end int64) *RemoteList {
 	c := *l
 	c.Drops, c.chunks, c.count, c.bytes = nil, nil, 0, 0
+	c.local = nil
 	var packed []byte
 	for i := range l.Find(end) {
 		s := l.At(i)
@@ -261,8 +263,12 @@ func (l *RemoteList) from(start int64) *RemoteList {
 }
 
 // retired returns the list after tiering has ended: all objects of its generation are to be deleted.
+// The log then begins where all replicas have it.
 func (l *RemoteList) retired() *RemoteList {
 	c := *l
+	if start, known := l.LocalStart(AllReplicas); known {
+		c.Start, c.local = start, nil
+	}
 	c.chunks, c.count, c.bytes, c.Epochs, c.Writers, c.droppedTo = nil, 0, 0, nil, nil, 0
 	c.drop(math.MaxInt64, l.bytes)
 	c.Generation, c.droppedTo = l.Generation+1, 0

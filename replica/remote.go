@@ -287,6 +287,7 @@ func (p *Partition) retainTiered(l *meta.RemoteList, now int64) (deleted int, er
 	if !c.Tiered {
 		return log.Retain(now, highWatermark)
 	}
-	below := min(max(l.End(), log.LogStart()), highWatermark)
+	allowed, _ := l.LocalStart(meta.AllReplicas) // at most the end of the list
+	below := min(max(allowed, log.LogStart()), highWatermark)
 	return engine.SegmentsOf(log).Retain(now, below, c.LocalRetentionMs, c.LocalRetentionBytes)
 }

@@ -57,13 +57,14 @@ type Backlog struct {
 	Problem   string        `json:"problem,omitempty"`    // the reason, if it is not the bucket
 }
 
-// Loss is an object that a read has found missing or damaged.
+// Loss is an object that a read has found missing or damaged, or that the store has refused.
 type Loss struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	From      int64  `json:"from"` // the offsets of its segment
 	To        int64  `json:"to"`
 	Object    string `json:"object"`
+	Problem   string `json:"problem,omitempty"` // the error of the store; "": the object is missing or damaged
 }
 
 // Backup is the last backup of the cluster in its own bucket.
@@ -93,6 +94,9 @@ func (b *Bucket) hideTopics(hidden func(topic string) bool) {
 	for i := range b.Losses {
 		if hidden(b.Losses[i].Topic) {
 			b.Losses[i].Topic, b.Losses[i].Object = name, name
+			if b.Losses[i].Problem != "" {
+				b.Losses[i].Problem = name // it may have the name of the object
+			}
 		}
 	}
 }
@@ -193,10 +197,14 @@ func assessObjects(nodes []Bucket) (found []Finding) {
 		if len(b.Losses) == 0 {
 			continue
 		}
-		first := b.Losses[0]
-		found = append(found, Finding{OfObjects, true,
-			fmt.Sprintf("broker %d has found %s of the bucket missing or damaged (%s/%d from offset %d to %d)", b.Node,
-				text.Counted(b.LostObjects, "object"), first.Topic, first.Partition, first.From, first.To-1),
+		first, count := b.Losses[0], text.Counted(b.LostObjects, "object")
+		which := fmt.Sprintf("(%s/%d from offset %d to %d): %s", first.Topic, first.Partition, first.From, first.To-1, first.Object)
+		if first.Problem != "" {
+			found = append(found, Finding{OfObjects, true, fmt.Sprintf("broker %d cannot read %s of the bucket %s (%s)", b.Node, count, which, first.Problem),
+				"its readers wait; make it readable, and remove any rule that archives objects, or delete its records with millrace topic trim"})
+			continue
+		}
+		found = append(found, Finding{OfObjects, true, fmt.Sprintf("broker %d has found %s of the bucket missing or damaged %s", b.Node, count, which),
 			"millrace bucket status --verify lists the objects; restore them and read their records again, or delete these with millrace topic trim"})
 	}
 	return found

@@ -19,8 +19,11 @@ func TestAssessBuckets(t *testing.T) {
 		"true the uploads of 2 partitions stall on broker 2 with a backlog of 1.0 GiB (t/7 for 6 min: a transaction is open)": func(_, b *Bucket) {
 			b.Stalled, b.BacklogBytes, b.Backlogs = 2, 1<<30, []Backlog{{"t", 7, 1, 6 * time.Minute, "a transaction is open"}}
 		},
-		"true broker 1 has found 4 objects of the bucket missing or damaged (t/0 from offset 10 to 19)": func(a, _ *Bucket) {
-			a.LostObjects, a.Losses = 4, []Loss{{"t", 0, 10, 20, "name"}}
+		"true broker 1 has found 4 objects of the bucket missing or damaged (t/0 from offset 10 to 19): name": func(a, _ *Bucket) {
+			a.LostObjects, a.Losses = 4, []Loss{{"t", 0, 10, 20, "name", ""}}
+		},
+		"true broker 1 cannot read 1 object of the bucket (t/0 from offset 10 to 19): name (archived)": func(a, _ *Bucket) {
+			a.LostObjects, a.Losses = 1, []Loss{{"t", 0, 10, 20, "name", "archived"}}
 		},
 		"false the bucket has 91 segments, and uploads stop at 100":                               func(_, b *Bucket) { b.Segments = 91 },
 		"true the bucket has 100 segments, and uploads stop at 100":                               func(_, b *Bucket) { b.Segments = 100 },

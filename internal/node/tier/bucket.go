@@ -20,6 +20,8 @@ const (
 	probeEvery = 10_000
 	// warnEvery is the time in ms between two messages about the same kind of failure.
 	warnEvery = 60_000
+	// forgetAfter is the time in ms for which a failed write or deletion is reported, unless it is repeated.
+	forgetAfter = 2 * 60_000
 )
 
 // kind is a kind of request. A bucket may allow one and refuse another.
@@ -46,6 +48,7 @@ type bucket struct {
 
 	uploaded, downloaded, deleted, requests, errors atomic.Int64
 
+	markFails atomic.Bool // the last read of the mark has failed
 	hasFolder atomic.Bool // no other cluster writes to the folder of this one
 	choosing  atomic.Bool // a request for such a folder is on its way
 
@@ -168,7 +171,6 @@ func (b *bucket) getIndex(l *meta.RemoteList, s meta.RemoteSegment) (*remote.Ind
 // tick checks the bucket after the start, so that a wrong setting is reported before any topic needs
 // it. It repeats that while reads fail. It forgets other failures whose requests have ended.
 func (b *bucket) tick() {
-	const forgetAfter = 2 * 60_000
 	now := b.s.o.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -177,7 +179,7 @@ func (b *bucket) tick() {
 			f.err = nil
 		}
 	}
-	if b.probing || b.probedAt != 0 && (b.failures[reading].err == nil || now-b.probedAt < probeEvery) {
+	if b.probing || b.probedAt != 0 && ((b.failures[reading].err == nil && !b.markFails.Load()) || now-b.probedAt < probeEvery) {
 		return
 	}
 	b.probing = true
@@ -209,6 +211,7 @@ func (b *bucket) checkMark(im *meta.Image) (exists bool, err error) {
 			Remedy:  "give all nodes the same millrace.bucket, and share a directory between them; if only that object was deleted, create it again, empty",
 		}
 	})
+	b.markFails.Store(err != nil)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if exists {

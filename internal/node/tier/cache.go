@@ -21,13 +21,20 @@ const (
 	// leastCharge is the least space that a part takes in the cache. It limits the number of files.
 	leastCharge = 1 << 20
 
+	// wasteFactor is the number of bytes that readers must download for each byte that was downloaded
+	// ahead in vain, before such downloads resume.
+	wasteFactor = 4
+
 	// Times in ms.
-	keptAtLeast = 2000   // a reader has this time for its download before that can be evicted
-	idleAfter   = 30_000 // a part without readers gives way to a download ahead of a reader
-	heldAtMost  = 30_000 // an unsent response keeps its part from a waiting reader for this time
-	retryAfter  = 500    // after a failed request
-	lostFor     = 5000   // readers get the error of a missing or damaged object without a new request
-	roomEvery   = 50     // between two attempts to make room
+	keptAtLeast = 2000    // a reader has this time for an index before that can be evicted
+	firstPause  = 10_000  // a part that was read at most once gives way after a pause of its reader
+	keptAtMost  = 300_000 // a part gives way to a waiting reader, also while another one reads it
+	askEvery    = 1000    // waiting readers show at this interval that they still wait
+	idleAfter   = 30_000  // a part without readers gives way to a download ahead of a reader
+	heldAtMost  = 30_000  // an unsent response keeps its part from a waiting reader for this time
+	retryAfter  = 500     // after a failed request
+	lostFor     = 5000    // readers get the error of a missing or damaged object without a new request
+	roomEvery   = 50      // between two attempts to make room
 	sweepEvery  = 10_000
 )
 
@@ -35,6 +42,9 @@ const (
 // it outlives them. The space of a part is reserved before its download. So a full cache makes a
 // download wait until an older part can be evicted. A client that does not read its response cannot
 // prolong that wait beyond heldAtMost: its part is then emptied, which ends its connection.
+//
+// A part stays until its reader has finished it or has left. So a consumer of more partitions than the
+// cache has parts reads them in turns, and no part is downloaded twice.
 //
 // mu is held only for work in memory. Partition.Downloaded is called after unlock.
 type cache struct {
@@ -53,6 +63,8 @@ type cache struct {
 	pace     pace
 	retrying bool // a job will call startLocked
 	sweptAt  int64
+	wokenAt  int64 // of the readers that wait for room
+	debt     int64 // bytes that readers must download before the next download ahead
 	lastLost struct {
 		text string
 		at   int64
@@ -114,7 +126,8 @@ type entry struct {
 	pin      *vfs.Pin // nil while the file is closed
 	openers  int      // readers that are opening the file
 	served   int      // bytes
-	finished bool     // a reader has reached the end of the part
+	reads    int
+	finished bool // a reader has reached the end of the part
 
 	loadedAt, usedAt, lookedAheadAt int64 // ms
 	link, openLink                  list.Link[entry]
@@ -177,15 +190,15 @@ func (c *cache) startLocked() {
 	now := c.s.o.Now()
 	for _, pl := range [...]*pool{&c.indexes, &c.parts} {
 		for pl.running < pl.maxRunning {
-			queue := &pl.wanted
-			if queue.Empty() {
-				queue = &pl.ahead
+			queue, e := &pl.wanted, pl.nextWanted(now)
+			if e == nil {
+				queue, e = &pl.ahead, pl.ahead.First()
 			}
-			e := queue.First()
 			if e == nil {
 				break
 			}
-			if left := now-e.usedAt >= idleAfter; left || !c.makeRoomLocked(pl, e.size, e.wanted, now) && !e.wanted {
+			skipped := now-e.usedAt >= idleAfter || (!e.wanted && e.part >= 0 && c.debt > 0)
+			if skipped || (!c.makeRoomLocked(pl, e.size, e.wanted, e.usedAt, now) && !e.wanted) {
 				queue.Remove(&e.link)
 				if delete(c.entries, e.key); e.wanted {
 					c.s.o.Go(e.p.Downloaded) // a reader that still waits asks again
@@ -194,12 +207,37 @@ func (c *cache) startLocked() {
 			}
 			if e.part >= 0 && (pl.used > 0 && pl.used+e.size > pl.limit || !c.admitLocked(e, now)) {
 				c.retrySoonLocked()
+				c.wakeWaitersLocked(now)
 				break
+			}
+			if e.part >= 0 {
+				c.debt = max(c.debt-e.size, 0)
 			}
 			queue.Remove(&e.link)
 			e.state, pl.used, pl.running = loading, pl.used+e.size, pl.running+1
 			c.s.o.Go(func() { c.download(e) })
 		}
+	}
+}
+
+// nextWanted returns the first queued entry whose reader has lately asked for it, or else the first one.
+func (pl *pool) nextWanted(now int64) *entry {
+	for e := pl.wanted.First(); e != nil; e = e.link.Next() {
+		if now-e.usedAt <= 2*askEvery {
+			return e
+		}
+	}
+	return pl.wanted.First()
+}
+
+// wakeWaitersLocked lets the parked readers ask again, because only that shows that they still wait.
+func (c *cache) wakeWaitersLocked(now int64) {
+	if now-c.wokenAt < askEvery {
+		return
+	}
+	c.wokenAt = now
+	for e := c.parts.wanted.First(); e != nil; e = e.link.Next() {
+		c.s.o.Go(e.p.Downloaded)
 	}
 }
 
@@ -224,21 +262,46 @@ func (c *cache) retrySoonLocked() {
 	})
 }
 
-// makeRoomLocked evicts entries until size more bytes fit, and reports whether they will. A
-// download that is not wanted yet evicts only parts that their readers have left.
-func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, now int64) bool {
+// makeRoomLocked evicts entries until size more bytes fit, and reports whether they will. A download
+// that is not wanted yet evicts only parts that their readers have left.
+//
+// The pause of a reader counts up to askedAt, when the new entry was last asked for. So a consumer
+// that asks for all its partitions together keeps its parts, however long its pauses are.
+func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now int64) bool {
 	fits := func() bool { return pl.used == pl.freeing || pl.used-pl.freeing+size <= pl.limit }
-	for _, urgent := range [...]bool{false, true} {
-		for e := pl.ready.First(); e != nil && !fits() && (wanted || !urgent); {
+	evict := func(givesWay func(*entry) bool) {
+		for e := pl.ready.First(); e != nil && !fits(); {
 			next := e.link.Next()
-			left := e.finished || now-e.usedAt >= idleAfter
-			stalled := size > 0 && e.openers == 0 && now-e.usedAt >= heldAtMost // each reference is at least that old
-			if urgent && stalled || !e.inUse() && (left || urgent && (!e.wanted || now-e.loadedAt >= keptAtLeast)) {
+			if givesWay(e) {
 				c.evictLocked(e)
 			}
 			e = next
 		}
 	}
+	evict(func(e *entry) bool { return !e.inUse() && (e.finished || askedAt-e.usedAt >= idleAfter) })
+	if !wanted {
+		return fits()
+	}
+	// A finished part is free as soon as its response is sent, which is cheaper than a second download.
+	for e := pl.ready.First(); e != nil && !fits(); e = e.link.Next() {
+		if size > 0 && e.finished && now-e.usedAt < askEvery {
+			return false
+		}
+	}
+	evict(func(e *entry) bool {
+		switch {
+		case e.inUse():
+			return size > 0 && e.openers == 0 && now-e.usedAt >= heldAtMost // each reference is at least that old
+		case !e.wanted && e.reads == 0: // it was downloaded ahead, or for a search that has ended
+			if e.early {
+				c.debt += wasteFactor * e.size
+			}
+			return true
+		case e.part < 0 || size == 0: // the second means that the cache must shrink
+			return now-e.loadedAt >= keptAtLeast
+		}
+		return (e.reads <= 1 && askedAt-e.usedAt >= firstPause) || askedAt-e.loadedAt >= keptAtMost
+	})
 	return fits() || size == 0
 }
 
@@ -284,6 +347,8 @@ func (c *cache) download(e *entry) {
 	}
 	if err == nil {
 		c.s.losses.remove(name)
+	} else if !isLost(err) && err != errCacheFile && !e.deleted() {
+		c.s.noteRefused(e.p, name, int(e.info.Size), err)
 	}
 	pause, forReaders := int64(retryAfter), error(nil)
 	if isLost(err) && !e.deleted() {
@@ -332,6 +397,8 @@ func (c *cache) downloadIndex(e *entry) (size int64, err error) {
 	return int64(1024 + 40*len(x.Parts) + 32*len(x.Aborted) + cap(x.Producers)), nil
 }
 
+var errCacheFile = errors.New("the cache cannot be written")
+
 func (c *cache) downloadPart(e *entry, name string) (*vfs.Pin, error) {
 	c.mu.Lock()
 	buf := c.buffers.take()
@@ -352,8 +419,10 @@ func (c *cache) downloadPart(e *entry, name string) (*vfs.Pin, error) {
 		return nil, err
 	}
 	var pin *vfs.Pin
-	e.path, pin, err = c.files.create(data)
-	return pin, err
+	if e.path, pin, err = c.files.create(data); err != nil {
+		return nil, errCacheFile // files has reported the reason
+	}
+	return pin, nil
 }
 
 // forgetFailure lets the next reader try again.
@@ -372,7 +441,7 @@ func (c *cache) forgetFailure(e *entry) {
 func (c *cache) noteLost(p *replica.Partition, name string, err error) {
 	now := c.s.o.Now()
 	c.lost.Add(1)
-	c.s.losses.add(p, name)
+	c.s.losses.add(name, loss{p: p})
 	c.mu.Lock()
 	logs := c.lastLost.at == 0 || now-c.lastLost.at >= warnEvery
 	if c.lastLost.text = fmt.Sprintf("%s: %v", name, err); logs {
@@ -403,8 +472,8 @@ func (c *cache) tick() {
 		c.sweptAt = max(now, 1)
 		c.sweepLocked(now)
 	}
-	c.makeRoomLocked(&c.parts, 0, true, now)
-	c.makeRoomLocked(&c.indexes, 0, true, now)
+	c.makeRoomLocked(&c.parts, 0, true, now, now)
+	c.makeRoomLocked(&c.indexes, 0, true, now, now)
 	c.startLocked()
 }
 

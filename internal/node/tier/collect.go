@@ -1,8 +1,10 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -10,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 const (
@@ -34,6 +37,14 @@ type collector struct {
 	queue   []deletion
 	running int
 	lastAt  int64 // ms
+	// refusals has the drops whose last attempt the store has refused. The success of other deletions
+	// does not clear them.
+	refusals map[listKey]failure
+}
+
+type listKey struct {
+	topic     wire.UUID
+	partition int32
 }
 
 // deletion stands for the drops of one generation of a list that are due.
@@ -102,12 +113,42 @@ func (c *collector) next() {
 	d := c.queue[0]
 	c.queue = c.queue[1:]
 	c.mu.Unlock()
-	if c.deleteObjects(&d) != nil {
+	err := c.deleteObjects(&d)
+	c.note(listKey{d.list.TopicID, d.list.Partition}, err)
+	if err != nil {
 		c.s.o.Go(c.next)
 		return
 	}
 	forget := meta.RemoteForgetRecord{TopicID: d.list.TopicID, Partition: d.list.Partition, Generation: d.Generation, Before: d.Before}
 	c.commit(&meta.RemoteChange{Forget: &forget})
+}
+
+// note records the result of a deletion. The failures of a whole bucket have their own report.
+func (c *collector) note(key listKey, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err == nil || err == errNewMark || err == errNewFolder || c.s.bucket.markFails.Load() {
+		delete(c.refusals, key)
+		return
+	}
+	if c.refusals == nil {
+		c.refusals = map[listKey]failure{}
+	}
+	now := c.s.o.Now()
+	c.refusals[key] = failure{err: err, since: cmp.Or(c.refusals[key].since, now), at: now}
+}
+
+// oldestRefusal forgets the refusals that this node no longer repeats, and returns the oldest other one.
+func (c *collector) oldestRefusal(now int64) (oldest failure) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.refusals, func(_ listKey, f failure) bool { return now-f.at > forgetAfter })
+	for _, f := range c.refusals {
+		if oldest.err == nil || f.since < oldest.since {
+			oldest = f
+		}
+	}
+	return oldest
 }
 
 var errEnough = errors.New("enough names")

@@ -161,6 +161,7 @@ func (c *cache) noteRead(h held, l *meta.RemoteList, i, bytes int, atEnd bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e.served, e.finished = e.served+bytes, atEnd
+	e.reads++
 	goesOn := atEnd || 2*e.served >= int(e.info.Size) || e.early
 	if !goesOn || e.lookedAheadAt != 0 && now-e.lookedAheadAt < lookAheadEvery && !atEnd {
 		return
@@ -260,9 +261,13 @@ func (c *cache) Timestamp(p *replica.Partition, l *meta.RemoteList, offset int64
 }
 
 func (c *cache) Producers(p *replica.Partition, l *meta.RemoteList, i int) ([]byte, error) {
+	mayBegin := c.s.starts.mayBeginAt(p, l, l.At(i).End) // the caller resets its log next
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e, err := c.useLocked(p, l, l.At(i), nil, theProducers, c.s.o.Now())
+	if !mayBegin {
+		return nil, replica.ErrRemote
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,12 @@ func (r *retention) next() {
 	leaderEpoch, leads := p.Leads()
 	start := int64(-1)
 	_, err := p.Retain(r.s.o.Now())
-	if c := p.Topic.Config(); err == nil && total && leads && c.Tiered {
+	c := p.Topic.Config()
+	var local *meta.RemoteChange
+	if err == nil && leads && c.Tiered {
+		local, err = r.s.starts.raise(p, c)
+	}
+	if err == nil && total && leads && c.Tiered {
 		if start, err = r.expiredTo(p, c); err == nil {
 			err = r.rollOld(p, c)
 		}
@@ -86,12 +91,17 @@ func (r *retention) next() {
 	case err != nil && !errors.As(err, new(wire.Code)) && !p.Log().Failed() && !p.Removed() && !r.s.stopped():
 		r.s.o.Log.Error("retention has failed", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	}
-	if start <= p.LogStart() {
-		r.s.o.Go(r.next)
-		return
+	// Apply queues the partition again, to delete the local records. After a refusal the next check
+	// tries again.
+	proceed := func(error) { r.s.o.Go(r.next) }
+	switch {
+	case start > p.LogStart():
+		r.s.MoveStart(p, leaderEpoch, start, proceed)
+	case local != nil:
+		r.s.o.Commit(local, proceed)
+	default:
+		proceed(nil)
 	}
-	// Apply queues the deletion of the local records. After a refusal the next check tries again.
-	r.s.MoveStart(p, leaderEpoch, start, func(error) { r.s.o.Go(r.next) })
 }
 
 // expiredTo returns the offset below which the total retention keeps no record. The size of the log

@@ -50,8 +50,9 @@ func (s *Service) Status() Status {
 	if err := c.files.failure.Load(); err != nil {
 		st.Failure = "the cache cannot be written: " + (*err).Error()
 	}
+	refusal := s.collector.oldestRefusal(now)
 	b.mu.Lock()
-	for _, f := range b.failures {
+	for _, f := range append(b.failures[:], refusal) {
 		if f.err != nil && now-f.since >= st.FailingMs {
 			st.Failure, st.FailingMs = f.err.Error(), now-f.since
 		}

@@ -4,6 +4,7 @@
 //     the partition in the cluster image. That is the only commit (upload.go).
 //   - Each replica then applies local retention below the end of the list. The leader applies the
 //     total retention: it moves the start of the list through the controller (retention.go).
+//     The controller knows the local starts before they rise (local_start.go).
 //   - Readers get the records from a cache of downloaded parts (cache.go, read.go).
 //   - After a delay, the controller's node deletes the objects that the lists have dropped
 //     (collect.go).
@@ -35,6 +36,7 @@ type Options struct {
 	// Open returns the store. A job calls it at the first request, and again after an error.
 	Open   func(context.Context) (objstore.Store, error)
 	Config *config.Config
+	NodeID int32
 	FS     vfs.FS
 	Dirs   engine.Dirs // the first one that works gets the files of the cache
 	// Commit sends a change to the controller. done runs on any goroutine, after Apply has got the
@@ -67,6 +69,7 @@ type Service struct {
 	cache     *cache
 	checker   checker
 	losses    losses
+	starts    localStarts
 
 	cancel  context.CancelFunc
 	started atomic.Bool
@@ -84,6 +87,7 @@ func New(o Options) *Service {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.bucket = cancel, &bucket{s: s, ctx: ctx}
 	s.uploader.init(s)
+	s.starts = localStarts{s: s, sending: map[*replica.Partition]bool{}}
 	s.retention.s, s.collector.s, s.cache = s, s, newCache(s)
 	return s
 }
@@ -130,12 +134,18 @@ func (s *Service) Apply(old, new *meta.Image) {
 		if old != nil {
 			was = old.RemoteList(l.TopicID, l.Partition)
 		}
-		if t := s.table.TopicByID(l.TopicID); t != nil && (was == nil || was.End() != l.End() || was.Start != l.Start) {
+		if t := s.table.TopicByID(l.TopicID); t != nil && (was == nil || boundsOf(was) != boundsOf(l)) {
 			if p, _ := t.Partition(l.Partition); p != nil {
 				s.retention.add(p, false)
 			}
 		}
 	})
+}
+
+// boundsOf returns the offsets of a list on which the retention of its replicas depends.
+func boundsOf(l *meta.RemoteList) [3]int64 {
+	local, _ := l.LocalStart(meta.AllReplicas)
+	return [3]int64{l.Start, local, l.End()}
 }
 
 // Tick looks for new work. The owner calls it about once a second. It does not block.
@@ -151,14 +161,23 @@ func (s *Service) Tick() {
 			_ = s.bucket.chooseFolder(im) // the next tick tries again
 		}
 		s.bucket.tick()
-		s.uploader.tick(s.ledPartitions())
+		var led []*replica.Partition
+		for _, p := range s.partitions() {
+			s.starts.check(p)
+			if leads(p) {
+				s.endDecided(p)
+				led = append(led, p)
+			}
+		}
+		s.uploader.tick(led)
 		s.collector.tick()
 		s.cache.tick()
+		s.retryRefused()
 	})
 }
 
-// ledPartitions returns the tiered partitions that this broker leads, in a fixed order.
-func (s *Service) ledPartitions() (led []*replica.Partition) {
+// partitions returns the tiered partitions of this broker, in a fixed order.
+func (s *Service) partitions() (all []*replica.Partition) {
 	s.mu.Lock()
 	ids := slices.Collect(maps.Keys(s.topics))
 	s.mu.Unlock()
@@ -166,12 +185,12 @@ func (s *Service) ledPartitions() (led []*replica.Partition) {
 	for _, id := range ids {
 		t := s.table.TopicByID(id)
 		for i := int32(0); t != nil && i < t.Partitions(); i++ {
-			if p, _ := t.Partition(i); p != nil && leads(p) {
-				led = append(led, p)
+			if p, _ := t.Partition(i); p != nil {
+				all = append(all, p)
 			}
 		}
 	}
-	return led
+	return all
 }
 
 func leads(p *replica.Partition) bool {

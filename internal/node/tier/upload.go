@@ -169,13 +169,19 @@ func (u *upload) previousIndex() (*remote.Index, error) {
 		return x, nil
 	}
 	x, err := u.s.bucket.getIndex(u.list, last)
+	name := remote.IndexName(remote.Folder(u.list, last))
+	if err == nil {
+		u.s.losses.remove(name)
+		return x, nil
+	}
 	if !isLost(err) {
-		return x, err
+		u.s.noteRefused(u.p, name, 0, err)
+		return nil, err
 	}
 	if _, err := u.s.bucket.checkMark(u.s.image.Load()); err != nil {
 		return nil, err
 	}
-	u.s.cache.noteLost(u.p, remote.IndexName(remote.Folder(u.list, last)), err)
+	u.s.cache.noteLost(u.p, name, err)
 	return nil, nil
 }
 
@@ -237,12 +243,27 @@ func (u *upload) put(name string, part []byte, failures int) {
 	} else if wait := u.s.uploader.delay(len(part)); wait > 0 {
 		u.s.o.After(wait, func() { u.put(name, part, failures) })
 		return
-	} else if u.s.bucket.put(name, part) != nil {
+	} else if u.write(name, part) != nil {
 		u.s.o.After(backoff(failures+1), func() { u.put(name, part, failures+1) })
 		return
 	}
 	u.s.uploader.returnBuffer(part)
 	u.stepDone()
+}
+
+// write puts an object. The backlog keeps the error, which the puts of other partitions do not clear.
+func (u *upload) write(name string, data []byte) error {
+	err := u.s.bucket.put(name, data)
+	if err != nil {
+		u.setProblem("the bucket fails: " + err.Error())
+	}
+	return err
+}
+
+func (u *upload) setProblem(text string) {
+	u.s.uploader.mu.Lock()
+	defer u.s.uploader.mu.Unlock()
+	u.backlog.problem = text
 }
 
 func (u *upload) stepDone() {
@@ -309,7 +330,7 @@ func (u *upload) writeIndex(index []byte, a *meta.RemoteAddition) {
 	switch {
 	case !u.isCurrent():
 		u.end(outcome{})
-	case u.s.bucket.put(remote.IndexName(u.folder), index) != nil:
+	case u.write(remote.IndexName(u.folder), index) != nil:
 		u.repeat(func() { u.writeIndex(index, a) })
 	default:
 		u.confirmBucket(a)
@@ -347,9 +368,7 @@ func (u *upload) committed(a *meta.RemoteAddition, err error) {
 	case errors.Is(err, wire.FencedLeaderEpoch), errors.Is(err, wire.UnknownTopicOrPartition), errors.Is(err, wire.InvalidUpdateVersion):
 		u.end(outcome{})
 	default: // the objects stay valid, so only the request is repeated
-		u.s.uploader.mu.Lock()
-		u.backlog.problem = "the controller does not accept the segment: " + err.Error()
-		u.s.uploader.mu.Unlock()
+		u.setProblem("the controller does not accept the segment: " + err.Error())
 		u.repeat(func() { u.commit(a) })
 	}
 }

@@ -168,7 +168,7 @@ func (s *shape) image() (*meta.Image, error) {
 		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.ControllerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
 		case meta.ForwardedRecord: // no process of the restored cluster repeats these requests
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
-		case meta.BucketFolderRecord, meta.FormerListRecord:
+		case meta.BucketFolderRecord, meta.FormerListRecord, meta.LocalStartRecord:
 		case meta.FeatureLevelRecord:
 			// Nodes with both roles replicate over their controller listeners.
 			if (!s.alone || r.Name != meta.ReplicationFeature) && (len(s.controllers) > 0 || r.Name != meta.SeparateFeature) {

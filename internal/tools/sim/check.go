@@ -314,7 +314,7 @@ func (c *checker) advance(n *node) {
 // were deleted, the state of their producers may be gone, too.
 func (c *checker) once(fresh []place) {
 	for _, b := range fresh {
-		if b.producer < 0 || c.w.policy.deletes || c.w.tiering != nil && c.w.tiering.producersLost {
+		if b.producer < 0 || c.w.policy.deletes {
 			continue
 		}
 		if next := c.sequences[b.producer]; b.sequence != next {

@@ -194,7 +194,7 @@ func (c *controller) register(n *node) {
 		r.Level = meta.NewestLevel
 		c.w.quorum.admit(n)
 	} else if c.w.tiering != nil {
-		r.Level = meta.BucketLevel
+		r.Level = meta.NewestLevel
 	}
 	rs, err := meta.BrokerRegistration(c.newest(), c.sessions, &r, c.w.now, &c.rules)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
@@ -87,13 +88,10 @@ type tiering struct {
 	changes   []*remoteChange
 	readers   []*historyReader
 	segments  map[uint64][]place // the batches of each segment that was in a list, by its name
-	// expendable is the offset below which records may be missing: they were deleted, or were in
-	// the bucket when tiering was turned off. Only the topic without transactions loses records.
-	expendable int64
-	// producersLost is set when a broker may have lost producers: it has deleted segments from a
-	// full disk, which has no room for the file of the producers.
-	producersLost bool
-	latestClocks  int64 // the largest node.clockSteps so far
+	// expendable is the offset below which records may be missing: they were deleted, or local
+	// retention had released them when tiering was turned off. Only the topic without transactions loses records.
+	expendable   int64
+	latestClocks int64 // the largest node.clockSteps so far
 }
 
 // remoteChange is a request to the controller, on its way there or back.
@@ -132,8 +130,12 @@ func newTiering(w *world) *tiering {
 
 // found raises the level of the cluster. Most clusters begin with tiering.
 func (t *tiering) found() {
-	if c := &t.w.controller; c.newest().Level() < meta.BucketLevel {
-		c.commit("the level of the bucket", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.BucketLevel})
+	level := meta.LocalStartLevel
+	if t.w.o.Seed%3 == 0 {
+		level = meta.BucketLevel
+	}
+	if c := &t.w.controller; c.newest().Level() < level {
+		c.commit("the level of the bucket", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: level})
 	}
 	if t.w.r.IntN(4) > 0 {
 		t.turn(true)
@@ -151,8 +153,7 @@ func (t *tiering) list(partition int32) *meta.RemoteList {
 func (t *tiering) turn(on bool) {
 	c, totalBytes, totalMs := &t.w.controller, t.totalBytes, t.totalMs
 	if !on {
-		totalBytes, totalMs, t.expendable = -1, -1, max(t.expendable, t.list(0).End())
-		t.w.sum.Bucket.Disabled++
+		totalBytes, totalMs = -1, -1
 	}
 	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: t.topic}, Changes: []meta.ConfigChange{
 		{Name: "remote.storage.enable", Value: strconv.FormatBool(on)}, {Name: "remote.log.delete.on.disable", Value: "true"},
@@ -160,8 +161,18 @@ func (t *tiering) turn(on bool) {
 		{Name: "retention.bytes", Value: fmt.Sprint(totalBytes)}, {Name: "retention.ms", Value: fmt.Sprint(totalMs)},
 	}}
 	rs, results := meta.AlterConfigs(c.newest(), []meta.ResourceChange{change}, 1, &c.rules)
+	if !on && strings.Contains(fmt.Sprint(results[0]), "lacks the offsets") {
+		t.w.tell("tiering stays on: %+v", results[0])
+		return
+	}
 	if results[0].Code != wire.None {
 		t.w.fail("controller: change of the tiering: %+v", results[0])
+	}
+	if !on {
+		// Without local starts, any record in the bucket may be missing on some disk.
+		local, _ := t.list(0).LocalStart(meta.AllReplicas)
+		t.expendable = max(t.expendable, local)
+		t.w.sum.Bucket.Disabled++
 	}
 	c.commit(fmt.Sprint("tiering is on: ", on), rs...)
 }
@@ -175,15 +186,14 @@ type tierNode struct {
 	// metDeleted is set when the broker has asked for an object that was deleted after its drop.
 	// Its image is then older than the delay of the deletion.
 	metDeleted bool
-	starts     [dataPartitions]int64 // the local starts after the last event
-	resets     bool                  // the broker has got the producers for a reset in this event
+	resets     bool // the broker has got the producers for a reset in this event
 }
 
 func newTierNode(n *node, c *config.Config, log *slog.Logger) *tierNode {
 	w, x := n.w, &tierNode{n: n}
 	x.service = tier.New(tier.Options{
 		Open:   func(context.Context) (objstore.Store, error) { return bucketClient{&w.tiering.bucket, x}, nil },
-		Config: c, FS: n.disk, Dirs: engine.Dirs{n.dir}, Log: log, Wall: n.wall, Rand: w.r.Uint64, PartBytes: 700,
+		Config: c, NodeID: n.id, FS: n.disk, Dirs: engine.Dirs{n.dir}, Log: log, Wall: n.wall, Rand: w.r.Uint64, PartBytes: 700,
 		Commit: func(change *meta.RemoteChange, done func(error)) {
 			w.tiering.checkExpiry(n, change.Trim)
 			w.tiering.changes = append(w.tiering.changes, &remoteChange{from: x, change: change, done: done})

@@ -141,15 +141,14 @@ func (t *tiering) checkStarts() {
 			if start > max(t.list(i).End(), t.expendable) {
 				t.w.fail("retention: partition %d of broker %d begins at %d, and the list ends at %d", i, n.id, start, t.list(i).End())
 			}
-			t.producersLost = t.producersLost || n.full && start > n.tier.starts[i]
-			n.tier.starts[i], n.tier.resets = start, false
+			n.tier.resets = false
 		}
 	}
 }
 
 // keepsProducers reports whether all replicas must know all producers.
 func (t *tiering) keepsProducers() bool {
-	return t.expendable == 0 && !t.w.check.unclean && !t.producersLost
+	return t.expendable == 0 && !t.w.check.unclean
 }
 
 // checkProducers checks that a replica of the topic without transactions knows the last batch of

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/wire"
+)
+
+// The cache has room for 16 parts, because each counts as 1 MiB.
+func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
+	t.Parallel()
+	const partitions, parts, batchesEach = 40, 2, 4
+	for name, c := range map[string]struct {
+		pause time.Duration // after each batch of all partitions that have records
+		// apart means that the consumer goes on to ask for the other partitions during its pause.
+		apart bool
+	}{"together": {20 * time.Second, false}, "apart": {5 * time.Second, true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startOnDirectory(t, Options{partBytes: batchesEach * wideBatch}, "millrace.bucket.cache.bytes=16777216", "remote.fetch.max.wait.ms=20")
+			b.create("t", partitions, onlyInBucket...)
+			for i := range int32(partitions) {
+				fill(b.c, "t", i, wideValues(0, parts*batchesEach)...)
+			}
+			b.offload("t")
+			stored := b.broker.tier.Status().UploadedBytes
+			var positions [partitions]int64
+			// fetch returns the partitions that have got a batch.
+			fetch := func(except map[int32]bool) (served map[int32]bool, asked int) {
+				r := fetchRequest(12, "t", wire.UUID{}, 0, 0)
+				r.Topics[0].Partitions, served = nil, map[int32]bool{}
+				for i, at := range positions {
+					if p := fetchPartition(int32(i), at); at < parts*batchesEach && !except[int32(i)] {
+						p.PartitionMaxBytes = wideBatch
+						r.Topics[0].Partitions = append(r.Topics[0].Partitions, p)
+					}
+				}
+				for _, topic := range b.c.fetched(b.c.send(r)).Topics {
+					for _, p := range topic.Partitions {
+						if len(p.RecordBatches) > 0 {
+							positions[p.Partition]++
+							served[p.Partition] = true
+						}
+					}
+				}
+				return served, len(r.Topics[0].Partitions)
+			}
+			wait.For(t, "all records", func() bool {
+				served, asked := fetch(nil)
+				if len(served) > 0 {
+					b.skip.Add(c.pause.Milliseconds())
+					b.broker.tier.Tick()
+				}
+				if c.apart {
+					fetch(served)
+				}
+				return asked == 0
+			})
+			if got := b.broker.tier.Status().DownloadedBytes; 2*got > 3*stored {
+				t.Errorf("%d bytes were downloaded for %d", got, stored)
+			}
+		})
+	}
+}
+
+func TestPartsThatTheirReadersHaveLeftGiveWayToAParkedFetch(t *testing.T) {
+	t.Parallel()
+	b := startOnDirectory(t, Options{partBytes: 3 * wideBatch}, "millrace.bucket.cache.bytes=16777216")
+	b.offloaded("t", 1, 3*17)
+	for part := range int64(16) {
+		b.c.fetchSome(oneBatch("t", 0, 3*part))
+	}
+	correlation := b.c.send(patient(oneBatch("t", 0, 3*16)))
+	b.untilParked(1)
+	b.skip.Add(11_000)
+	wantValues(t, onlyPartition(t, b.c.fetched(correlation)), wideValue(3*16))
+}
