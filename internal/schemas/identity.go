@@ -3,8 +3,11 @@ package schemas
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/internal/schemas/format"
 )
 
 // schemaBody is a schema in a request or in a record.
@@ -35,6 +38,7 @@ func (d *decision) proposed() (*schemaBody, *Schema, error) {
 		return nil, nil, err
 	}
 	s := b.content()
+	s.proposed = true
 	switch {
 	case strings.TrimSpace(s.Text) == "":
 		return nil, nil, Errorf(InvalidSchema, `Empty schema: the body needs the field schema, such as {"schema":"{\"type\":\"string\"}"}.`)
@@ -88,13 +92,45 @@ func (d *decision) keyOf(s *Schema, normalize bool) (digest, error) {
 
 var errNoEqual = &Error{SchemaNotFound, "Schema not found"}
 
+// isNotFound reports whether findEqual has found no version for a valid schema.
+func isNotFound(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Code == SchemaNotFound
+}
+
+// fitOf compares the positions of the messages of two schemas with the same key.
+func (d *decision) fitOf(s, stored *Schema) (format.Fit, error) {
+	if s.Type != protobuf {
+		return format.SamePositions, nil
+	}
+	p, err := d.parse(s)
+	if err != nil {
+		return 0, err
+	}
+	own, ok := p.Schema.(format.Positioned)
+	if !ok || !own.HasDisputedPositions() {
+		return format.SamePositions, nil
+	}
+	other, err := d.parse(stored)
+	if err != nil {
+		return 0, err
+	}
+	return own.Fit(other.Schema), nil
+}
+
+func errOtherPositions(v Version) error {
+	return Errorf(SchemaNotFound, "Schema not found: version %d has the same messages, but this client gives the nested ones beside a map other positions. "+
+		"Readers would take its records for other messages. Let the client register its schema once, or declare nested messages before maps.", v.Number)
+}
+
 // maxBorrowed limits the lists of references with which a schema without references is parsed.
 const maxBorrowed = 16
 
-// findEqual returns the highest of the versions that has the schema s, or errNoEqual. A schema
-// without references or without metadata also equals one that has them. An invalid schema is an
-// error, unless a version has the same text.
-func (d *decision) findEqual(s *Schema, versions []Version) (Version, error) {
+// findEqual returns the highest of the versions that has the schema s, or an error for
+// isNotFound. A schema without references or without metadata also equals one that has them. An
+// invalid schema is an error, unless a version has the same text. Among versions that differ in the
+// positions of their messages the best one wins, if it fits at least as well as least.
+func (d *decision) findEqual(s *Schema, versions []Version, least format.Fit) (Version, error) {
 	var candidates []Version
 	for _, v := range slices.Backward(versions) {
 		if v.Type == s.Type && (s.Metadata == nil || s.Metadata.equal(v.Metadata)) && (len(s.References) == 0 || sameReferences(s.References, v.References)) {
@@ -107,13 +143,15 @@ func (d *decision) findEqual(s *Schema, versions []Version) (Version, error) {
 	normalize := d.normalizes()
 	// forms has the schema with each list of references that was tried, and its key.
 	type form struct {
-		references []Reference
-		key        digest
-		err        error
+		*Schema
+		key digest
+		err error
 	}
-	own := form{references: s.References}
+	own := form{Schema: s}
 	own.key, own.err = d.keyOf(s, normalize)
 	forms := []form{own}
+	var best Version
+	var bestFit format.Fit
 	for _, v := range candidates {
 		if v.Text == s.Text {
 			return v, nil
@@ -121,18 +159,30 @@ func (d *decision) findEqual(s *Schema, versions []Version) (Version, error) {
 		if err := d.Expired(); err != nil {
 			return Version{}, err
 		}
-		i := slices.IndexFunc(forms, func(f form) bool { return sameReferences(f.references, v.References) })
+		i := slices.IndexFunc(forms, func(f form) bool { return sameReferences(f.References, v.References) })
 		if i < 0 && len(forms) <= maxBorrowed {
-			f := form{references: v.References}
-			f.key, f.err = d.keyOf(&Schema{Type: s.Type, Text: s.Text, References: v.References}, normalize)
+			f := form{Schema: &Schema{Type: s.Type, Text: s.Text, References: v.References, proposed: s.proposed}}
+			f.key, f.err = d.keyOf(f.Schema, normalize)
 			i, forms = len(forms), append(forms, f)
 		}
 		if i < 0 || forms[i].err != nil {
 			continue
 		}
-		if key, err := d.keyOf(v.Schema, normalize); err == nil && key == forms[i].key {
-			return v, nil
+		if key, err := d.keyOf(v.Schema, normalize); err != nil || key != forms[i].key {
+			continue
 		}
+		fit, err := d.fitOf(forms[i].Schema, v.Schema)
+		if err != nil || fit == format.SamePositions {
+			return v, err
+		}
+		if best.Schema == nil || fit > bestFit {
+			best, bestFit = v, fit
+		}
+	}
+	if best.Schema != nil && bestFit >= least {
+		return best, nil
+	} else if best.Schema != nil {
+		return Version{}, errOtherPositions(best)
 	}
 	if !slices.ContainsFunc(forms, func(f form) bool { return f.err == nil }) {
 		return Version{}, own.err

@@ -20,7 +20,7 @@ type Parser struct {
 	maxBytes int
 
 	mu     sync.Mutex
-	cached map[digest]*parsed // by type, text and imports
+	cached map[digest]*parsed // by type, origin, text and imports
 	recent list.List[parsed]  // the least recently used comes first
 	bytes  int
 }
@@ -47,7 +47,7 @@ func NewParser(types func(name string) (format.Type, bool), maxBytes int) *Parse
 }
 
 // parse parses a schema without the strict checks. It calls before unless the schema is cached.
-func (p *Parser) parse(t format.Type, text string, imports []format.Import, before func() error) (*parsed, error) {
+func (p *Parser) parse(t format.Type, text string, origin format.Origin, imports []format.Import, before func() error) (*parsed, error) {
 	hash, size := sha256.New(), 0
 	add := func(s string) {
 		hash.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
@@ -55,6 +55,7 @@ func (p *Parser) parse(t format.Type, text string, imports []format.Import, befo
 		size += len(s)
 	}
 	add(t.Name())
+	hash.Write([]byte{byte(origin)})
 	add(text)
 	for _, i := range imports {
 		add(i.Name)
@@ -67,7 +68,7 @@ func (p *Parser) parse(t format.Type, text string, imports []format.Import, befo
 	if err := before(); err != nil {
 		return nil, err
 	}
-	schema, err := t.Parse(text, imports, format.ParseOptions{})
+	schema, err := t.Parse(text, imports, format.ParseOptions{Origin: origin})
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,9 @@
 package schemas
 
 import (
-	"errors"
 	"slices"
+
+	"github.com/millrace/millrace/internal/schemas/format"
 )
 
 // shows reports whether the parameters deleted and deletedOnly select a version or a subject.
@@ -25,7 +26,7 @@ func page[T any](q *Request, all []T) []T {
 // textOf returns the text of a schema in the format of the request. A schema that cannot be parsed
 // keeps its text.
 func (d *decision) textOf(s *Schema) string {
-	if d.Serialized && s.Type == "PROTOBUF" {
+	if d.Serialized && s.Type == protobuf {
 		if p, err := d.parse(s); err == nil {
 			if text, ok := p.Serialized(); ok {
 				return text
@@ -227,9 +228,15 @@ func (d *decision) lookUp() ([]byte, error) {
 	}
 	// A live version is preferred to a soft-deleted one.
 	all := d.state.versions(d.Subject)
-	v, err := d.findEqual(s, liveOf(all))
-	if errors.Is(err, errNoEqual) && d.Deleted {
-		v, err = d.findEqual(s, all)
+	// A look-up cannot add a version with other positions, so it accepts those that seldom matter.
+	// The serializer for JavaScript reads with the positions that it writes.
+	least := format.OtherPositionsOfFieldTypes
+	if d.Origin == format.FromJavaScript {
+		least = format.OtherPositions
+	}
+	v, err := d.findEqual(s, liveOf(all), least)
+	if isNotFound(err) && d.Deleted {
+		v, err = d.findEqual(s, all, least)
 	}
 	if err != nil {
 		return nil, err

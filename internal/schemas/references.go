@@ -81,6 +81,19 @@ func (d *decision) typeOf(s *Schema) (format.Type, error) {
 	return t, nil
 }
 
+// originOf returns the origin of the text of a schema. Only Protobuf depends on it.
+func (d *decision) originOf(s *Schema) format.Origin {
+	switch {
+	case s.Type != protobuf:
+		return format.FromAnyClient
+	case !s.proposed:
+		return format.FromRegistry
+	case d.Origin == format.FromJava && d.Normalize: // a setting of the registry does not change the client
+		return format.FromJavaNormalizing
+	}
+	return d.Origin
+}
+
 // parse parses a schema with its imports, without the strict checks.
 func (d *decision) parse(s *Schema) (*parsed, error) {
 	t, err := d.typeOf(s)
@@ -91,7 +104,7 @@ func (d *decision) parse(s *Schema) (*parsed, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := d.Parser.parse(t, s.Text, imports, func() error { return d.begin(LookUpWork, sizeOf(s, imports)) })
+	p, err := d.Parser.parse(t, s.Text, d.originOf(s), imports, func() error { return d.begin(LookUpWork, sizeOf(s, imports)) })
 	if err != nil {
 		return nil, errInvalid(s, err)
 	}
@@ -116,7 +129,7 @@ func (d *decision) parseNew(s *Schema) (format.Schema, error) {
 	if err := d.begin(CheckWork, sizeOf(s, imports)); err != nil {
 		return nil, err
 	}
-	p, err := t.Parse(s.Text, imports, format.ParseOptions{Strict: true})
+	p, err := t.Parse(s.Text, imports, format.ParseOptions{Strict: true, Origin: d.originOf(s)})
 	if err != nil {
 		return nil, errInvalid(s, err)
 	}

@@ -1,11 +1,11 @@
 package schemas
 
 import (
-	"errors"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/schemas/format"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -32,13 +32,14 @@ func (d *decision) register() ([]byte, error) {
 	var v Version
 	if hasID && mode == importMode {
 		s.ID = *b.ID
+		s.proposed = false // an import keeps its text
 		v, err = d.importVersion(s, b.Version, all)
 	} else {
 		wanted := slices.DeleteFunc(liveOf(all), func(v Version) bool { return hasID && v.ID != *b.ID || b.Version > 0 && v.Number != b.Version })
 		if err = errNoEqual; len(wanted) > 0 { // a first version is parsed only once
-			v, err = d.findEqual(s, wanted)
+			v, err = d.findEqual(s, wanted, format.UnknownPositions)
 		}
-		if errors.Is(err, errNoEqual) {
+		if isNotFound(err) {
 			if err = d.checkRegisterMode(mode, hasID); err == nil {
 				v, err = d.newVersion(s, b.Version, all)
 			}
@@ -122,12 +123,13 @@ func (d *decision) newVersion(proposed *Schema, wanted int32, all []Version) (v 
 
 // withID returns a stored schema that equals s, or else s with the next id.
 func (d *decision) withID(s *Schema, all []Version) (*Schema, error) {
-	// A soft-deleted version keeps its id, also if another registry has spelled its text.
+	// A soft-deleted version keeps its id, also if another registry has spelled its text. A text
+	// with ambiguous positions does not, so that users can replace it.
 	deleted := slices.DeleteFunc(slices.Clone(all), func(v Version) bool {
 		return !v.Deleted || v.ruleSet != "" || !sameReferences(v.References, s.References) || !v.Metadata.equal(s.Metadata)
 	})
 	if len(deleted) > 0 {
-		if old, err := d.findEqual(s, deleted); err == nil {
+		if old, err := d.findEqual(s, deleted, format.SamePositions); err == nil {
 			return old.Schema, nil
 		} else if expired := d.Expired(); expired != nil {
 			return nil, expired
@@ -165,7 +167,7 @@ func (d *decision) importVersion(s *Schema, number int32, all []Version) (v Vers
 			return v, err
 		}
 		s.GUID = s.contentGUID()
-	} else if _, err := d.findEqual(s, []Version{{Schema: stored}}); errors.Is(err, errNoEqual) {
+	} else if _, err := d.findEqual(s, []Version{{Schema: stored}}, format.UnknownPositions); isNotFound(err) {
 		return v, Errorf(NotPermitted, "The id %d belongs to another schema.", s.ID)
 	} else if err != nil {
 		return v, err

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/millrace/millrace/internal/schemas/format"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 )
@@ -55,6 +56,8 @@ type Request struct {
 	Deleted, DeletedOnly, LatestOnly, Permanent            bool `json:",omitempty"`
 	Normalize, Verbose, Force, DefaultToGlobal, FetchMaxID bool `json:",omitempty"`
 
+	// Origin tells the kind of the client.
+	Origin format.Origin `json:",omitempty"`
 	// Quick makes Decide return ErrNotQuick instead of doing long work.
 	Quick bool `json:",omitempty"`
 	// DefaultLevel is the level of compatibility of a registry without a global setting.

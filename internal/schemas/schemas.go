@@ -37,8 +37,11 @@ const (
 	maxReasons     = 100       // why a schema is incompatible
 )
 
-// avro is the type of a schema that names none.
-const avro = "AVRO"
+// Types of schemas.
+const (
+	avro     = "AVRO" // of a schema that names none
+	protobuf = "PROTOBUF"
+)
 
 // A Schema is the content of a version. It is immutable, and versions with one id share it.
 type Schema struct {
@@ -50,6 +53,8 @@ type Schema struct {
 	Metadata   *Metadata // nil if there is none
 	// ruleSet is JSON. Only records of another registry have it.
 	ruleSet string
+	// proposed marks the schema of a request, whose text may be stored in another form.
+	proposed bool
 	// keys has the digests of format.Schema.Key, without and with normalisation. They are computed at
 	// their first use, so that a look-up need not parse the versions of its subject again.
 	keys [2]atomic.Pointer[digest]

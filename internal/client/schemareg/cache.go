@@ -113,7 +113,7 @@ func (c *Client) load(ctx context.Context, id ID) entry {
 	if !ok {
 		return entry{err: client.NewError(client.Other, CodeInvalidSchema, "%s has the unknown type %s", id, v.Type)}
 	}
-	parsed, err := kind.Parse(v.Text, r.imports, format.ParseOptions{})
+	parsed, err := kind.Parse(v.Text, r.imports, format.ParseOptions{Origin: format.FromRegistry})
 	if err != nil {
 		return entry{err: client.NewError(client.Other, CodeInvalidSchema, "%s cannot be parsed: %.1000s", id, err)}
 	}

@@ -22,13 +22,16 @@ type Import struct {
 type ParseOptions struct {
 	// Strict adds the checks that only new schemas must pass, such as those of names and defaults.
 	Strict bool
+	// Origin decides the positions of the messages of Protobuf.
+	Origin Origin
 }
 
 // A Schema is a parsed schema. It is immutable and safe for concurrent use.
 type Schema interface {
 	// Text returns the text that the registry stores for a new version.
 	Text(normalize bool) string
-	// Key returns the identity of the schema, without its references. Equal keys mean equal schemas.
+	// Key returns the identity of the schema, without its references. Equal keys mean equal schemas,
+	// apart from the positions of a schema that is Positioned.
 	Key(normalize bool) string
 	// Serialized returns the answer to format=serialized. It reports false for a type without one.
 	Serialized() (string, bool)

@@ -60,15 +60,23 @@ func checkTokens(text string) error {
 		case c == '.':
 			dots++
 		}
-		if depth > maxNesting || dots > 2*maxNesting || length > maxNameLength {
+		tooLong := length > maxNameLength && !isInPlaceholder(text[i+1-length:], length)
+		if depth > maxNesting || dots > 2*maxNesting || tooLong {
 			line := 1 + strings.Count(text[:i], "\n")
-			if length > maxNameLength {
+			if tooLong {
 				return fmt.Errorf("line %d: a name has more than %d characters, which is the limit", line, maxNameLength)
 			}
 			return fmt.Errorf("line %d: brackets or names are nested more than %d levels deep, which is the limit", line, maxNesting)
 		}
 	}
 	return nil
+}
+
+// isInPlaceholder reports whether the first characters of a text belong to the name of a placeholder,
+// which is longer than the name of its field.
+func isInPlaceholder(text string, characters int) bool {
+	const longest = maxNameLength + 32
+	return characters <= longest && strings.Contains(text[:min(len(text), longest)], placeholderSuffix)
 }
 
 // endOf returns the position of the last byte of the next mark, or the end of the text.

@@ -94,11 +94,11 @@ func (l *loader) find(path string) (linker.File, error) {
 			return nil, fmt.Errorf("the import %s is unknown; register that file, and add a reference with this name", format.Quote(path))
 		}
 	}
-	file, err := l.compile(path, text)
+	c, err := l.compile(source{path: path, text: text})
 	if _, named := err.(referenceError); err != nil && !named {
 		err = referenceError{fmt.Errorf("in the reference %s: %w", format.Quote(path), err)}
 	}
-	return file, err
+	return c.file, err
 }
 
 // dependencies loads the imports of a file, and checks that linking it is within the limits.
@@ -124,113 +124,141 @@ func (l *loader) typesWith(file protoreflect.FileDescriptor) (*dynamicpb.Types, 
 	return dynamicpb.NewTypes(files), libraryError(files.RegisterFile(file))
 }
 
-func (l *loader) compile(path, text string) (linker.Result, error) {
-	text = format.Clean(text)
-	compact := strings.TrimSpace(text)
+// A source is the text of a file, or base64 of its descriptor.
+type source struct {
+	path, text  string
+	origin      format.Origin
+	extraImport string // or ""
+}
+
+// compiled is a linked file, with the messages at the positions that its sender gives them.
+type compiled struct {
+	file               linker.Result
+	ambiguous          bool // see arrange
+	hasExplicitEntries bool
+}
+
+func (l *loader) compile(s source) (compiled, error) {
+	s.text = format.Clean(s.text)
+	compact := strings.TrimSpace(s.text)
 	if compact == "" {
-		return nil, errors.New("the schema is empty")
+		return compiled{}, errors.New("the schema is empty")
 	}
 	// Each declaration in a file has a character that base64 lacks.
 	if raw, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(compact, "=")); err == nil && !strings.HasPrefix(compact, "//") {
 		file := new(descriptorpb.FileDescriptorProto)
 		if err := (proto.UnmarshalOptions{RecursionLimit: maxNesting}).Unmarshal(raw, file); err != nil || len(file.ProtoReflect().GetUnknown()) == len(raw) {
-			return nil, errors.New("the text is neither a .proto file nor base64 of a FileDescriptorProto")
+			return compiled{}, errors.New("the text is neither a .proto file nor base64 of a FileDescriptorProto")
 		}
-		return l.compileDescriptor(path, file)
+		arrange(file, s.origin, asDescriptor)
+		return l.compileDescriptor(s.path, file)
 	}
-	file, err := l.compileText(path, text, "")
-	if _, inReference := err.(referenceError); err != nil && !inReference && strings.Contains(text, "(confluent.") {
+	c, err := l.compileText(s)
+	if _, inReference := err.(referenceError); err != nil && !inReference && strings.Contains(s.text, "(confluent.") {
 		// Confluent's registry knows its own options without an import.
-		if withImport, err := l.compileText(path, text, "confluent/meta.proto"); err == nil {
-			return withImport, nil
-		}
+		s.extraImport = "confluent/meta.proto"
+		return l.compileText(s)
 	}
-	return file, err
+	return c, err
 }
 
 // compileDescriptor goes through the text, so that a descriptor passes the checks of a file.
-func (l *loader) compileDescriptor(path string, file *descriptorpb.FileDescriptorProto) (linker.Result, error) {
+func (l *loader) compileDescriptor(path string, file *descriptorpb.FileDescriptorProto) (compiled, error) {
 	file.Name, file.SourceCodeInfo = &path, nil
 	if _, err := l.dependencies(file); err != nil {
-		return nil, err
+		return compiled{}, err
 	}
 	linked, err := protodesc.NewFile(file, &l.registry)
 	if err != nil {
-		return nil, libraryError(err)
+		return compiled{}, libraryError(err)
 	}
 	types, err := l.typesWith(linked)
 	if err != nil {
-		return nil, err
+		return compiled{}, err
 	}
 	p := printer{types: types, rootsOptions: true}
 	text, err := p.print(linked, file.GetEdition())
 	if err != nil {
-		return nil, err
+		return compiled{}, err
 	}
-	result, _, err := l.link(path, text, "")
-	return result, err
+	return l.link(source{path: path, text: text})
 }
 
-func (l *loader) compileText(path, text, extraImport string) (linker.Result, error) {
-	file, hasExplicitEntries, err := l.link(path, text, extraImport)
-	if err != nil || !hasExplicitEntries {
-		return file, err
+func (l *loader) compileText(s source) (compiled, error) {
+	c, err := l.link(s)
+	if err != nil || !c.hasExplicitEntries {
+		return c, err
 	}
-	return l.compileDescriptor(path, proto.CloneOf(file.FileDescriptorProto()))
+	return l.compileDescriptor(s.path, proto.CloneOf(c.file.FileDescriptorProto()))
 }
 
-// link compiles the text of a file. Unlike protoc it accepts a map that is written as a message with
-// the option map_entry, as Java's serializer sends it. It reports whether there is one.
-func (l *loader) link(path, text, extraImport string) (_ linker.Result, hasExplicitEntries bool, _ error) {
-	if err := checkTokens(text); err != nil {
-		return nil, false, err
-	}
-	handler := reporter.NewHandler(nil)
-	tree, err := parser.Parse(path, strings.NewReader(text), handler)
-	if err != nil {
-		return nil, false, libraryError(err)
-	}
-	parsed, err := parser.ResultFromAST(tree, true, reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
-		if strings.Contains(err.Error(), "map_entry option should not be set explicitly") {
-			hasExplicitEntries = true
+// tolerating returns a handler that ignores the errors for which tolerate reports true.
+func tolerating(tolerate func(message string) bool) *reporter.Handler {
+	return reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
+		if tolerate(err.Error()) {
 			return nil
 		}
 		return err
-	}, nil)))
-	if err != nil && !(hasExplicitEntries && errors.Is(err, reporter.ErrInvalidSource)) {
-		return nil, false, libraryError(err)
+	}, nil))
+}
+
+// link compiles the text of a file. Unlike protoc it accepts a map that is written as a message with
+// the option map_entry, as Java's serializer sends it.
+func (l *loader) link(s source) (c compiled, _ error) {
+	if err := checkTokens(s.text); err != nil {
+		return c, err
+	}
+	handler := reporter.NewHandler(nil)
+	tree, err := parser.Parse(s.path, strings.NewReader(s.text), handler)
+	if err != nil {
+		return c, libraryError(err)
+	}
+	written := asText
+	parsed, err := parser.ResultFromAST(tree, true, tolerating(func(message string) bool {
+		isEntry := strings.Contains(message, "map_entry option should not be set explicitly")
+		if isEntry {
+			written = asExplicitText
+		}
+		return isEntry
+	}))
+	c.hasExplicitEntries = written == asExplicitText
+	if err != nil && !(c.hasExplicitEntries && errors.Is(err, reporter.ErrInvalidSource)) {
+		return c, libraryError(err)
 	}
 	file := parsed.FileDescriptorProto()
-	if extraImport != "" && !slices.Contains(file.Dependency, extraImport) {
-		file.Dependency = append(file.Dependency, extraImport)
+	c.ambiguous = arrange(file, s.origin, written)
+	if s.extraImport != "" && !slices.Contains(file.Dependency, s.extraImport) {
+		file.Dependency = append(file.Dependency, s.extraImport)
 	}
 	deps, err := l.dependencies(file)
 	if err != nil {
-		return nil, false, err
+		return c, err
 	}
 	symbols := new(linker.Symbols)
-	linked, err := linker.Link(parsed, deps, symbols, handler)
+	c.file, err = linker.Link(parsed, deps, symbols, handler)
 	if err == nil {
-		_, err = options.InterpretOptions(linked, handler)
-	}
-	if err == nil {
-		err = linked.ValidateOptions(handler, symbols)
+		_, err = options.InterpretOptions(c.file, handler)
 	}
 	if err != nil {
-		return nil, false, libraryError(err)
+		return c, libraryError(err)
 	}
-	linked.RemoveAST()
-	return linked, hasExplicitEntries, nil
+	// Connect makes fields such as address_1 and address1 of the columns of a table.
+	err = c.file.ValidateOptions(tolerating(func(message string) bool { return strings.Count(message, "default JSON name") == 2 }), symbols)
+	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
+		return c, libraryError(err)
+	}
+	c.file.RemoveAST()
+	return c, nil
 }
 
 // printsAs reports whether a printed text compiles to a file with the same text.
 func (l *loader) printsAs(text string, types *dynamicpb.Types) bool {
-	file, _, err := l.link(ownPath, text, "")
+	c, err := l.link(source{path: ownPath, text: text})
 	if err != nil {
 		return false
 	}
 	p := printer{types: types}
-	again, err := p.print(file, file.FileDescriptorProto().GetEdition())
+	again, err := p.print(c.file, c.file.FileDescriptorProto().GetEdition())
 	return err == nil && again == text
 }
 

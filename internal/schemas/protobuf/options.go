@@ -135,7 +135,7 @@ func floatText(number float64, bits int) string {
 	return text
 }
 
-// quote returns a string literal. Bytes that are not printable text become octal escapes.
+// quote returns a string literal. Control characters of ASCII and invalid UTF-8 become octal escapes.
 func quote(s string) string {
 	out := []byte{'"'}
 	for len(s) > 0 {
@@ -145,7 +145,7 @@ func quote(s string) string {
 			out = append(out, '\\', s[0])
 		case r == '\n':
 			out = append(out, `\n`...)
-		case r != utf8.RuneError && strconv.IsPrint(r):
+		case strconv.IsPrint(r) && r < utf8.RuneSelf, size > 1 && r != '\ufeff': // Java reads each escape as a character
 			out = append(out, s[:size]...)
 		default:
 			for i := range size {

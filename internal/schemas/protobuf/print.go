@@ -23,6 +23,7 @@ type printer struct {
 	// rootsOptions writes custom options as (.a.b). Not all parsers take that form, so it is only for
 	// files in which (a.b) would name something else.
 	rootsOptions bool
+	layout       layout
 
 	syntax           protoreflect.Syntax
 	out              []byte
@@ -31,6 +32,18 @@ type printer struct {
 	optionBytes      int // of the names in options, which are joined before line sees them
 	err              error
 }
+
+// A layout says how a text shows the positions of messages.
+type layout uint8
+
+const (
+	// withPlaceholders is the stored text, in which all clients find the same positions.
+	withPlaceholders layout = iota
+	// interleaved has each map between the messages around its entry, as release 0.4.0 stored it.
+	interleaved
+	// withoutPositions is the same for all orders that Java's printer can give a file.
+	withoutPositions
+)
 
 type listOf[T any] interface {
 	Len() int
@@ -87,6 +100,9 @@ func (p *printer) print(file protoreflect.FileDescriptor, edition descriptorpb.E
 	if p.normalize {
 		slices.SortFunc(imports, func(a, b protoreflect.FileImport) int { return cmp.Compare(a.Path(), b.Path()) })
 	}
+	if p.layout == withoutPositions {
+		imports = movedLast(imports, func(imp protoreflect.FileImport) bool { return imp.IsPublic })
+	}
 	for i, imp := range imports {
 		if i == 0 {
 			p.gap()
@@ -101,7 +117,7 @@ func (p *printer) print(file protoreflect.FileDescriptor, edition descriptorpb.E
 		p.gap()
 		p.optionLines(file)
 	}
-	p.declarations(p.newScope(file.Messages(), all(file.Extensions())), file.Enums(), file.Extensions())
+	p.declarations(p.newScope(file, all(file.Extensions())), file.Enums(), file.Extensions())
 	for _, service := range all(file.Services()) {
 		p.service(service)
 	}
@@ -115,14 +131,83 @@ type scope struct {
 	implicit map[protoreflect.FullName]bool // the messages of maps and groups
 }
 
-func (p *printer) newScope(messages protoreflect.MessageDescriptors, fields []protoreflect.FieldDescriptor) *scope {
-	s := &scope{all(messages), map[protoreflect.FullName]bool{}}
+// A parent is a file or a message.
+type parent interface {
+	Messages() protoreflect.MessageDescriptors
+	Enums() protoreflect.EnumDescriptors
+}
+
+// A placeholder is printed as an empty message at the position of an implicit one.
+type placeholder struct {
+	protoreflect.MessageDescriptor
+	name protoreflect.Name
+}
+
+func (m placeholder) Name() protoreflect.Name         { return m.name }
+func (m placeholder) FullName() protoreflect.FullName { return m.Parent().FullName().Append(m.name) }
+
+func (p *printer) newScope(owner parent, fields []protoreflect.FieldDescriptor) *scope {
+	s := &scope{all(owner.Messages()), map[protoreflect.FullName]bool{}}
 	for _, f := range fields {
 		if p.declaresMessage(f) {
 			s.implicit[f.Message().FullName()] = true
 		}
 	}
+	if len(s.implicit) == 0 || p.layout == interleaved {
+		return s
+	}
+	isImplicit := func(m protoreflect.MessageDescriptor) bool { return s.implicit[m.FullName()] }
+	if p.layout == withPlaceholders {
+		taken := namesIn(owner, fields)
+		followed := false // by a declared message
+		for i, m := range slices.Backward(slices.Clone(s.messages)) {
+			followed = followed || !isImplicit(m)
+			if followed && isImplicit(m) {
+				name := m.Name() + placeholderSuffix
+				for taken[name] {
+					name += "_"
+				}
+				s.messages[i] = placeholder{m, name}
+				s.messages = append(s.messages, m)
+			}
+		}
+	}
+	s.messages = movedLast(s.messages, isImplicit)
 	return s
+}
+
+// namesIn returns the names that a new message of a parent must not have.
+func namesIn(owner parent, fields []protoreflect.FieldDescriptor) map[protoreflect.Name]bool {
+	names := map[protoreflect.Name]bool{}
+	for _, m := range all(owner.Messages()) {
+		names[m.Name()] = true
+	}
+	for _, enum := range all(owner.Enums()) {
+		names[enum.Name()] = true
+		for _, value := range all(enum.Values()) {
+			names[value.Name()] = true
+		}
+	}
+	for _, f := range fields {
+		names[f.Name()] = true
+		if oneof := f.ContainingOneof(); oneof != nil {
+			names[oneof.Name()] = true
+		}
+	}
+	return names
+}
+
+// movedLast returns the items with those that isLast selects behind the others.
+func movedLast[T any](items []T, isLast func(T) bool) []T {
+	var first, last []T
+	for _, item := range items {
+		if isLast(item) {
+			last = append(last, item)
+		} else {
+			first = append(first, item)
+		}
+	}
+	return append(first, last...)
 }
 
 func (p *printer) isGroup(f protoreflect.FieldDescriptor) bool {
@@ -177,6 +262,12 @@ func realOneof(f protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
 }
 
 func (p *printer) message(m protoreflect.MessageDescriptor) {
+	if _, isPlaceholder := m.(placeholder); isPlaceholder {
+		p.gap()
+		p.line("// This message keeps the next ones at the positions by which records name them.")
+		p.line("message %s {}", m.Name())
+		return
+	}
 	if m.IsMapEntry() {
 		p.err = fmt.Errorf("the message %s has the option map_entry, but is not the type of a map", format.Clip(string(m.FullName())))
 	}
@@ -188,7 +279,10 @@ func (p *printer) message(m protoreflect.MessageDescriptor) {
 func (p *printer) messageBody(m protoreflect.MessageDescriptor) {
 	p.reserved(m.ReservedNames(), fieldRanges(m.ReservedRanges()), int(protowire.MaxValidNumber))
 	fields := p.sorted(all(m.Fields()))
-	s := p.newScope(m.Messages(), slices.Concat(fields, all(m.Extensions())))
+	if p.layout == withoutPositions {
+		fields = movedLast(fields, p.isGroup)
+	}
+	s := p.newScope(m, slices.Concat(fields, all(m.Extensions())))
 	var oneofs []protoreflect.OneofDescriptor
 	members := map[protoreflect.Name][]protoreflect.FieldDescriptor{}
 	for _, f := range fields {
@@ -288,7 +382,7 @@ func (p *printer) field(f protoreflect.FieldDescriptor) {
 	} else if f.HasDefault() {
 		options = append(options, "default = "+p.value(f, f.Default()))
 	}
-	if !f.IsExtension() && f.JSONName() != defaultJSONName(f.Name()) {
+	if !f.IsExtension() && f.JSONName() != jsonNameOf(string(f.Name())) {
 		options = append(options, "json_name = "+quote(f.JSONName()))
 	}
 	label, tail := labelOf(f), fmt.Sprintf(" = %d%s", f.Number(), inBrackets(append(options, p.options(f)...)))
@@ -304,8 +398,9 @@ func (p *printer) field(f protoreflect.FieldDescriptor) {
 	}
 }
 
-func defaultJSONName(name protoreflect.Name) string {
-	parts := strings.Split(string(name), "_")
+// jsonNameOf returns the default JSON name of a field.
+func jsonNameOf(name string) string {
+	parts := strings.Split(name, "_")
 	for i, part := range parts {
 		if i > 0 && part != "" {
 			parts[i] = strings.ToUpper(part[:1]) + part[1:]

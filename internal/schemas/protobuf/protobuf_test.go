@@ -20,13 +20,13 @@ const (
 	proto3 = `syntax = "proto3"; package p; `
 )
 
-// parse also checks that the descriptor of the schema has the same identity.
+// parse also checks that the descriptor of the schema has the same stored text.
 func parse(t *testing.T, text string, imports ...format.Import) format.Schema {
 	t.Helper()
 	s := formattest.Parse(t, Type{}, text, imports...)
 	serialized, _ := s.Serialized()
-	if got := formattest.Parse(t, Type{}, serialized, imports...).Key(false); got != s.Key(false) {
-		t.Fatalf("the descriptor of\n%s\nis\n%s", s.Key(false), got)
+	if got := formattest.Parse(t, Type{}, serialized, imports...).Text(false); got != s.Text(false) {
+		t.Fatalf("the descriptor of\n%s\nis\n%s", s.Text(false), got)
 	}
 	return s
 }
@@ -43,15 +43,19 @@ message Order {
   reserved 9 to 11;
   reserved "old";
   optional string note = 2 [json_name = "n", deprecated = true];
+
+  // This message keeps the next ones at the positions by which records name them.
+  message ItemsEntryPlaceholder {}
+
+  message Item {
+  }
+
   map<string, .shop.Order.Item> items = 1;
   .google.protobuf.Struct extra_data = 5 [(confluent.field_meta) = { params: { key: "a", value: "b" }, tags: "PII" }];
 
   oneof payer {
     int64 id = 4;
     .shop.Order.State state = 3;
-  }
-
-  message Item {
   }
 
   enum State {
@@ -74,7 +78,7 @@ const protocOrder = "" +
 
 // schema-registry#3477 and karapace#742: a file from a pipeline matches the descriptor of a program.
 func TestFileAndDescriptorAreOneSchema(t *testing.T) {
-	saved := "\ufeff// Orders\r\n" + strings.NewReplacer("\n", " /* { */\r\n", ".shop.Order.", "", "= 1;", `= 1 [json_name = "items"];`).Replace(order)
+	saved := "\ufeff// Orders\r\n" + strings.NewReplacer("// This message keeps the next ones at the positions by which records name them.", "", "\n", " /* { */\r\n", ".shop.Order.", "", "= 1;", `= 1 [json_name = "items"];`).Replace(order)
 	for _, text := range []string{order, saved, protocOrder, protocOrder + "\n"} {
 		if got := parse(t, text).Text(false); got != order {
 			t.Errorf("%s\nis stored as\n%s", text, got)

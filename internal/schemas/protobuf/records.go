@@ -38,7 +38,7 @@ func newCodec(own linker.File, imports []linker.File) (*codec, error) {
 	for _, file = range append(slices.Clip(imports), own) {
 		var err error
 		if linked, ok := file.(linker.Result); ok {
-			file, err = protodesc.NewFile(linked.FileDescriptorProto(), files)
+			file, err = protodesc.NewFile(withDistinctJSONNames(linked.FileDescriptorProto()), files)
 		}
 		if err == nil {
 			err = files.RegisterFile(file)
@@ -47,7 +47,34 @@ func newCodec(own linker.File, imports []linker.File) (*codec, error) {
 			return nil, libraryError(err)
 		}
 	}
+	// For Java, a file that only passes on another one has the messages of that file.
+	if imports := file.Imports(); file.Messages().Len()+file.Enums().Len() == 0 && imports.Len() == 1 && imports.Get(0).IsPublic {
+		file = imports.Get(0).FileDescriptor
+	}
 	return &codec{file, dynamicpb.NewTypes(files)}, nil
+}
+
+// withDistinctJSONNames returns a copy of a file in which a JSON name selects one field. The library
+// tries these names first, so it would take address1 for the field address_1.
+func withDistinctJSONNames(file *fileProto) *fileProto {
+	file = proto.CloneOf(file)
+	for pending := slices.Clone(file.MessageType); len(pending) > 0; pending = pending[1:] {
+		m := pending[0]
+		pending = append(pending, m.NestedType...)
+		uses := map[string]int{}
+		for _, f := range m.Field {
+			uses[f.GetName()]++
+			if f.GetJsonName() != f.GetName() {
+				uses[f.GetJsonName()]++
+			}
+		}
+		for _, f := range m.Field {
+			if uses[f.GetJsonName()] > 1 {
+				f.JsonName = f.Name
+			}
+		}
+	}
+	return file
 }
 
 func (s *schema) AppendJSON(dst, payload []byte) (out []byte, err error) {
@@ -56,6 +83,11 @@ func (s *schema) AppendJSON(dst, payload []byte) (out []byte, err error) {
 	c, err := s.codec()
 	if err != nil {
 		return dst, err
+	}
+	if s.asWritten != nil {
+		if _, _, err := c.messageAt(payload); err != nil {
+			return s.asWritten.AppendJSON(dst, payload) // the writer has counted the entries of maps
+		}
 	}
 	return c.appendJSON(dst, payload)
 }

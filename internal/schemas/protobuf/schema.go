@@ -1,5 +1,5 @@
 // Package protobuf implements Protobuf schemas. A schema arrives as the text of a .proto file, or
-// as base64 of a FileDescriptorProto. Both give the same stored text, which is also the identity.
+// as base64 of a FileDescriptorProto. Both give the same stored text.
 // The parser and the linker are those of protocompile.
 //
 // The JSON of a record is ProtoJSON, with the names of fields as the schema has them. So 64-bit
@@ -28,18 +28,39 @@ type Type struct{}
 // Name returns PROTOBUF.
 func (Type) Name() string { return "PROTOBUF" }
 
-// Parse reads a file or a descriptor. Its checks are always those of protoc.
-func (Type) Parse(text string, imports []format.Import, _ format.ParseOptions) (_ format.Schema, err error) {
+// Parse reads a file or a descriptor. Its checks are those of protoc, except that two fields may have
+// the same default JSON name.
+func (Type) Parse(text string, imports []format.Import, o format.ParseOptions) (_ format.Schema, err error) {
 	defer recoverAs(&err, "schema")
 	if err := format.CheckSize(text, imports); err != nil {
 		return nil, err
 	}
-	l := newLoader(imports)
-	file, err := l.compile(ownPath, text)
+	s, err := parseSchema(text, imports, o.Origin)
 	if err != nil {
 		return nil, err
 	}
-	s, imported := &schema{file: file}, l.loaded
+	// Release 0.4.0 has printed its texts in the order of protoc. Other registries print the fields
+	// first, and their readers count as Java does.
+	if o.Origin != format.FromRegistry || !s.ambiguous || s.printAgain(printer{layout: interleaved}) == text {
+		return s, nil
+	}
+	foreign, err := parseSchema(text, imports, format.FromJava)
+	if err != nil {
+		return nil, err
+	}
+	foreign.ambiguous = true
+	foreign.asWritten = s
+	return foreign, nil
+}
+
+func parseSchema(text string, imports []format.Import, origin format.Origin) (*schema, error) {
+	l := newLoader(imports)
+	own, err := l.compile(source{path: ownPath, text: text, origin: origin})
+	if err != nil {
+		return nil, err
+	}
+	file, imported := own.file, l.loaded
+	s := &schema{file: file, positions: positionsOf(file.FileDescriptorProto()), ambiguous: own.ambiguous}
 	s.codec = sync.OnceValues(func() (*codec, error) { return newCodec(file, imported) })
 	if s.types, err = l.typesWith(file); err != nil {
 		return nil, err
@@ -72,18 +93,30 @@ type schema struct {
 	text         string
 	rootsOptions bool                   // see printer
 	codec        func() (*codec, error) // made at the first record; the registry needs none
+
+	positions []position
+	ambiguous bool    // clients give the messages of the original text different positions
+	asWritten *schema // an ambiguous text of another registry, with the positions of protoc; or nil
 }
 
 func (s *schema) Text(normalize bool) string {
 	if !normalize {
 		return s.text
 	}
-	p := printer{types: s.types, rootsOptions: s.rootsOptions, normalize: true}
+	return s.printAgain(printer{normalize: true})
+}
+
+func (s *schema) Key(normalize bool) string {
+	return s.printAgain(printer{normalize: normalize, layout: withoutPositions})
+}
+
+// printAgain prints the file with the options that p has.
+func (s *schema) printAgain(p printer) string {
+	p.types = s.types
+	p.rootsOptions = s.rootsOptions
 	text, _ := p.print(s.file, s.file.FileDescriptorProto().GetEdition()) // Parse has printed the same parts
 	return text
 }
-
-func (s *schema) Key(normalize bool) string { return s.Text(normalize) }
 
 // Serialized returns base64 of the FileDescriptorProto. Clients replace its name.
 func (s *schema) Serialized() (string, bool) {

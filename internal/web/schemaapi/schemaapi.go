@@ -170,6 +170,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Caller) {
 			return
 		}
 	}
+	q.Origin = originOf(r.Header)
 	q.DefaultLevel = s.o.Config.Schemas().Compatibility
 	response := s.do(r.Context(), who, q)
 	// The response to a write is not refused, because the write has happened.
