@@ -29,6 +29,7 @@ func (s *schemaRegistry) listen(h *brokerHalf) (err error) {
 	if h.config.Schemas().On {
 		s.server, err = schemaapi.Listen(schemaapi.Options{
 			Config: h.config, Node: View{h}, Listeners: h.listeners, Log: h.log,
+			Version: h.options.Version, ClusterID: func() string { return h.image().ClusterID() },
 			Do: func(ctx context.Context, who acl.Caller, q *schemas.Request) schemas.Response {
 				return s.coordinator.Do(ctx, who, q)
 			},

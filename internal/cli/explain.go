@@ -15,6 +15,12 @@ type coded interface {
 	ErrorCode() string
 }
 
+// remedied is an error of a package below the commands that has its own hint.
+type remedied interface {
+	coded
+	Remedy() string
+}
+
 // HasCode reports whether a command or a query has named the cause of an error.
 func HasCode(err error) bool { return errors.As(err, new(coded)) }
 
@@ -26,6 +32,11 @@ func Explain(err error) *Failure {
 	}
 	if f, ok := errors.AsType[*Failure](err); ok {
 		return f
+	}
+	if r, ok := errors.AsType[remedied](err); ok && r.ErrorCode() == "usage" {
+		return NewFailure(ExitUsage, r.ErrorCode(), r.Error(), r.Remedy())
+	} else if ok {
+		return NewFailure(ExitFailed, r.ErrorCode(), r.Error(), r.Remedy())
 	}
 	e, exit := client.Classify(err), ExitFailed
 	if e.Denied() {

@@ -14,6 +14,8 @@ const (
 	SchemasListener      = "millrace.schemas.listener"
 	SchemasHosts         = "millrace.schemas.hosts"
 	schemasCompatibility = "millrace.schemas.compatibility"
+	schemasOldClients    = "millrace.schemas.old.clients"
+	schemasValidateNew   = "millrace.schemas.validate.new.schemas"
 )
 
 // The usual addresses of the schema registry.
@@ -27,6 +29,8 @@ type Schemas struct {
 	Listener
 	On            bool
 	Compatibility string // in upper case
+	OldClients    bool   // responses have only the fields that old Java clients know
+	ValidateNew   bool   // the default of validateNewSchemas
 }
 
 // Schemas returns the settings of the schema registry.
@@ -41,7 +45,7 @@ func (l *loader) schemas(st *state, get func(string) string) {
 	}
 	text := get(SchemasListener)
 	if strings.EqualFold(text, "off") {
-		for _, name := range []string{SchemasHosts, schemasCompatibility} {
+		for _, name := range []string{SchemasHosts, schemasCompatibility, schemasOldClients, schemasValidateNew} {
 			if l.set[name].source == StaticBroker {
 				l.warn("%s: %s has no effect, because the schema registry is off; --schemas starts it", l.set[name].where, name)
 			}
@@ -53,7 +57,10 @@ func (l *loader) schemas(st *state, get func(string) string) {
 		l.fail(SchemasListener, "%v (got %q, allowed host:port, or off)", err, text)
 		return
 	}
-	st.schemas = Schemas{one, true, strings.ToUpper(get(schemasCompatibility))}
+	st.schemas = Schemas{
+		Listener: one, On: true, Compatibility: strings.ToUpper(get(schemasCompatibility)),
+		OldClients: strings.EqualFold(get(schemasOldClients), "true"), ValidateNew: strings.EqualFold(get(schemasValidateNew), "true"),
+	}
 }
 
 // registryPrefix begins the variables of the image of Confluent's schema registry.
@@ -105,6 +112,11 @@ func (l *loader) readRegistryVariable(name, rest, text string) bool {
 			return false
 		}
 		l.put(schemasCompatibility, text, name)
+	case "SCHEMA_VALIDATE_NEW_SCHEMAS":
+		if l.set[schemasValidateNew].source == StaticBroker {
+			return false
+		}
+		l.put(schemasValidateNew, text, name)
 	case "KAFKASTORE_TOPIC":
 		if text != "_schemas" {
 			l.failAt(name, "the registry is stored in the topic _schemas (got %q); copy the records there and remove the variable", text)

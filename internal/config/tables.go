@@ -413,6 +413,11 @@ var Broker = []Setting{
 	{Name: SchemasListener, Type: String, Default: "off", True: LoopbackSchemas, False: "off",
 		Doc: "Address of the schema registry, as host:port, or off. true means 127.0.0.1:8081, and in a container :8081. " +
 			"An address that other machines can reach needs a listener with a login, or millrace.allow.insecure=true."},
+	{Name: schemasOldClients, Type: Boolean, Default: "false",
+		Doc: "Whether the schema registry leaves out the fields that Confluent's Java clients before 6.2 refuse with \"Unrecognized field\". " +
+			"Clients that send the header Confluent-Accept-Unknown-Properties still get all fields."},
+	{Name: schemasValidateNew, Type: Boolean, Default: "true",
+		Doc: "Whether the schema registry refuses new schemas with invalid names, defaults or keywords, until PUT /config sets validateNewSchemas."},
 	{Name: "millrace.slow.request.ms", Type: Long, Default: "20", Min: 1, Max: maxLong,
 		Doc: "Time from which a request counts as slow, so that millrace cluster slow lists it. The wait of a fetch for records does not count."},
 	{Name: "millrace.unknown.config", Type: String, Default: "error", OneOf: []string{"error", "warn"},

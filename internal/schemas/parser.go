@@ -3,6 +3,7 @@ package schemas
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"sync"
 
@@ -60,6 +61,7 @@ func (p *Parser) parse(t format.Type, text string, origin format.Origin, imports
 	for _, i := range imports {
 		add(i.Name)
 		add(i.Text)
+		add(fmt.Sprint(i.Direct, i.Imports))
 	}
 	source := digest(hash.Sum(nil))
 	if known := p.find(source); known != nil {

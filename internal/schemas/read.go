@@ -198,6 +198,19 @@ func (d *decision) getVersion() ([]byte, error) {
 	return d.appendVersion(room(v.Schema), v), nil
 }
 
+// getByMetadata returns the latest version whose metadata has the properties of the request.
+func (d *decision) getByMetadata() ([]byte, error) {
+	if err := d.checkSubjectExists(); err != nil {
+		return nil, err
+	}
+	for _, v := range slices.Backward(d.shownVersions(d.Subject)) {
+		if v.Metadata.has(d.Properties) {
+			return d.appendVersion(room(v.Schema), v), nil
+		}
+	}
+	return nil, errNoEqual
+}
+
 func (d *decision) listReferrers() ([]byte, error) {
 	v, found := d.state.version(d.Subject, d.Version)
 	if !found {

@@ -1,6 +1,8 @@
 package schemas
 
 import (
+	"net/url"
+
 	"github.com/millrace/millrace/internal/schemas/format"
 )
 
@@ -10,9 +12,14 @@ type resolver struct {
 	of      *Schema
 	imports []format.Import
 	bytes   int
-	// depths has the longest chain of references below each visited name, or -1 while that is visited.
-	// The first reference with a name wins.
-	depths map[string]int
+	visited map[Reference]visited // by identity
+	open    map[Reference]bool    // the identities that are being resolved, without their versions
+}
+
+// visited is a reference that has been resolved.
+type visited struct {
+	place int // in imports
+	below int // the longest chain of references below it
 }
 
 // importsOf returns the direct and indirect imports of a schema, each after its own. Soft-deleted
@@ -21,50 +28,67 @@ func (d *decision) importsOf(s *Schema) ([]format.Import, error) {
 	if len(s.References) == 0 {
 		return nil, nil
 	}
-	r := resolver{state: d.state, of: s, depths: map[string]int{}}
-	_, err := r.visit(s.References, 0)
+	r := resolver{state: d.state, of: s, visited: map[Reference]visited{}, open: map[Reference]bool{}}
+	places, _, err := r.visit(s.References, 0)
+	for _, place := range places {
+		r.imports[place].Direct = true
+	}
 	return r.imports, err
 }
 
-// visit adds references that are at a depth, and returns their longest chain.
-func (r *resolver) visit(references []Reference, depth int) (longest int, err error) {
-	for _, ref := range references {
-		below, seen := r.depths[ref.Name]
-		if below < 0 {
-			// The name is being resolved. A schema may import its own earlier version in this way.
-			continue
-		}
-		if depth+below >= maxDepth {
-			return 0, Errorf(InvalidSchema, "Invalid schema: the references at %q are nested more than %d deep.", ref.Name, maxDepth)
-		}
-		if !seen {
-			if below, err = r.add(ref, depth); err != nil {
-				return 0, err
-			}
-		}
-		longest = max(longest, below+1)
+// identity returns the parts of a reference that tell imports apart. Avro and Protobuf have one set
+// of names, in which the first reference with a name wins.
+func (r *resolver) identity(ref Reference) Reference {
+	if r.of.Type == jsonSchema {
+		return ref
 	}
-	return longest, nil
+	return Reference{Name: ref.Name}
 }
 
-func (r *resolver) add(ref Reference, depth int) (below int, err error) {
+// visit adds references that are at a depth. It returns their places, and their longest chain.
+func (r *resolver) visit(references []Reference, depth int) (places []int, longest int, err error) {
+	for _, ref := range references {
+		anyVersion := r.identity(Reference{Name: ref.Name, Subject: ref.Subject})
+		if r.open[anyVersion] {
+			continue // a schema may import its own earlier version
+		}
+		v, seen := r.visited[r.identity(ref)]
+		if depth+v.below >= maxDepth {
+			return nil, 0, Errorf(InvalidSchema, "Invalid schema: the references at %q are nested more than %d deep.", ref.Name, maxDepth)
+		}
+		if !seen {
+			r.open[anyVersion] = true
+			if v, err = r.add(ref, depth); err != nil {
+				return nil, 0, err
+			}
+			delete(r.open, anyVersion)
+			r.visited[r.identity(ref)] = v
+		}
+		places = append(places, v.place)
+		longest = max(longest, v.below+1)
+	}
+	return places, longest, nil
+}
+
+func (r *resolver) add(ref Reference, depth int) (visited, error) {
 	v, found := r.state.version(ref.Subject, ref.Version)
 	switch {
 	case !found:
-		return 0, errNoReference(ref)
+		return visited{}, errNoReference(ref)
 	case v.Type != r.of.Type:
-		return 0, Errorf(InvalidSchema, "Invalid schema: the reference %q names a schema of the type %s, not %s.", ref.Name, v.Type, r.of.Type)
+		return visited{}, Errorf(InvalidSchema, "Invalid schema: the reference %q names a schema of the type %s, not %s.", ref.Name, v.Type, r.of.Type)
 	}
-	r.depths[ref.Name] = -1
-	if r.bytes += len(v.Text); len(r.depths) > maxImports || r.bytes > maxImportBytes {
-		return 0, Errorf(TooLarge, "The schema refers to more than %d schemas or %d MiB of text, directly and indirectly.", maxImports, maxImportBytes>>20)
+	r.bytes += len(v.Text)
+	if len(r.visited)+len(r.open) > maxImports || r.bytes > maxImportBytes {
+		return visited{}, Errorf(TooLarge, "The schema refers to more than %d schemas or %d MiB of text, directly and indirectly.",
+			maxImports, maxImportBytes>>20)
 	}
-	if below, err = r.visit(v.References, depth+1); err != nil {
-		return 0, err
+	places, below, err := r.visit(v.References, depth+1)
+	if err != nil {
+		return visited{}, err
 	}
-	r.depths[ref.Name] = below
-	r.imports = append(r.imports, format.Import{Name: ref.Name, Text: v.Text})
-	return below, nil
+	r.imports = append(r.imports, format.Import{Name: ref.Name, Text: v.Text, Imports: places})
+	return visited{len(r.imports) - 1, below}, nil
 }
 
 func errNoReference(ref Reference) error {
@@ -129,11 +153,20 @@ func (d *decision) parseNew(s *Schema) (format.Schema, error) {
 	if err := d.begin(CheckWork, sizeOf(s, imports)); err != nil {
 		return nil, err
 	}
-	p, err := t.Parse(s.Text, imports, format.ParseOptions{Strict: true, Origin: d.originOf(s)})
-	if err != nil {
-		return nil, errInvalid(s, err)
+	validate := d.effectiveConfig(d.Subject).Validate
+	o := format.ParseOptions{Strict: validate == nil || *validate, Origin: d.originOf(s)}
+	p, err := t.Parse(s.Text, imports, o)
+	if err == nil {
+		return p, nil
 	}
-	return p, nil
+	if o.Strict {
+		if _, lenientErr := t.Parse(s.Text, imports, format.ParseOptions{Origin: o.Origin}); lenientErr == nil {
+			return nil, Errorf(InvalidSchema,
+				`%v. To accept such schemas, send {"validateNewSchemas":false} to PUT /config/%s, or to PUT /config for all subjects.`,
+				errInvalid(s, err), url.PathEscape(d.Subject))
+		}
+	}
+	return nil, errInvalid(s, err)
 }
 
 func sizeOf(s *Schema, imports []format.Import) int {

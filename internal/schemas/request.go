@@ -34,6 +34,7 @@ const (
 	GetMode
 	SetMode
 	DeleteMode
+	GetByMetadata
 )
 
 // Latest stands for the highest version that is not deleted.
@@ -48,6 +49,8 @@ type Request struct {
 	ID      int32  `json:",omitempty"`
 	GUID    GUID   `json:",omitzero"`
 	Body    []byte `json:",omitempty"`
+	// Properties are those that the metadata must have for GetByMetadata.
+	Properties map[string]string `json:",omitempty"`
 
 	Offset, Limit int  `json:",omitempty"` // of a list; the limit 0 means none
 	Bare          bool `json:",omitempty"` // the response is only the text of the schema
@@ -62,6 +65,8 @@ type Request struct {
 	Quick bool `json:",omitempty"`
 	// DefaultLevel is the level of compatibility of a registry without a global setting.
 	DefaultLevel string `json:",omitempty"`
+	// NoValidationByDefault makes false the default of the setting validateNewSchemas.
+	NoValidationByDefault bool `json:",omitempty"`
 }
 
 // A Response has an HTTP status and a body, which is JSON unless the request is Bare.
@@ -145,6 +150,7 @@ var operations = [...]struct {
 	GetMode:          {(*decision).getMode, meta.OpDescribe},
 	SetMode:          {(*decision).setMode, meta.OpAlterConfigs},
 	DeleteMode:       {(*decision).deleteMode, meta.OpAlterConfigs},
+	GetByMetadata:    {(*decision).getByMetadata, meta.OpDescribe},
 }
 
 // authorize checks a right on the topic of the subject. Without a subject, reading needs no right,

@@ -39,8 +39,9 @@ const (
 
 // Types of schemas.
 const (
-	avro     = "AVRO" // of a schema that names none
-	protobuf = "PROTOBUF"
+	avro       = "AVRO" // of a schema that names none
+	protobuf   = "PROTOBUF"
+	jsonSchema = "JSON"
 )
 
 // A Schema is the content of a version. It is immutable, and versions with one id share it.
@@ -93,6 +94,19 @@ func (m *Metadata) equal(o *Metadata) bool {
 		return m == o
 	}
 	return maps.EqualFunc(m.Tags, o.Tags, slices.Equal) && maps.Equal(m.Properties, o.Properties) && slices.Equal(m.Sensitive, o.Sensitive)
+}
+
+// has reports whether there is metadata, and whether it has all the properties.
+func (m *Metadata) has(properties map[string]string) bool {
+	if m == nil {
+		return false
+	}
+	for name, wanted := range properties {
+		if value, ok := m.Properties[name]; !ok || value != wanted {
+			return false
+		}
+	}
+	return true
 }
 
 // texts returns the strings of the metadata in the order in which the GUID covers them.

@@ -14,6 +14,7 @@ type config struct {
 	Normalize *bool  `json:"normalize,omitempty"`
 	Level     string `json:"compatibilityLevel,omitempty"`
 	Policy    string `json:"compatibilityPolicy,omitempty"`
+	Validate  *bool  `json:"validateNewSchemas,omitempty"`
 	// Only records of another registry have rules.
 	DefaultRules  json.RawMessage `json:"defaultRuleSet,omitempty"`
 	OverrideRules json.RawMessage `json:"overrideRuleSet,omitempty"`
@@ -35,7 +36,10 @@ func (c config) hasRules() bool { return hasContent(c.DefaultRules) || hasConten
 
 // over returns the config with the fields of base where it has none.
 func (c config) over(base config) config {
-	c.Normalize, c.Level, c.Policy = cmp.Or(c.Normalize, base.Normalize), cmp.Or(c.Level, base.Level), cmp.Or(c.Policy, base.Policy)
+	c.Normalize = cmp.Or(c.Normalize, base.Normalize)
+	c.Level = cmp.Or(c.Level, base.Level)
+	c.Policy = cmp.Or(c.Policy, base.Policy)
+	c.Validate = cmp.Or(c.Validate, base.Validate)
 	if !c.hasRules() {
 		c.DefaultRules, c.OverrideRules = base.DefaultRules, base.OverrideRules
 	}
@@ -46,7 +50,11 @@ func (c config) over(base config) config {
 func (d *decision) effectiveConfig(subject string) config {
 	own, _ := d.state.config(subject)
 	global, _ := d.state.config("")
-	return own.over(global).over(config{Level: cmp.Or(d.DefaultLevel, "BACKWARD")})
+	defaults := config{Level: cmp.Or(d.DefaultLevel, "BACKWARD")}
+	if d.NoValidationByDefault {
+		defaults.Validate = new(false)
+	}
+	return own.over(global).over(defaults)
 }
 
 func (d *decision) getConfig() ([]byte, error) {
@@ -70,6 +78,7 @@ func (d *decision) setConfig() ([]byte, error) {
 		Normalize *bool  `json:"normalize,omitempty"`
 		Level     string `json:"compatibility,omitempty"`
 		Policy    string `json:"compatibilityPolicy,omitempty"`
+		Validate  *bool  `json:"validateNewSchemas,omitempty"`
 	}
 	var fields map[string]json.RawMessage
 	if err := cmp.Or(decodeBody(d.Body, &change), decodeBody(d.Body, &fields)); err != nil {
@@ -78,13 +87,13 @@ func (d *decision) setConfig() ([]byte, error) {
 	unsupported := unsupportedSettings()
 	for _, name := range slices.Sorted(maps.Keys(unsupported)) {
 		if hasContent(fields[name]) {
-			return nil, Errorf(unsupported[name], "This registry does not support the setting %s. It has compatibility, compatibilityPolicy and normalize.",
-				name)
+			return nil, Errorf(unsupported[name],
+				"This registry does not support the setting %s. It has compatibility, compatibilityPolicy, normalize and validateNewSchemas.", name)
 		}
 	}
 	change.Level, change.Policy = strings.ToUpper(change.Level), strings.ToUpper(change.Policy)
-	c := config{Normalize: change.Normalize, Level: change.Level, Policy: change.Policy}
-	if c.Normalize == nil && c.Level == "" && c.Policy == "" {
+	c := config{Normalize: change.Normalize, Level: change.Level, Policy: change.Policy, Validate: change.Validate}
+	if c.Normalize == nil && c.Validate == nil && c.Level == "" && c.Policy == "" {
 		return nil, Errorf(InvalidConfig, `The body changes nothing. It needs a field such as {"compatibility":"BACKWARD"}.`)
 	}
 	if err := c.check(); err != nil {

@@ -235,9 +235,11 @@ func TestSerializersReadEachOther(t *testing.T) {
 	}
 	s.consume(all)
 	for name, program := range programs {
-		// JavaScript gives a message behind a map another position than the other clients do.
+		// JavaScript gives a message behind a map another position than the other clients do. They read
+		// its records if it has registered the schema itself.
 		s.drive(name, program, "read", slices.DeleteFunc(slices.Clone(all), func(j schemaJob) bool {
-			return j.Message == "shop.Order.Line" && strings.HasPrefix(j.Topic, "javascript.") != (name == "javascript")
+			return j.Message == "shop.Order.Line" && strings.HasPrefix(j.Topic, "javascript.") != (name == "javascript") &&
+				(name == "javascript" || j.Mode == "lookup" || j.Mode == "latest")
 		}))
 	}
 	// Text from a file, text that Go has printed, and descriptors are all the same schema.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -14,14 +15,15 @@ import (
 	"github.com/millrace/millrace/internal/base/textfile"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
-	"github.com/millrace/millrace/internal/cli/schemafile"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/schemafile"
 	"github.com/millrace/millrace/internal/client/schemareg"
 )
 
 const schemaHelp = `With --schema each value is JSON, which the command converts to Avro, Protobuf or JSON Schema. It skips empty lines, and stops at a value
-that does not match. --key-schema does the same for keys. SCHEMA is latest (of the subject TOPIC-value or TOPIC-key), an id, a GUID, or a file
-as for millrace schema add, which is registered if it is new. A GUID goes into a header of the record. ` + connect.RegistryHelp
+that does not match. --key-schema does the same for keys. SCHEMA is latest (of the subject TOPIC-value or TOPIC-key), an id, a GUID, a file
+as for millrace schema add, which is registered if it is new, or else SUBJECT[:VERSION].
+A GUID goes into a header of the record. ` + connect.RegistryHelp
 
 // encoder converts keys and values from JSON by their schemas.
 type encoder struct {
@@ -36,12 +38,14 @@ type partEncoder struct {
 	choice  string // the value of the flag; "": the bytes stay as they are
 	message string
 	file    *schemafile.File // if choice names one
+	subject string           // if choice names one
+	version int              // of that subject
 	schema  *schemareg.Schema
 }
 
 func addEncoder(c *cobra.Command, kafka *connect.Flags) *encoder {
 	e := &encoder{connect.AddRegistryFlags(c, kafka), partEncoder{part: schemareg.Key, flag: "key-schema"}, partEncoder{part: schemareg.Value, flag: "schema"}}
-	c.Flags().StringVar(&e.value.choice, e.value.flag, "", "`SCHEMA` of the values: latest, ID, GUID or FILE")
+	c.Flags().StringVar(&e.value.choice, e.value.flag, "", "`SCHEMA` of the values: latest, ID, GUID, FILE or SUBJECT[:VERSION]")
 	c.Flags().StringVar(&e.key.choice, e.key.flag, "", "`SCHEMA` of the keys")
 	c.Flags().StringVar(&e.value.message, "message", "", "`NAME` of the Protobuf message of the values (default: the first one)")
 	cli.CompleteNoFiles(c, "message")
@@ -64,7 +68,11 @@ func (e *encoder) check(c *cobra.Command, hasKeys bool, headers []kgo.RecordHead
 			continue
 		}
 		if _, err := os.Stat(p.choice); errors.Is(err, os.ErrNotExist) {
-			return cli.Usage(c, fmt.Errorf("--%s %s: expected latest, an id, a GUID or a file that exists", p.flag, p.choice))
+			if slices.Contains([]string{".avsc", ".proto", ".json"}, filepath.Ext(p.choice)) {
+				return cli.Usage(c, fmt.Errorf("--%s %s: expected latest, an id, a GUID or a file that exists; for a subject add :latest", p.flag, p.choice))
+			}
+			p.subject, p.version = schemareg.SplitVersion(p.choice)
+			continue
 		}
 		file, err := schemafile.Read(p.choice, "")
 		if err != nil {
@@ -96,10 +104,17 @@ func (e *encoder) open(ctx context.Context, cl *client.Cluster, topic string) er
 }
 
 func (p *partEncoder) open(ctx context.Context, registry *schemareg.Client, subject string) (err error) {
-	if p.file == nil {
-		p.schema, err = registry.Choose(ctx, subject, p.choice)
-	} else {
+	switch {
+	case p.file != nil:
 		p.schema, err = register(ctx, registry, subject, *p.file)
+	case p.subject != "":
+		p.schema, err = registry.SchemaOf(ctx, p.subject, p.version)
+		if client.Is(err, client.UnknownSubject) {
+			message := fmt.Sprintf("--%s %s: expected latest, an id, a GUID or a file that exists, or a subject", p.flag, p.choice)
+			return cli.NewFailure(cli.ExitUsage, "usage", message, cli.Hint(client.Classify(err)))
+		}
+	default:
+		p.schema, err = registry.Choose(ctx, subject, p.choice)
 	}
 	if err == nil {
 		err = p.schema.CheckMessage(p.message)

@@ -10,16 +10,16 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
-	"github.com/millrace/millrace/internal/cli/schemafile"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/schemafile"
 	"github.com/millrace/millrace/internal/client/schemareg"
 )
 
 const fileHelp = `FILE has Avro (.avsc), Protobuf (.proto) or JSON Schema, and - is stdin. Without one of these extensions the content decides the type.
 
-An import of Protobuf is searched beside FILE and in the directories above it, and a $ref of JSON Schema beside its file. Such a file belongs
-to the subject with the name of the import. --reference names any other subject, by default with its latest version. NAME is the full name of
-an Avro type, the path of an import, or the URL of a $ref.`
+An import of Protobuf is searched beside FILE and in the directories above it, and belongs to the subject with the name of the import. A $ref
+of JSON Schema is relative to the file that has it, and the subject is the path from FILE. --reference names any other subject, by default with
+its latest version. NAME is the full name of an Avro type, the path of an import, or the URL of a $ref.`
 
 // fileFlags are the flags of the commands that send a file.
 type fileFlags struct {

@@ -99,10 +99,14 @@ func (c *Client) Schema(ctx context.Context, id ID) (*Schema, error) {
 func (c *Client) load(ctx context.Context, id ID) entry {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	r := resolver{client: c, root: id, done: map[sr.SchemaReference]bool{}, names: map[string]bool{}}
+	r := resolver{client: c, root: id, places: map[sr.SchemaReference]int{}, names: map[string]int{}}
 	v, err := c.ByID(ctx, id)
+	var direct []int
 	if err == nil {
-		err = r.addImportsOf(WithDeleted(ctx), v)
+		direct, err = r.addImportsOf(WithDeleted(ctx), v)
+	}
+	for _, place := range direct {
+		r.imports[place].Direct = true
 	}
 	if err != nil && ctx.Err() != nil {
 		return entry{err: c.explain(id.String(), ctx.Err())}
@@ -124,44 +128,58 @@ func (c *Client) load(ctx context.Context, id ID) entry {
 type resolver struct {
 	client  *Client
 	root    ID
-	done    map[sr.SchemaReference]bool // false while the imports of the reference are read
-	names   map[string]bool             // of imports
+	places  map[sr.SchemaReference]int // in imports; -1 while the imports of the reference are read
+	names   map[string]int             // the place of the first import with each name
 	imports []format.Import
 	bytes   int
 }
 
-func (r *resolver) addImportsOf(ctx context.Context, v Version) error {
-	invalid := func(format string, args ...any) error {
-		return client.NewError(client.Other, CodeInvalidSchema, "%s "+format, append([]any{r.root}, args...)...)
-	}
-	if r.bytes += len(v.Text); r.bytes > cachedBytes {
-		return invalid("and its references have more than %d MiB, which is the limit", cachedBytes>>20)
+// addImportsOf returns the places of the direct imports.
+func (r *resolver) addImportsOf(ctx context.Context, v Version) (places []int, err error) {
+	r.bytes += len(v.Text)
+	if r.bytes > cachedBytes {
+		return nil, r.invalid("and its references have more than %d MiB, which is the limit", cachedBytes>>20)
 	}
 	for _, reference := range v.References {
-		done, seen := r.done[reference]
+		place, seen := r.places[reference]
 		switch {
-		case done:
-			continue
+		case place < 0:
+			return nil, r.invalid("has a cycle of references through %.300s", describeVersion(reference.Subject, reference.Version))
 		case seen:
-			return invalid("has a cycle of references through %.300s", describeVersion(reference.Subject, reference.Version))
-		case len(r.done) == mostImports:
-			return invalid("has more than %d references, which is the limit", mostImports)
+		case len(r.places) == mostImports:
+			return nil, r.invalid("has more than %d references, which is the limit", mostImports)
+		default:
+			r.places[reference] = -1
+			if place, err = r.add(ctx, reference); err != nil {
+				return nil, err
+			}
+			r.places[reference] = place
 		}
-		r.done[reference] = false
-		imported, err := r.client.version(ctx, reference.Subject, reference.Version)
-		if IsMissing(err) {
-			return invalid("refers to %.300s, which does not exist", describeVersion(reference.Subject, reference.Version))
-		}
-		if err == nil {
-			err = r.addImportsOf(ctx, imported)
-		}
-		if err != nil {
-			return err
-		}
-		if r.done[reference] = true; !r.names[reference.Name] {
-			r.names[reference.Name] = true
-			r.imports = append(r.imports, format.Import{Name: reference.Name, Text: imported.Text})
-		}
+		places = append(places, place)
 	}
-	return nil
+	return places, nil
+}
+
+// add reads an import and returns its place. Only JSON Schema can have two imports with one name.
+func (r *resolver) add(ctx context.Context, reference sr.SchemaReference) (place int, err error) {
+	imported, err := r.client.version(ctx, reference.Subject, reference.Version)
+	if IsMissing(err) {
+		return 0, r.invalid("refers to %.300s, which does not exist", describeVersion(reference.Subject, reference.Version))
+	} else if err != nil {
+		return 0, err
+	}
+	places, err := r.addImportsOf(ctx, imported)
+	if err != nil {
+		return 0, err
+	}
+	if first, taken := r.names[reference.Name]; taken && imported.Type != sr.TypeJSON.String() {
+		return first, nil
+	}
+	r.names[reference.Name] = len(r.imports)
+	r.imports = append(r.imports, format.Import{Name: reference.Name, Text: imported.Text, Imports: places})
+	return len(r.imports) - 1, nil
+}
+
+func (r *resolver) invalid(format string, args ...any) error {
+	return client.NewError(client.Other, CodeInvalidSchema, "%s "+format, append([]any{r.root}, args...)...)
 }

@@ -153,17 +153,23 @@ func (s *Schema) isProtobuf() bool { return s.Type == sr.TypeProtobuf.String() }
 // Choose returns the schema for new records. choice is an id, a GUID, or the word latest for the
 // latest version of the subject.
 func (c *Client) Choose(ctx context.Context, subject, choice string) (*Schema, error) {
-	id, ok := ParseID(choice)
 	if choice == "latest" {
-		v, err := c.Version(ctx, subject, Latest)
-		if err != nil {
-			return nil, err
-		}
-		id = ID{Number: v.ID}
-	} else if !ok {
+		return c.SchemaOf(ctx, subject, Latest)
+	}
+	id, ok := ParseID(choice)
+	if !ok {
 		return nil, client.NewError(client.Other, "usage", "%q is not latest, an id or a GUID", choice)
 	}
 	return c.Schema(ctx, id)
+}
+
+// SchemaOf returns the schema of a version of a subject. number may be Latest.
+func (c *Client) SchemaOf(ctx context.Context, subject string, number int) (*Schema, error) {
+	v, err := c.Version(ctx, subject, number)
+	if err != nil {
+		return nil, err
+	}
+	return c.Schema(ctx, ID{Number: v.ID})
 }
 
 // CheckMessage returns an error if the name of a message is given for another type than Protobuf.

@@ -51,10 +51,12 @@ func New(o Options) (*Client, error) {
 	return &Client{api: api, name: cmp.Or(o.Name, strings.Join(o.URLs, ",")), timeout: o.Timeout}, err
 }
 
-// limitedTransport limits the size of responses.
+// limitedTransport asks for responses with all fields, and limits their size.
 type limitedTransport struct{ next http.RoundTripper }
 
 func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Confluent-Accept-Unknown-Properties", "true")
 	response, err := t.next.RoundTrip(r)
 	if err == nil {
 		response.Body = http.MaxBytesReader(nil, response.Body, largestResponse)

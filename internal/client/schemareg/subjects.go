@@ -80,6 +80,16 @@ func ParseVersion(text string) (int, error) {
 	return int(n), nil
 }
 
+// SplitVersion reads SUBJECT or SUBJECT:VERSION. A subject may have colons.
+func SplitVersion(text string) (subject string, version int) {
+	if at := strings.LastIndexByte(text, ':'); at >= 0 {
+		if version, err := ParseVersion(text[at+1:]); err == nil {
+			return text[:at], version
+		}
+	}
+	return text, Latest
+}
+
 func describeVersion(subject string, version int) string {
 	if version == Latest {
 		return fmt.Sprintf("the latest version of %q", subject)

@@ -97,6 +97,9 @@ func (l logical) parseTime(text string) (int64, error) {
 	}
 	t, err := time.Parse(layout, text)
 	if err != nil {
+		t, err = time.Parse(layout, format.StandardTimestamp(text))
+	}
+	if err != nil {
 		example := time.Date(2026, 1, 31, 19, 30, 0, 0, time.UTC).Format(l.layout)
 		return 0, fmt.Errorf("%s is not a value such as %q", format.Quote(text), example)
 	}

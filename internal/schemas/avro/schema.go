@@ -56,8 +56,6 @@ type schema struct {
 	names map[name]*node
 }
 
-func (s *schema) Key(normalize bool) string { return s.Text(normalize) }
-
 func (s *schema) Serialized() (string, bool) { return "", false }
 
 var errHasNoMessages = errors.New("only a Protobuf schema has messages, and this one is Avro")

@@ -11,8 +11,16 @@ import (
 
 // Text returns the schema as Java's Schema.toString prints it. Imported types stay names. The
 // normalised text has full names, and sorted properties and aliases.
-func (s *schema) Text(normalize bool) string {
-	p := printer{names: s.names, normalize: normalize, defined: map[*node]bool{}, style: jsontree.Style{SortKeys: normalize, Number: appendJavaNumber}}
+func (s *schema) Text(normalize bool) string { return s.print(printer{normalize: normalize}) }
+
+func (s *schema) Key(normalize bool) string {
+	return s.print(printer{normalize: normalize, forKey: true})
+}
+
+func (s *schema) print(p printer) string {
+	p.names = s.names
+	p.defined = map[*node]bool{}
+	p.style = jsontree.Style{SortKeys: p.normalize, Number: appendJavaNumber}
 	p.print(s.root, "")
 	return string(p.out)
 }
@@ -22,6 +30,7 @@ type printer struct {
 	names     map[name]*node
 	defined   map[*node]bool
 	normalize bool
+	forKey    bool
 	style     jsontree.Style
 }
 
@@ -151,6 +160,9 @@ func (p *printer) define(n *node, space string) {
 	p.properties(n.source, n.isProperty)
 	aliases := make([]string, len(n.aliases))
 	for i, alias := range n.aliases {
+		if p.forKey && alias.space == "" {
+			alias.space = n.name.space // Java prints such an alias without its dot
+		}
 		if aliases[i] = p.reference(alias, n.name.space); alias.space == "" && n.name.space != "" {
 			aliases[i] = "." + alias.short
 		}

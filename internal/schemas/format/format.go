@@ -16,6 +16,10 @@ type Type interface {
 type Import struct {
 	Name string // of the reference: a full name, a file name or a URL
 	Text string
+	// Direct and Imports tell which schema gives the name its meaning. In JSON Schema a name is
+	// relative to the schema that has it, so several imports may have one name.
+	Direct  bool  // the schema itself has the reference
+	Imports []int // the places in the list of the references of this import
 }
 
 // ParseOptions are the options of Type.Parse.

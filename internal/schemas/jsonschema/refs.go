@@ -1,6 +1,7 @@
 package jsonschema
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -22,6 +23,8 @@ type resource struct {
 	base    *url.URL
 	draft   int // 4, 6, 7, or 2019 for all later ones
 	anchors map[string]*jsontree.Value
+	// known has the resources of its document, and the document's own references, by URI.
+	known map[string]*resource
 }
 
 // A resolver finds the targets of references among the schema and its imports. A URI is only a
@@ -37,17 +40,36 @@ func nowhere() *url.URL { return &url.URL{Scheme: "schema", Path: "/"} }
 func newResolver(root *jsontree.Value, imports []format.Import) (*resolver, error) {
 	r := &resolver{byURI: map[string]*resource{}, homes: map[*jsontree.Value]*resource{}}
 	own := r.addDocument(root, nowhere(), 7)
-	for _, imp := range imports {
+	documents := make([]*resource, len(imports))
+	for i, imp := range imports {
 		tree, err := jsontree.ParseSchema(imp.Text)
 		if err != nil {
 			return nil, fmt.Errorf("in the reference %s: %w", format.Quote(imp.Name), err)
 		}
 		name, _, _ := strings.Cut(imp.Name, "#")
-		if uri := join(nowhere(), name); uri != nil {
-			r.register(join(own.base, name), r.addDocument(tree, uri, own.draft))
+		uri := join(nowhere(), name)
+		if uri == nil {
+			continue
+		}
+		documents[i] = r.addDocument(tree, uri, own.draft)
+		register(r.byURI, join(own.base, name), documents[i])
+		for _, place := range imp.Imports {
+			documents[i].addReference(imports[place].Name, documents[place])
+		}
+		if imp.Direct {
+			own.addReference(name, documents[i])
 		}
 	}
 	return r, nil
+}
+
+// addReference gives a name its meaning within a document. target is nil for an invalid name.
+func (res *resource) addReference(name string, target *resource) {
+	if target != nil {
+		name, _, _ = strings.Cut(name, "#")
+		register(res.known, join(res.base, name), target)
+		register(res.known, join(nowhere(), name), target)
+	}
 }
 
 // join resolves a URI without a fragment. It returns nil for an invalid or long one.
@@ -63,9 +85,9 @@ func join(base *url.URL, text string) *url.URL {
 }
 
 // register keeps the first resource of each URI.
-func (r *resolver) register(uri *url.URL, res *resource) {
-	if uri != nil && r.byURI[uri.String()] == nil {
-		r.byURI[uri.String()] = res
+func register(table map[string]*resource, uri *url.URL, res *resource) {
+	if uri != nil && table[uri.String()] == nil {
+		table[uri.String()] = res
 	}
 }
 
@@ -84,8 +106,8 @@ func draftOf(v *jsontree.Value, fallback int) int {
 }
 
 func (r *resolver) addDocument(root *jsontree.Value, uri *url.URL, draft int) *resource {
-	res := &resource{root, uri, draftOf(root, draft), map[string]*jsontree.Value{}}
-	r.register(uri, res)
+	res := &resource{root, uri, draftOf(root, draft), map[string]*jsontree.Value{}, map[string]*resource{}}
+	register(r.byURI, uri, res)
 	r.index(root, res)
 	return res
 }
@@ -131,10 +153,11 @@ func (r *resolver) identify(v *jsontree.Value, res *resource) *resource {
 	name, anchor, _ := strings.Cut(id.Text(), "#")
 	if uri := join(res.base, name); name != "" && uri != nil {
 		if v != res.root {
-			res = &resource{root: v, draft: draftOf(v, res.draft), anchors: map[string]*jsontree.Value{}}
+			res = &resource{root: v, draft: draftOf(v, res.draft), anchors: map[string]*jsontree.Value{}, known: res.known}
 		}
 		res.base = uri
-		r.register(uri, res)
+		register(r.byURI, uri, res)
+		register(res.known, uri, res)
 	}
 	if anchor != "" {
 		res.anchors[anchor] = v
@@ -160,11 +183,9 @@ func (r *resolver) resolve(owner *jsontree.Value, ref string) (*jsontree.Value, 
 		if uri == nil {
 			return nil, fmt.Errorf("%s is not a URI of at most %d bytes", format.Quote(ref), maxURI)
 		}
-		if res = r.byURI[uri.String()]; res == nil {
-			if bare := join(nowhere(), name); bare != nil {
-				res = r.byURI[bare.String()]
-			}
-		}
+		// A relative name may stand for another schema in each document, so its own names count first.
+		bare := cmp.Or(join(nowhere(), name), uri)
+		res = cmp.Or(res.known[uri.String()], res.known[bare.String()], r.byURI[uri.String()], r.byURI[bare.String()])
 		if res == nil && uri.Host == "json-schema.org" && strings.HasSuffix(uri.Path, "/schema") {
 			return nil, nil
 		}

@@ -9,8 +9,12 @@ package jsonschema
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/internal/schemas/format"
 	"github.com/millrace/millrace/internal/schemas/jsontree"
@@ -52,7 +56,31 @@ func (s *schema) Text(normalize bool) string {
 	return string(jsontree.Style{SortKeys: normalize}.Append(nil, s.tree))
 }
 
-func (s *schema) Key(normalize bool) string { return s.Text(normalize) }
+// Key has one spelling of each number, because Java prints 1e10 as 1E+10 and 0.0000001 as 1E-7.
+func (s *schema) Key(normalize bool) string {
+	return string(jsontree.Style{SortKeys: normalize, Number: appendKeyNumber}.Append(nil, s.tree))
+}
+
+// appendKeyNumber keeps the parts of a number that Java's BigDecimal keeps: its digits, with the
+// zeros at their end, and the place of the point.
+func appendKeyNumber(dst []byte, literal string) []byte {
+	mantissa, power, _ := strings.Cut(strings.ToLower(literal), "e")
+	exponent, err := strconv.ParseInt(cmp.Or(power, "0"), 10, 30)
+	if err != nil {
+		return append(dst, literal...)
+	}
+	whole, fraction, _ := strings.Cut(mantissa, ".")
+	digits := strings.TrimLeft(whole+fraction, "-0")
+	if digits != "" && whole[0] == '-' {
+		dst = append(dst, '-')
+	}
+	digits = cmp.Or(digits, "0")
+	scale := len(fraction) - int(exponent)
+	if scale > 0 && scale < len(digits) {
+		return fmt.Appendf(dst, "%s.%s", digits[:len(digits)-scale], digits[len(digits)-scale:])
+	}
+	return fmt.Appendf(dst, "%se%d", digits, -scale)
+}
 
 func (s *schema) Serialized() (string, bool) { return "", false }
 

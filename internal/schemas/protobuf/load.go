@@ -129,6 +129,7 @@ type source struct {
 	path, text  string
 	origin      format.Origin
 	extraImport string // or ""
+	rooted      string // the beginning of the names that are full ones without a dot, or ""
 }
 
 // compiled is a linked file, with the messages at the positions that its sender gives them.
@@ -153,13 +154,30 @@ func (l *loader) compile(s source) (compiled, error) {
 		arrange(file, s.origin, asDescriptor)
 		return l.compileDescriptor(s.path, file)
 	}
-	c, err := l.compileText(s)
-	if _, inReference := err.(referenceError); err != nil && !inReference && strings.Contains(s.text, "(confluent.") {
-		// Confluent's registry knows its own options without an import.
-		s.extraImport = "confluent/meta.proto"
-		return l.compileText(s)
+	if s.origin == format.FromJava || s.origin == format.FromJavaNormalizing {
+		s.text = quoteBytesDefaults(s.text)
 	}
-	return c, err
+	for {
+		c, err := l.compileText(s)
+		if _, inReference := err.(referenceError); err == nil || inReference || !s.mend(err) {
+			return c, err
+		}
+	}
+}
+
+// mend changes a source after an error that Confluent's registry would not give. It reports false
+// if nothing is left to try.
+func (s *source) mend(err error) bool {
+	if match := shadowedName().FindStringSubmatch(err.Error()); match != nil && s.rooted == "" {
+		s.rooted = match[1]
+		return true
+	}
+	// That registry knows its own options without an import.
+	if s.extraImport == "" && strings.Contains(err.Error(), "unknown extension") && strings.Contains(s.text, "(confluent.") {
+		s.extraImport = "confluent/meta.proto"
+		return true
+	}
+	return false
 }
 
 // compileDescriptor goes through the text, so that a descriptor passes the checks of a file.
@@ -227,6 +245,9 @@ func (l *loader) link(s source) (c compiled, _ error) {
 	}
 	file := parsed.FileDescriptorProto()
 	c.ambiguous = arrange(file, s.origin, written)
+	if s.rooted != "" {
+		rootNames(file.ProtoReflect(), s.rooted)
+	}
 	if s.extraImport != "" && !slices.Contains(file.Dependency, s.extraImport) {
 		file.Dependency = append(file.Dependency, s.extraImport)
 	}

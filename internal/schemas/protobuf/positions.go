@@ -51,7 +51,7 @@ func appendSiblings(list []siblings, messages *[]*messageProto, fields []*fieldP
 		}
 	}
 	for _, m := range *messages {
-		if m.GetOptions().GetMapEntry() || hasEntryOption(m) {
+		if isEntry(m) {
 			f.implicit[m.GetName()] = true
 		}
 		list = appendSiblings(list, &m.NestedType, slices.Concat(m.Field, m.Extension))
@@ -66,9 +66,9 @@ func shortTypeName(f *fieldProto) string {
 	return f.GetTypeName()[strings.LastIndexByte(f.GetTypeName(), '.')+1:]
 }
 
-// hasEntryOption reports whether the text of a message, which is not linked yet, sets map_entry.
-func hasEntryOption(m *messageProto) bool {
-	return slices.ContainsFunc(m.GetOptions().GetUninterpretedOption(), func(o *descriptorpb.UninterpretedOption) bool {
+// isEntry reports whether a message has the option map_entry, also before options are interpreted.
+func isEntry(m *messageProto) bool {
+	return m.GetOptions().GetMapEntry() || slices.ContainsFunc(m.GetOptions().GetUninterpretedOption(), func(o *descriptorpb.UninterpretedOption) bool {
 		return len(o.Name) == 1 && o.Name[0].GetNamePart() == "map_entry" && o.GetIdentifierValue() == "true"
 	})
 }
@@ -82,7 +82,7 @@ func (f siblings) renameEntries() {
 	}
 	for _, field := range f.fields {
 		old := shortTypeName(field)
-		if !f.implicit[old] || byName[old] == nil || field.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP {
+		if !isEntry(byName[old]) {
 			continue
 		}
 		name := jsonNameOf("_"+field.GetName()) + "Entry"

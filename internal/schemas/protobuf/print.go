@@ -414,6 +414,9 @@ func (p *printer) enum(enum protoreflect.EnumDescriptor) {
 	p.block("enum "+string(enum.Name()), enum, func() {
 		var ranges [][2]int
 		for _, r := range all(enum.ReservedRanges()) {
+			if p.layout == withoutPositions && r[0] < r[1] && r[1] >= protoreflect.EnumNumber(protowire.MaxValidNumber) {
+				r[1] = math.MaxInt32 // Java prints max
+			}
 			ranges = append(ranges, [2]int{int(r[0]), int(r[1])})
 		}
 		p.reserved(enum.ReservedNames(), ranges, math.MaxInt32)

@@ -99,7 +99,7 @@ func (s *schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 	if err != nil {
 		return dst, err
 	}
-	return c.appendPayload(dst, json, message)
+	return c.appendPayload(dst, json, s.substitute.apply(message))
 }
 
 // messageAt reads the position of the message: a count and that many indexes, all as zigzag
@@ -219,7 +219,13 @@ func (c *codec) appendPayload(dst, text []byte, message string) ([]byte, error) 
 		return dst, err
 	}
 	m, resolver := dynamicpb.NewMessage(descriptor), &anyResolver{Types: c.types}
-	if err := (protojson.UnmarshalOptions{Resolver: resolver, RecursionLimit: format.MaxDepth}).Unmarshal(text, m); err != nil {
+	reader := protojson.UnmarshalOptions{Resolver: resolver, RecursionLimit: format.MaxDepth}
+	err = reader.Unmarshal(text, m)
+	if err != nil && strings.Contains(err.Error(), timestampName) {
+		text = c.withStandardTimestamps(descriptor, text)
+		err = reader.Unmarshal(text, m)
+	}
+	if err != nil {
 		return dst, withPath(libraryError(err), text, resolver.unknown)
 	}
 	if resolver.unknown != "" {

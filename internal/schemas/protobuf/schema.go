@@ -29,11 +29,14 @@ type Type struct{}
 func (Type) Name() string { return "PROTOBUF" }
 
 // Parse reads a file or a descriptor. Its checks are those of protoc, except that two fields may have
-// the same default JSON name.
+// the same default JSON name. Only o.Strict checks the name of the package.
 func (Type) Parse(text string, imports []format.Import, o format.ParseOptions) (_ format.Schema, err error) {
 	defer recoverAs(&err, "schema")
 	if err := format.CheckSize(text, imports); err != nil {
 		return nil, err
+	}
+	if name := substituteIn(text).original; o.Strict && name != "" {
+		return nil, fmt.Errorf("the package %s is invalid; use letters, digits and _, and begin each part with a letter or _", format.Quote(name))
 	}
 	s, err := parseSchema(text, imports, o.Origin)
 	if err != nil {
@@ -54,13 +57,13 @@ func (Type) Parse(text string, imports []format.Import, o format.ParseOptions) (
 }
 
 func parseSchema(text string, imports []format.Import, origin format.Origin) (*schema, error) {
-	l := newLoader(imports)
-	own, err := l.compile(source{path: ownPath, text: text, origin: origin})
+	l, name := newLoader(imports), substituteIn(text)
+	own, err := l.compile(source{path: ownPath, text: name.apply(text), origin: origin})
 	if err != nil {
 		return nil, err
 	}
 	file, imported := own.file, l.loaded
-	s := &schema{file: file, positions: positionsOf(file.FileDescriptorProto()), ambiguous: own.ambiguous}
+	s := &schema{file: file, positions: positionsOf(file.FileDescriptorProto()), ambiguous: own.ambiguous, substitute: name}
 	s.codec = sync.OnceValues(func() (*codec, error) { return newCodec(file, imported) })
 	if s.types, err = l.typesWith(file); err != nil {
 		return nil, err
@@ -91,6 +94,7 @@ type schema struct {
 	file         linker.Result
 	types        *dynamicpb.Types // of the file and all its imports
 	text         string
+	substitute   substitute
 	rootsOptions bool                   // see printer
 	codec        func() (*codec, error) // made at the first record; the registry needs none
 
@@ -101,7 +105,7 @@ type schema struct {
 
 func (s *schema) Text(normalize bool) string {
 	if !normalize {
-		return s.text
+		return s.substitute.undo(s.text)
 	}
 	return s.printAgain(printer{normalize: true})
 }
@@ -115,11 +119,15 @@ func (s *schema) printAgain(p printer) string {
 	p.types = s.types
 	p.rootsOptions = s.rootsOptions
 	text, _ := p.print(s.file, s.file.FileDescriptorProto().GetEdition()) // Parse has printed the same parts
-	return text
+	return s.substitute.undo(text)
 }
 
-// Serialized returns base64 of the FileDescriptorProto. Clients replace its name.
+// Serialized returns base64 of the FileDescriptorProto. Clients replace its name. A descriptor
+// cannot have an invalid package.
 func (s *schema) Serialized() (string, bool) {
+	if s.substitute.valid != "" {
+		return "", false
+	}
 	file := proto.CloneOf(s.file.FileDescriptorProto())
 	file.Name = proto.String("default")
 	b, err := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(file)

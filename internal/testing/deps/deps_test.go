@@ -22,7 +22,7 @@ type rule struct {
 }
 
 // commandImports is the rule of a family of commands. It names no other family.
-const commandImports = "* bench internal/cli internal/cli/connect internal/cli/bucketflags internal/cli/clusterinfo internal/cli/throttle internal/cli/launch internal/cli/benchrun internal/cli/schemafile"
+const commandImports = "* bench internal/cli internal/cli/connect internal/cli/bucketflags internal/cli/clusterinfo internal/cli/throttle internal/cli/launch internal/cli/benchrun"
 
 var packages = []rule{
 	{9, "test/e2e", ""},                 // tests of the real binary over TCP
@@ -60,12 +60,12 @@ var packages = []rule{
 	{8, "internal/cli/launch", "bench internal/cli"},
 	{8, "internal/cli/clusterinfo", "internal/cli internal/client internal/node/observe meta"},
 	{8, "internal/cli/bucketflags", "internal/cli internal/storage/objstore"},
-	{8, "internal/cli/schemafile", "internal/cli internal/client internal/client/schemareg internal/schemas/jsontree"},
 	{8, "internal/cli/throttle", "internal/cli internal/client"},
 	{8, "internal/cli/connect", "internal/cli internal/client internal/client/schemareg meta internal/security/acl"},
 	{8, "internal/cli", "internal/client"},
 	{7, "internal/web/console", "broker internal/client internal/client/schemareg internal/web internal/node/observe"},
 	{7, "internal/client", "internal/node/observe meta"},
+	{7, "internal/client/schemafile", "internal/client/schemareg internal/schemas/jsontree"},
 	{7, "internal/client/schemareg", "internal/client internal/schemas/format internal/schemas/types"},
 	{7, "internal/admin", "broker internal/node/observe internal/node/telemetry internal/web"},
 	{7, "internal/tools/backup", "internal/security/identity internal/tools/migrate internal/schemas internal/storage/objstore internal/storage/remote internal/node/backupapi quorum engine share txn meta"},

@@ -15,7 +15,7 @@ import (
 type route struct {
 	path                   string
 	get, post, put, delete schemas.Op
-	constant               string // the response to GET without an operation
+	constant               string // the response to GET without an operation; see withFacts
 }
 
 // routes begins with the most frequent ones.
@@ -27,6 +27,7 @@ var routes = [...]route{
 	{path: "subjects/S/versions/V", get: schemas.GetVersion, delete: schemas.DeleteVersion},
 	{path: "subjects/S/versions/V/schema", get: schemas.GetVersion},
 	{path: "subjects/S/versions/V/referencedby", get: schemas.ListReferrers},
+	{path: "subjects/S/metadata", get: schemas.GetByMetadata},
 	{path: "subjects", get: schemas.ListSubjects},
 	{path: "schemas/ids/N/schema", get: schemas.GetByID},
 	{path: "schemas/ids/N/subjects", get: schemas.ListSubjectsOfID},
@@ -40,6 +41,9 @@ var routes = [...]route{
 	{path: "mode", get: schemas.GetMode, put: schemas.SetMode, delete: schemas.DeleteMode},
 	{path: "mode/S", get: schemas.GetMode, put: schemas.SetMode, delete: schemas.DeleteMode},
 	{path: "contexts", constant: `["."]`},
+	{path: "v1/metadata/id", constant: `{"scope":{"path":[],"clusters":{"kafka-cluster":$cluster,"schema-registry-cluster":"schema-registry"}},"id":""}`},
+	{path: "v1/metadata/version", constant: `{"version":$version,"commitId":$commit}`},
+	{path: "v1/metadata/deployment", constant: `{"attributes":[]}`},
 	{path: "", constant: `{}`},
 }
 
@@ -164,6 +168,16 @@ func readParameters(values url.Values, q *schemas.Request) *schemas.Error {
 		}
 	}
 	q.Serialized = strings.EqualFold(values.Get("format"), "serialized")
+	if q.Op == schemas.GetByMetadata {
+		keys, wanted := values["key"], values["value"]
+		if len(keys) != len(wanted) {
+			return schemas.Errorf(schemas.BadRequest, "Each parameter key needs one parameter value, but there are %d and %d.", len(keys), len(wanted))
+		}
+		q.Properties = map[string]string{}
+		for i, key := range keys {
+			q.Properties[key] = wanted[i]
+		}
+	}
 	if q.Op == schemas.ListSubjects || q.Op == schemas.ListSchemas {
 		// :*: stands for all contexts.
 		q.Subject = strings.TrimPrefix(strings.TrimPrefix(values.Get("subjectPrefix"), ":*:"), ":.:")

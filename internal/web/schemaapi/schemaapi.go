@@ -8,13 +8,16 @@ package schemaapi
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,6 +48,8 @@ type Options struct {
 	Node      web.Node
 	Listeners *login.Listeners
 	Log       *slog.Logger
+	Version   string        // of the binary, such as 0.5.0+1a2b3c4
+	ClusterID func() string // it is not called before Accept
 	// Do returns the response to a request. It is not called before Accept.
 	Do func(ctx context.Context, who acl.Caller, q *schemas.Request) schemas.Response
 }
@@ -158,7 +163,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Caller) {
 		s.refuse(w, refusal)
 		return
 	case q == nil:
-		s.send(w, schemas.Response{Status: http.StatusOK, Body: []byte(constant)})
+		s.send(w, schemas.Response{Status: http.StatusOK, Body: []byte(s.withFacts(constant))})
 		return
 	}
 	held := holding{of: &s.buffers}
@@ -171,14 +176,28 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, who acl.Caller) {
 		}
 	}
 	q.Origin = originOf(r.Header)
-	q.DefaultLevel = s.o.Config.Schemas().Compatibility
+	settings := s.o.Config.Schemas()
+	q.DefaultLevel = settings.Compatibility
+	q.NoValidationByDefault = !settings.ValidateNew
 	response := s.do(r.Context(), who, q)
+	if settings.OldClients && response.Status == http.StatusOK && !acceptsNewFields(r.Header) {
+		response.Body = withOldFields(q, response.Body)
+	}
 	// The response to a write is not refused, because the write has happened.
 	if !held.add(len(response.Body)) && r.Method == http.MethodGet {
 		s.refuse(w, errBusy)
 		return
 	}
 	s.send(w, response)
+}
+
+// withFacts replaces $cluster, $version and $commit in the response of a route with JSON strings.
+func (s *Server) withFacts(constant string) string {
+	version, commit, _ := strings.Cut(s.o.Version, "+")
+	return os.Expand(constant, func(name string) string {
+		quoted, _ := json.Marshal(map[string]string{"cluster": s.o.ClusterID(), "version": version, "commit": commit}[name]) // a string has a form in JSON
+		return string(quoted)
+	})
 }
 
 // do limits the requests whose memory grows with the whole registry.

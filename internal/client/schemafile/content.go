@@ -13,7 +13,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sr"
 
-	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/schemas/jsontree"
 )
 
@@ -101,7 +100,12 @@ func importsOf(f File) (names []string) {
 		_ = json.Unmarshal(jsontree.BlankComments([]byte(f.Text)), &root) // the registry reports invalid JSON
 		names = appendRefs(nil, root)
 	}
-	return cli.DistinctNames(names)
+	seen := map[string]bool{}
+	return slices.DeleteFunc(names, func(name string) bool {
+		repeated := seen[name]
+		seen[name] = true
+		return repeated
+	})
 }
 
 // appendRefs appends the documents that the keywords $ref name, in an order that is always the
