@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/tools/kafkatools"
+	"github.com/millrace/millrace/internal/client/kafkatools"
 )
 
 // Program returns the program of Kafka that a path names, without .sh. It returns "" for other paths.
