@@ -29,7 +29,7 @@ func Add(c *cobra.Command) *Flags {
 		{&f.options.Region, "bucket-region", "`REGION` of the bucket (default: AWS_REGION)"},
 		{&f.options.Credentials, "bucket-credentials", "`SOURCE` of the keys: default, or instance to also ask the metadata address of the machine"},
 		{&f.options.Checksum, "bucket-checksum", "`CHECKSUM` of each upload: crc32c or md5 (default: the one that the server checks)"},
-		{&f.options.Addressing, "bucket-addressing", "`STYLE` of the requests: path, or virtual for the bucket in the host name (default: as the server asks)"},
+		{&f.options.Addressing, "bucket-addressing", "`FORM` of the requests: path, or virtual for the bucket in the host name (default: as the server asks)"},
 		{&f.options.Encryption, "bucket-encryption", "`METHOD` of server-side encryption for uploads: AES256, aws:kms or aws:kms=KEY"},
 	} {
 		c.Flags().StringVar(flag.value, flag.name, "", flag.help)

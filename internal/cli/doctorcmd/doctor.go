@@ -60,7 +60,7 @@ failed. A check of the cluster that could fail must not be skipped: the exit cod
 
 The command changes nothing, with two exceptions. With --round-trip it creates a temporary topic, writes and reads records
 there, measures the difference between the clocks, and deletes the topic. With a bucket in --config or --bucket it writes, reads,
-lists and deletes a small object there, and sends one with a wrong checksum. The nodes of a cluster check their bucket anyway.`,
+lists and deletes two objects there, one of 8 MiB, and sends a wrong checksum. The nodes of a cluster check their bucket anyway.`,
 		Example: `  millrace doctor
   millrace doctor --only host --data-dir /var/lib/millrace
   millrace doctor --only host --config server.properties   # also tries the bucket of that file

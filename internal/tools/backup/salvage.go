@@ -28,7 +28,7 @@ const maxSalvagedPartitions = 200_000
 var salvageGaps = []string{
 	"all that was not uploaded: the newest records, other topics, offsets of groups, schemas, users, ACLs and settings",
 	"the last partitions of a topic, if they had uploaded nothing; add them before producers with keys start",
-	"the deletions that waited for their delay, so those records and topics are back",
+	"recent deletions: records and topics whose objects were still in the bucket are back",
 }
 
 // salvage returns a manifest for the segments of a cluster in a bucket. Its folder has no files.
@@ -48,7 +48,8 @@ func salvage(ctx context.Context, b *Bucket) (_ *folder, _ *manifest, err error)
 		return nil, nil, err
 	}
 	if len(marks) == 0 {
-		return nil, nil, problem("which_bucket", "create the empty object "+remote.MarkName(cluster, 1), "the folder %s of %s has lost its mark", cluster, r.store)
+		return nil, nil, problem("which_bucket", "create the empty object "+remote.MarkName(cluster, 1),
+			"the folder %s of %s has lost its mark", cluster, r.store)
 	}
 	m := &manifest{ClusterID: meta.ClusterOfFolder(cluster), Folder: cluster, Mark: slices.Min(slices.Collect(maps.Keys(marks))),
 		Gaps: slices.Clone(salvageGaps), Settings: nodeSettings{aloneID: {"cleanup.policy": "delete"}}, salvaged: true}
@@ -94,7 +95,8 @@ func chooseSegmentFolder(r *requests, wanted string) (string, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return "", problem("which_cluster", "name one of them with --cluster", "%s has the segments of several clusters: %s/", r.store, strings.Join(found, "/, "))
+		return "", problem("which_cluster", "name one of them with --cluster",
+			"%s has the segments of several clusters: %s/", r.store, strings.Join(found, "/, "))
 	case wanted != "":
 		return "", problem("which_cluster", "correct --cluster, or leave it out", "%s has no segments of the cluster %q", r.store, wanted)
 	}

@@ -141,6 +141,7 @@ func TestAPrivateStoreSendsNothingToAmazon(t *testing.T) {
 		{variables: "AWS_ENDPOINT_URL_S3=STORE", profile: identity, want: "set AWS_ENDPOINT_URL_STS"},
 		{setting: "https://store.elb.us-east-1.amazonaws.com", profile: role, want: "set AWS_ENDPOINT_URL_STS"},
 		{setting: store, variables: "AWS_ENDPOINT_URL_STS=https://sts.amazonaws.com", profile: role, want: "cannot be fetched", outside: "sts.amazonaws.com:443"},
+		{profile: "region=eu-west-1;aws_access_key_id=a;aws_secret_access_key=b", want: "Amazon S3 in eu-west-1", outside: "test-bucket.s3.eu-west-1.amazonaws.com:443"},
 		{variables: "AWS_REGION=eu-west-1", profile: role, want: "cannot be fetched", outside: "sts.eu-west-1.amazonaws.com:443"},
 		{variables: "AWS_ENDPOINT_URL=https://bucket.vpce-1.s3.us-east-1.vpce.amazonaws.com", profile: role, want: "cannot be fetched",
 			outside: "sts.us-east-1.amazonaws.com:443"},

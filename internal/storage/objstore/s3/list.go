@@ -78,7 +78,8 @@ func (s *Store) Folders(ctx context.Context, folder string) (names []string, err
 	if err := objstore.CheckPrefix(folder); err != nil {
 		return nil, err
 	}
-	err = s.eachEntry(ctx, listing{folder: folder, shallow: true}, func(objstore.Object) error { return nil }, func(name string) { names = append(names, name) })
+	skip := func(objstore.Object) error { return nil }
+	err = s.eachEntry(ctx, listing{folder: folder, shallow: true}, skip, func(name string) { names = append(names, name) })
 	return names, err
 }
 

@@ -61,6 +61,31 @@ func TestTheKeyOfKMSIsSent(t *testing.T) {
 	}
 }
 
+// The SDK asks a directory bucket for the keys of a session first, and always uses a virtual host.
+func TestADirectoryBucketGetsItsSession(t *testing.T) {
+	storetest.SetEnv(t)
+	const name = "name--use1-az4--x-s3"
+	server := storetest.NewServer(t, nil)
+	endpoint := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !strings.HasPrefix(r.Host, name+"."):
+			t.Errorf("a request goes to %s%s", r.Host, r.URL)
+		case r.URL.Query().Has("session"):
+			fmt.Fprintf(w, `<CreateSessionResult><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>s</SecretAccessKey>
+				<SessionToken>token</SessionToken><Expiration>2199-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>`, storetest.AccessKeyID)
+		case r.Header.Get("X-Amz-S3session-Token") != "token":
+			t.Errorf("a request has the headers %v", r.Header)
+		default:
+			r.URL.Path = "/" + storetest.Bucket + r.URL.Path
+			server.ServeHTTP(w, r)
+		}
+	})
+	s := open(t, s3.Options{Bucket: name, Endpoint: strings.Replace(endpoint, "127.0.0.1", "localhost", 1)})
+	if err := s.Put(t.Context(), "x", []byte("x")); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestListsSelectAmongFolders(t *testing.T) {
 	storetest.SetEnv(t)
 	server := storetest.NewServer(t, nil)
