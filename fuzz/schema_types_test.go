@@ -46,6 +46,10 @@ func FuzzSchemaProtobuf(f *testing.F) {
 		f.Add(text)
 		f.Add(descriptor)
 	}
+	f.Add(`message M { map<int32, A> a = 1; message A { optional group G = 1 {} message B {} } map<bool, M> b = 2; message C {} }`)
+	f.Add(`message M { message AEntryPlaceholder {} message A {} repeated aEntry a = 1;
+		message aEntry { option map_entry = true; optional int32 key = 1; optional A value = 2; } }`)
+	f.Add("package my-db.confluent;\nmessage M { optional .my-db.confluent.M m = 1 [(confluent.field_meta).doc = 'd']; }")
 	blind.Fuzz(f, SchemaProtobuf)
 }
 

@@ -17,11 +17,14 @@ import (
 // bytesDefault matches a field of bytes as Java prints it, up to the value of its default, then that
 // value, and then the end of its line. Several options have one line each.
 var bytesDefault = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?m)^( *(?:\w+ )?bytes \w+ = \d+ \[(?:\n(?:.*[^;\n]\n)*? +)?default = )([^"\n].*?|)(\];$|,\n +json_name = |\n +\];$)`)
+	return regexp.MustCompile(`(?m)^( *(?:\w+ )?bytes \w+ = \d+ \[(?:\n(?:.*[^;\n]\n)*? +)?default = )([^"'\n].*?|)(\];$|,\n +json_name = |\n +\];$)`)
 })
 
 // quoteBytesDefaults adds the quotes that Java leaves out. A character of a value is a byte.
 func quoteBytesDefaults(text string) string {
+	if !strings.Contains(text, "default = ") {
+		return text
+	}
 	return bytesDefault().ReplaceAllStringFunc(text, func(field string) string {
 		parts := bytesDefault().FindStringSubmatch(field)
 		var value []byte

@@ -154,7 +154,7 @@ func (l *loader) compile(s source) (compiled, error) {
 		arrange(file, s.origin, asDescriptor)
 		return l.compileDescriptor(s.path, file)
 	}
-	if s.origin == format.FromJava || s.origin == format.FromJavaNormalizing {
+	if s.origin == format.FromJava || s.origin == format.FromJavaNormalizing || s.origin == format.FromRegistry { // Confluent's is written in Java
 		s.text = quoteBytesDefaults(s.text)
 	}
 	for {

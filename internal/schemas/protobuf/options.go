@@ -128,7 +128,7 @@ func (p *printer) value(f protoreflect.FieldDescriptor, v protoreflect.Value) st
 }
 
 func floatText(number float64, bits int) string {
-	text := strings.TrimPrefix(strings.ToLower(strconv.FormatFloat(number, 'g', -1, bits)), "+")
+	text := strings.ReplaceAll(strings.ToLower(strconv.FormatFloat(number, 'g', -1, bits)), "+", "") // Java's parser refuses 1e+06
 	if text == "-0" {
 		return "-0.0" // the parser reads -0 as an integer, which has no sign
 	}

@@ -123,7 +123,7 @@ func TestAllPartsOfTheLanguageAreKept(t *testing.T) {
 		{`message M { required bytes b = 1 [default = "\0\xff\""]; optional double d = 2 [default = -inf]; optional E e = 3 [default = B];
 			repeated group G = 4 { optional float f = 1 [default = 1e10]; } extensions 100 to max; } enum E { A = 1; B = -2; reserved 5 to max; }
 			extend M { repeated int32 x = 100 [packed = true]; }`,
-			`[default = "\000\377\""]`, "[default = -inf]", "[default = B]", "repeated group G = 4 {", "extensions 100 to max;", "reserved 5 to max;", "extend .M {"},
+			`[default = "\000\377\""]`, "[default = -inf]", "[default = 1e10]", "[default = B]", "repeated group G = 4 {", "extensions 100 to max;", "reserved 5 to max;", "extend .M {"},
 		{`edition = "2023"; import "google/protobuf/java_features.proto"; option features.field_presence = IMPLICIT;
 			message M { reserved old; M m = 1 [features.message_encoding = DELIMITED]; string s = 2 [features.(pb.java).utf8_validation = VERIFY]; }`,
 			`edition = "2023";`, "field_presence: IMPLICIT", "reserved old;", ".M m = 1 [features = { message_encoding: DELIMITED }]", "[pb.java]"},

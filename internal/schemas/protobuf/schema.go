@@ -13,6 +13,7 @@ package protobuf
 import (
 	"encoding/base64"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/bufbuild/protocompile/linker"
@@ -44,7 +45,7 @@ func (Type) Parse(text string, imports []format.Import, o format.ParseOptions) (
 	}
 	// Release 0.4.0 has printed its texts in the order of protoc. Other registries print the fields
 	// first, and their readers count as Java does.
-	if o.Origin != format.FromRegistry || !s.ambiguous || s.printAgain(printer{layout: interleaved}) == text {
+	if o.Origin != format.FromRegistry || !s.ambiguous || withoutValues(s.printAgain(printer{layout: interleaved})) == withoutValues(text) {
 		return s, nil
 	}
 	foreign, err := parseSchema(text, imports, format.FromJava)
@@ -54,6 +55,16 @@ func (Type) Parse(text string, imports []format.Import, o format.ParseOptions) (
 	foreign.ambiguous = true
 	foreign.asWritten = s
 	return foreign, nil
+}
+
+// withoutValues cuts each line at its first equals sign. Releases spell some values differently.
+func withoutValues(text string) string {
+	var out strings.Builder
+	for line := range strings.Lines(text) {
+		start, _, _ := strings.Cut(line, "=")
+		out.WriteString(start)
+	}
+	return out.String()
 }
 
 func parseSchema(text string, imports []format.Import, origin format.Origin) (*schema, error) {
