@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 // RequireArgs turns errors about arguments into usage errors, in a command and all its
@@ -51,7 +53,7 @@ func FlagError(c *cobra.Command, err error) error {
 		c.Flags().VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
 		if hint := KafkaHint(c.CommandPath(), unknown.GetSpecifiedName()); hint != "" {
 			f.Hint = hint
-		} else if near := nearest(unknown.GetSpecifiedName(), names); near != "" {
+		} else if near := text.Nearest(unknown.GetSpecifiedName(), names); near != "" {
 			f.Hint = "did you mean --" + near + "? see " + c.CommandPath() + " --help"
 		}
 	}

@@ -69,7 +69,7 @@ var denialLine = sync.OnceValue(func() *regexp.Regexp {
 // DeniedIfAll gives the failure the exit code and the hint of a denial, if each line reports one.
 func (f *Failure) DeniedIfAll(lines []string) *Failure {
 	if !slices.ContainsFunc(lines, func(line string) bool { return !denialLine().MatchString(line) }) {
-		f.Exit, f.Hint = ExitDenied, hints[client.NotAuthorized]
+		f.Exit, f.Hint = ExitDenied, Hint(&client.Error{Kind: client.NotAuthorized})
 	}
 	return f
 }

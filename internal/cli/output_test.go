@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/base/text"
 )
 
 func TestNearest(t *testing.T) {
@@ -10,7 +12,7 @@ func TestNearest(t *testing.T) {
 	for word, want := range map[string]string{
 		"ordres": "orders", "order": "orders", "paymet": "payments", "inventory": "Inventory", "pay": "payments", "emails": "", "o": "", "": "",
 	} {
-		if got := nearest(word, names); got != want {
+		if got := text.Nearest(word, names); got != want {
 			t.Errorf("nearest(%q) = %q, want %q", word, got, want)
 		}
 	}

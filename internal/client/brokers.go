@@ -7,22 +7,21 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// BrokerState is one broker of a ClusterState.
+// BrokerState is one broker in the metadata.
 type BrokerState struct {
-	ID      int32
-	Host    string
-	Port    int32
-	Rack    *string
-	Fenced  bool
-	Release *string // the Kafka release with the same APIs, or nil
-	APIs    int
-	Size    *int64
+	ID     int32
+	Host   string
+	Port   int32
+	Rack   *string
+	Fenced bool
 }
 
 // AllBrokers returns the id of the cluster and its brokers. It includes fenced brokers if the
@@ -35,7 +34,7 @@ func (cl *Cluster) AllBrokers(ctx context.Context) (id string, all []BrokerState
 func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []BrokerState, withFenced bool, err error) {
 	request := kmsg.NewPtrDescribeClusterRequest()
 	request.IncludeFencedBrokers = true
-	raw, err := cl.Raw.Request(ctx, request)
+	raw, err := cl.MetadataSource().Request(ctx, request)
 	if err != nil && !IsUnsupported(err) { // the metadata below lacks the fenced brokers
 		raw, err = cl.askAnyBroker(ctx, request)
 	}
@@ -69,6 +68,20 @@ func (cl *Cluster) BrokerIDs(ctx context.Context) (ids []string, err error) {
 	return ids, err
 }
 
+// Versions requests the API versions of a broker at its advertised address.
+func (cl *Cluster) Versions(ctx context.Context, broker int32) (*kmsg.ApiVersionsResponse, error) {
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "0"
+	response, err := request.RequestWith(ctx, cl.Raw.Broker(int(broker)))
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
 // KafkaRelease returns the Kafka release with exactly these APIs, or nil.
 func KafkaRelease(response *kmsg.ApiVersionsResponse) *string {
 	guess, ok := strings.CutPrefix(kversion.FromApiVersionsResponse(response).VersionGuess(), "v")
@@ -86,4 +99,33 @@ func (cl *Cluster) MetadataWithInternal(ctx context.Context) (kadm.Metadata, err
 	}
 	slices.SortFunc(m.Brokers, func(a, b kadm.BrokerDetail) int { return int(a.NodeID - b.NodeID) })
 	return m, err
+}
+
+// brokersOfAny returns the brokers of the cluster. If the broker that the client chooses is silent
+// for a moment, all others are asked, too.
+func (cl *Cluster) brokersOfAny(ctx context.Context) (*kmsg.MetadataResponse, error) {
+	type result struct {
+		response *kmsg.MetadataResponse
+		err      error
+	}
+	first := make(chan result, 1)
+	ask := func(broker kmsg.Requestor, reportError bool) {
+		request := kmsg.NewPtrMetadataRequest()
+		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
+		if response, err := request.RequestWith(ctx, broker); err == nil || reportError {
+			select {
+			case first <- result{response, err}:
+			default:
+			}
+		}
+	}
+	go ask(cl.Raw, true)
+	askAll := time.AfterFunc(firstSeedPatience, func() {
+		for _, broker := range cl.Raw.DiscoveredBrokers() {
+			go ask(broker, false)
+		}
+	})
+	defer askAll.Stop()
+	r := <-first
+	return r.response, r.err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
 )
@@ -25,6 +26,8 @@ type Cluster struct {
 	ReadCommitted bool
 	// Note gets a sentence for the user if the result of a query may be incomplete. It may be nil.
 	Note func(sentence string)
+
+	source kmsg.Requestor // the broker for queries of the metadata; nil: any
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
@@ -32,13 +35,14 @@ type Cluster struct {
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	for pause := 10 * time.Millisecond; ; pause *= 2 {
+	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
+	for {
 		response, err := ask()
 		var kafka *kerr.Error
 		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
 			return response, err
 		}
-		if clock.Sleep(ctx, min(pause, 500*time.Millisecond)) != nil {
+		if pause.Sleep(ctx) != nil {
 			return response, err
 		}
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -45,19 +44,4 @@ func (cl *Cluster) AskForLogDirs(ctx context.Context, brokers []int32) []BrokerD
 	}
 	asking.Wait()
 	return responses
-}
-
-// Cordons returns the sorted paths of the cordoned log directories. all reports that the broker has no
-// other directory that works.
-func (b BrokerDirs) Cordons() (paths []string, all bool) {
-	all = true
-	for _, d := range b.Dirs {
-		if d.IsCordoned {
-			paths = append(paths, d.Dir)
-		} else if d.ErrorCode == 0 {
-			all = false
-		}
-	}
-	slices.Sort(paths)
-	return paths, all && len(paths) > 0
 }

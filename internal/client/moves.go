@@ -51,7 +51,7 @@ func (cl *Cluster) PartitionsWithMoves(ctx context.Context, topics ...string) ([
 			return all, err
 		}
 		one, cancel := context.WithTimeout(ctx, cl.Timeout)
-		moves, err := Moves(one, cl.Raw)
+		moves, err := Moves(one, cl.MetadataSource())
 		if cancel(); err != nil {
 			return all, ctx.Err()
 		}

@@ -84,7 +84,7 @@ func (o *Observer) connect(ctx context.Context) error {
 	if o.unsupported {
 		return ErrNoReports
 	}
-	cluster, err := o.metadata(ctx)
+	cluster, err := o.cl.brokersOfAny(ctx)
 	if err != nil {
 		return err
 	}
@@ -117,35 +117,6 @@ func (o *Observer) connect(ctx context.Context) error {
 	}
 	o.unsupported = errors.Is(failed, ErrNoReports) && len(cluster.Brokers) > 0
 	return failed
-}
-
-// metadata returns the brokers of the cluster. If the broker that the client chooses is silent for
-// a moment, all others are asked, too.
-func (o *Observer) metadata(ctx context.Context) (*kmsg.MetadataResponse, error) {
-	type result struct {
-		response *kmsg.MetadataResponse
-		err      error
-	}
-	first := make(chan result, 1)
-	ask := func(broker kmsg.Requestor, reportError bool) {
-		request := kmsg.NewPtrMetadataRequest()
-		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
-		if response, err := request.RequestWith(ctx, broker); err == nil || reportError {
-			select {
-			case first <- result{response, err}:
-			default:
-			}
-		}
-	}
-	go ask(o.cl.Raw, true)
-	askAll := time.AfterFunc(firstSeedPatience, func() {
-		for _, broker := range o.cl.Raw.DiscoveredBrokers() {
-			go ask(broker, false)
-		}
-	})
-	defer askAll.Stop()
-	r := <-first
-	return r.response, r.err
 }
 
 func (o *Observer) knowsRequest(ctx context.Context, broker int32) error {

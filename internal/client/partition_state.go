@@ -78,7 +78,7 @@ func (cl *Cluster) Partitions(ctx context.Context, topics ...string) ([]Partitio
 	}
 	var all []PartitionState
 	for {
-		response, err := request.RequestWith(ctx, cl.Raw)
+		response, err := request.RequestWith(ctx, cl.MetadataSource())
 		if IsUnsupported(err) {
 			return cl.partitionsOfMetadata(ctx, topics...)
 		}
@@ -128,62 +128,60 @@ func EmptyIfNil[T any](list []T) []T {
 // partitionsOfMetadata is used for brokers before Kafka 3.7, which do not have
 // DescribeTopicPartitions.
 func (cl *Cluster) partitionsOfMetadata(ctx context.Context, topics ...string) ([]PartitionState, error) {
-	details, err := cl.ListTopicsWithInternal(ctx, topics...)
+	request := kmsg.NewPtrMetadataRequest()
+	for _, name := range topics {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	response, err := request.RequestWith(ctx, cl.MetadataSource())
 	if err != nil {
 		return nil, err
 	}
 	var all []PartitionState
-	for _, t := range details.Sorted() {
-		if t.Err != nil && !errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
-			return nil, fmt.Errorf("%s: %w", t.Topic, t.Err)
+	for _, t := range response.Topics {
+		name := OrEmpty(t.Topic)
+		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		for _, p := range t.Partitions.Sorted() {
-			all = append(all, PartitionState{PartitionName: PartitionName{t.Topic, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
-				Replicas: p.Replicas, ISR: p.ISR, Err: p.Err})
+		for _, p := range t.Partitions {
+			all = append(all, PartitionState{PartitionName: PartitionName{name, p.Partition}, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, Err: kerr.ErrorForCode(p.ErrorCode)})
 		}
 	}
+	slices.SortFunc(all, func(a, b PartitionState) int { return a.Compare(b.PartitionName) })
 	return all, nil
 }
 
 // MinISR returns min.insync.replicas of the topics of the partitions. A value that nobody has set
 // is limited to the number of replicas, as the brokers do. unread is the gap if a value is missing.
 func (cl *Cluster) MinISR(ctx context.Context, all []PartitionState) (least map[string]int, unread, err error) {
-	const key, atOnce = "min.insync.replicas", 1000
+	const key = "min.insync.replicas"
 	least, replicas := map[string]int{}, map[string]int{}
 	for i := range all {
 		if n, seen := replicas[all[i].Topic]; !seen || all[i].ReplicationFactor() < n {
 			replicas[all[i].Topic] = all[i].ReplicationFactor()
 		}
 	}
+	described, err := DescribeSettings(ctx, cl.MetadataSource(), Resources(TopicsOf(all), TopicResource), key)
+	if err != nil {
+		return nil, nil, err
+	}
 	denied := 0
-	for batch := range slices.Chunk(TopicsOf(all), atOnce) {
-		request := kmsg.NewPtrDescribeConfigsRequest()
-		for _, topic := range batch {
-			one := kmsg.NewDescribeConfigsRequestResource()
-			one.ResourceType, one.ResourceName, one.ConfigNames = kmsg.ConfigResourceTypeTopic, topic, []string{key}
-			request.Resources = append(request.Resources, one)
+	for _, r := range described {
+		switch err := kerr.ErrorForCode(r.ErrorCode); {
+		case IsDenial(err):
+			denied++
+		case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
+			unread = Gap(key+" of "+text.Printable(r.ResourceName), err)
 		}
-		response, err := request.RequestWith(ctx, cl.Raw)
-		if err != nil {
-			return nil, nil, err
-		}
-		for _, r := range response.Resources {
-			switch err := kerr.ErrorForCode(r.ErrorCode); {
-			case IsDenial(err):
-				denied++
-			case err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition):
-				unread = Gap(key+" of "+text.Printable(r.ResourceName), err)
+		for _, c := range r.Configs {
+			if c.Name != key || c.Value == nil {
+				continue
 			}
-			for _, c := range r.Configs {
-				if c.Name != key || c.Value == nil {
-					continue
+			if n, err := strconv.Atoi(*c.Value); err == nil {
+				if c.Source == kmsg.ConfigSourceDefaultConfig {
+					n = min(n, replicas[r.ResourceName])
 				}
-				if n, err := strconv.Atoi(*c.Value); err == nil {
-					if c.Source == kmsg.ConfigSourceDefaultConfig {
-						n = min(n, replicas[r.ResourceName])
-					}
-					least[r.ResourceName] = n
-				}
+				least[r.ResourceName] = n
 			}
 		}
 	}

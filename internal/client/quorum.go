@@ -25,7 +25,8 @@ type QuorumState struct {
 	Voters    []Voter `json:"voters"`
 	Observers []Voter `json:"observers"`
 
-	hasTimes bool // the leader tells when it has heard the members; Kafka does from 3.3 on
+	committed int64 // the high watermark of the metadata log
+	hasTimes  bool  // the leader tells when it has heard the members; Kafka does from 3.3 on
 }
 
 // Voter is the state of one replica of the metadata log.
@@ -43,7 +44,7 @@ type Voter struct {
 
 // DescribeQuorum returns the state of the metadata quorum from its leader.
 func (cl *Cluster) DescribeQuorum(ctx context.Context) (*kmsg.DescribeQuorumResponse, *kmsg.DescribeQuorumResponseTopicPartition, error) {
-	return describeQuorum(ctx, cl.Raw)
+	return describeQuorum(ctx, cl.MetadataSource())
 }
 
 func describeQuorum(ctx context.Context, broker kmsg.Requestor) (*kmsg.DescribeQuorumResponse, *kmsg.DescribeQuorumResponseTopicPartition, error) {
@@ -73,7 +74,7 @@ func describeQuorum(ctx context.Context, broker kmsg.Requestor) (*kmsg.DescribeQ
 func (cl *Cluster) Quorum(ctx context.Context) (*QuorumState, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	return readQuorum(ctx, cl.Raw)
+	return readQuorum(ctx, cl.MetadataSource())
 }
 
 func readQuorum(ctx context.Context, broker kmsg.Requestor) (*QuorumState, error) {
@@ -84,7 +85,7 @@ func readQuorum(ctx context.Context, broker kmsg.Requestor) (*QuorumState, error
 	if err != nil {
 		return nil, err
 	}
-	q := &QuorumState{Leader: p.LeaderID, Epoch: p.LeaderEpoch, Voters: []Voter{}, Observers: []Voter{}}
+	q := &QuorumState{Leader: p.LeaderID, Epoch: p.LeaderEpoch, Voters: []Voter{}, Observers: []Voter{}, committed: p.HighWatermark}
 	now := int64(-1)
 	for _, v := range p.CurrentVoters {
 		q.LogEnd = max(q.LogEnd, v.LogEndOffset)

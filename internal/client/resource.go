@@ -124,11 +124,8 @@ func (cl *Cluster) Settings(ctx context.Context, r Resource) ([]Setting, error) 
 
 // SettingsFrom is Settings with a request to a certain broker.
 func (cl *Cluster) SettingsFrom(ctx context.Context, broker kmsg.Requestor, r Resource) ([]Setting, error) {
-	request := kmsg.NewPtrDescribeConfigsRequest()
+	request := SettingsRequest([]Resource{r})
 	request.IncludeSynonyms = true
-	one := kmsg.NewDescribeConfigsRequestResource()
-	one.ResourceType, one.ResourceName = r.Kind, r.Name
-	request.Resources = append(request.Resources, one)
 	response, err := request.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err
@@ -232,18 +229,4 @@ func (cl *Cluster) ResourceError(ctx context.Context, r Resource, err error, mes
 		return cl.NoSuchTopic(ctx, r.Name)
 	}
 	return Classify(err).WithMessage("%s: %s", r, KafkaError(err, OrEmpty(message)))
-}
-
-// SettingsChange returns the part of a request that sets values, and deletes those that are nil.
-func SettingsChange(r Resource, values map[string]*string) kmsg.IncrementalAlterConfigsRequestResource {
-	one := kmsg.NewIncrementalAlterConfigsRequestResource()
-	one.ResourceType, one.ResourceName = r.Kind, r.Name
-	for name, value := range values {
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		if c.Name, c.Value = name, value; value == nil {
-			c.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		one.Configs = append(one.Configs, c)
-	}
-	return one
 }

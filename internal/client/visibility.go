@@ -87,7 +87,14 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 
 // askAnyBroker tries one broker after the other, so that a silent one does not use up the time-out.
 func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (response kmsg.Response, err error) {
+	var brokers []kmsg.Requestor
+	if cl.source != nil {
+		brokers = append(brokers, cl.source)
+	}
 	for _, broker := range slices.Concat(cl.Raw.SeedBrokers(), cl.Raw.DiscoveredBrokers()) {
+		brokers = append(brokers, broker)
+	}
+	for _, broker := range brokers {
 		one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
 		response, err = broker.Request(one, request)
 		if cancel(); err == nil || IsUnsupported(err) {

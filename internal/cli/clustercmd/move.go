@@ -5,24 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/clustercmd/copywatch"
-	"github.com/millrace/millrace/internal/cli/clustercmd/diskmove"
-	"github.com/millrace/millrace/internal/cli/clustercmd/leaders"
-	"github.com/millrace/millrace/internal/cli/clustercmd/status"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copying"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops"
+	"github.com/millrace/millrace/internal/ops/moves"
+	"github.com/millrace/millrace/internal/ops/problem"
 )
 
 type moveFlags struct {
@@ -31,7 +27,7 @@ type moveFlags struct {
 	leaders, list, cancel, dryRun bool
 	wait                          time.Duration
 	output                        string
-	throttle                      throttleFlag
+	throttle                      copying.Throttle
 }
 
 func newMove() *cobra.Command {
@@ -84,7 +80,7 @@ this applies to all partitions. --list shows the moves in progress. --cancel can
 		defer cl.Close()
 		switch ctx := c.Context(); {
 		case f.leaders:
-			return leaders.Elect(ctx, cl, topics, f.dryRun, f.output)
+			return f.electLeaders(ctx, cl, topics)
 		case f.list:
 			return f.showMoves(ctx, cl, topics)
 		case f.cancel:
@@ -129,119 +125,65 @@ func (f *moveFlags) check(args []string) (to []int32, err error) {
 	return to, nil
 }
 
-type (
-	moveRow struct {
-		client.PartitionName
-		From  []int32 `json:"from"`
-		To    []int32 `json:"to"`
-		Done  bool    `json:"done"`
-		Error string  `json:"error,omitempty"`
-
-		size    int64     // bytes of one replica
-		endedAt time.Time // when the controller first reported that the move is over
-	}
-	moveDocument struct {
-		Schema     string    `json:"schema"`
-		Applied    bool      `json:"applied"`
-		Partitions []moveRow `json:"partitions"`
-	}
-)
-
-// replicasFor returns the brokers for the i-th partition that moves.
-func replicasFor(to []int32, count, i int) []int32 {
-	var replicas []int32
-	for j := range count {
-		replicas = append(replicas, to[(i+j)%len(to)])
-	}
-	return replicas
-}
-
 // move starts the reassignment and waits for it.
 func (f *moveFlags) move(ctx context.Context, cl *client.Cluster, topics client.Selection, to []int32) error {
-	all, err := status.ChosenPartitions(ctx, cl, topics)
+	const schema = "millrace.cluster.move/v1"
+	count := cmp.Or(f.replicas, len(to))
+	d, err := moves.PlanAssignment(ctx, cl, topics, to, count)
 	if err != nil {
 		return err
 	}
-	count := cmp.Or(f.replicas, len(to))
-	d := moveDocument{Schema: "millrace.cluster.move/v1", Partitions: []moveRow{}}
-	request := kadm.AlterPartitionAssignmentsReq{}
-	for i := range all {
-		row := moveRow{PartitionName: all[i].PartitionName, From: all[i].Replicas, To: replicasFor(to, count, i)}
-		if row.Done = slices.Equal(row.From, row.To); !row.Done {
-			request.Assign(row.Topic, row.Partition, row.To)
-		}
-		d.Partitions = append(d.Partitions, row)
+	other := slices.IndexFunc(d.Partitions, func(row moves.Assigned) bool { return len(row.From) != count })
+	if other >= 0 && f.replicas == 0 && f.output != "json" {
+		cli.Tell("note: %s has %s and gets %d, one on each broker of --to; -r N chooses the number",
+			d.Partitions[other].PartitionName, cli.Counted(len(d.Partitions[other].From), "replica"), count)
 	}
-	for _, id := range to {
-		if err := d.checkTarget(ctx, cl, id); err != nil {
+	if err := d.FindRoom(ctx, cl); err != nil {
+		return err
+	}
+	if f.dryRun || !d.Pending() {
+		return f.printAssignment(schema, d)
+	}
+	if f.throttle.Rate > 0 {
+		if err := d.Limit(ctx, cl, f.throttle.Rate); err != nil {
 			return err
 		}
 	}
-	if i := slices.IndexFunc(d.Partitions, func(row moveRow) bool { return len(row.From) != count }); i >= 0 && f.replicas == 0 && f.output != "json" {
-		cli.Tell("note: %s has %s and gets %d, one on each broker of --to; -r N chooses the number",
-			d.Partitions[i].PartitionName, cli.Counted(len(d.Partitions[i].From), "replica"), count)
-	}
-	places, err := d.findRoom(ctx, cl)
-	if err != nil {
-		return err
-	}
-	if f.dryRun || len(request) == 0 {
-		return d.finish(f.output, f.dryRun)
-	}
-	for id, moves := range diskmove.ByBroker(places) {
-		_ = diskmove.Request(ctx, cl, id, moves) // only a wish: await watches the disk that the broker takes
+	display := copying.Display()
+	if err = d.Apply(ctx, cl, f.wait, display); err == nil {
+		err = f.printAssignment(schema, d)
 	}
 	if f.throttle.Rate == 0 {
-		return f.apply(ctx, cl, &d, request)
-	}
-	if err := d.setThrottle(ctx, cl, f.throttle.Rate); err != nil {
 		return err
 	}
-	err = f.apply(ctx, cl, &d, request)
-	return cmp.Or(removeIdleThrottle(context.WithoutCancel(ctx), cl), err)
+	return cmp.Or(moves.RemoveIdleThrottle(context.WithoutCancel(ctx), cl, display), err)
 }
 
-// apply starts the moves and waits for them.
-func (f *moveFlags) apply(ctx context.Context, cl *client.Cluster, d *moveDocument, request kadm.AlterPartitionAssignmentsReq) error {
-	responses, err := cl.AlterPartitionAssignments(ctx, request)
+func (f *moveFlags) cancelMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	d, err := moves.CancelAssignments(ctx, cl, topics, f.dryRun)
 	if err != nil {
 		return err
 	}
-	d.Applied = true
-	for i := range d.Partitions {
-		row := &d.Partitions[i]
-		if response, ok := responses[row.Topic][row.Partition]; ok {
-			row.Error = client.KafkaError(response.Err, response.ErrMessage)
-		}
+	if len(d.Partitions) == 0 && f.output != "json" {
+		cli.Tell("no partition is being moved")
 	}
-	if f.wait > 0 {
-		if err := d.await(ctx, cl, f.wait); err != nil {
+	if !f.dryRun {
+		// A user who may cancel moves need not be allowed to see or change a throttle.
+		if err := moves.RemoveIdleThrottle(ctx, cl, copying.Display()); err != nil && !problem.IsDenial(err) {
 			return err
 		}
 	}
-	return d.finish(f.output, false)
+	return f.printAssignment("millrace.cluster.move.cancel/v1", d)
 }
 
-// checkTarget returns an error if a broker does not exist, or is down and would get a new replica.
-// A broker that is down may keep the replicas that it has.
-func (d *moveDocument) checkTarget(ctx context.Context, cl *client.Cluster, id int32) error {
-	err := cl.CheckBrokerExists(ctx, client.Resource{Kind: kmsg.ConfigResourceTypeBroker, Name: strconv.Itoa(int(id))})
-	if !client.Is(err, client.BrokerDown) {
-		return err
-	}
-	for _, row := range d.Partitions {
-		if slices.Contains(row.To, id) && !slices.Contains(row.From, id) {
-			return cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("broker %d does not run, so it cannot get a replica of %s", id, row.PartitionName),
-				"start the broker, or leave it out of --to")
-		}
-	}
-	return nil
-}
-
-// finish prints the moves, and returns an error if one of them failed.
-func (d *moveDocument) finish(output string, dryRun bool) error {
-	if output == "json" {
-		if err := cli.PrintJSON(os.Stdout, d); err != nil {
+// printAssignment prints the moves, and returns an error if one of them failed.
+func (f *moveFlags) printAssignment(schema string, d *moves.Assignment) error {
+	if f.output == "json" {
+		document := struct {
+			Schema string `json:"schema"`
+			*moves.Assignment
+		}{schema, d}
+		if err := cli.PrintJSON(os.Stdout, document); err != nil {
 			return err
 		}
 	}
@@ -256,10 +198,10 @@ func (d *moveDocument) finish(output string, dryRun bool) error {
 			word = "stays"
 		case row.Done:
 			word = "moved"
-		case dryRun:
+		case f.dryRun:
 			word = "would move"
 		}
-		if output == "json" {
+		if f.output == "json" {
 			continue
 		}
 		line := fmt.Sprintf("%s %s: %s -> %s", word, row.PartitionName, cli.NumbersOrDash(row.From), cli.NumbersOrDash(row.To))
@@ -273,129 +215,58 @@ func (d *moveDocument) finish(output string, dryRun bool) error {
 	return cli.AllFailures(failed)
 }
 
-// await waits until all moves of the document have ended, and prints the progress.
-func (d *moveDocument) await(ctx context.Context, cl *client.Cluster, limit time.Duration) error {
-	var waiting []*moveRow
-	set := kadm.TopicsSet{}
-	for i := range d.Partitions {
-		if row := &d.Partitions[i]; !row.Done && row.Error == "" {
-			waiting = append(waiting, row)
-			set.Add(row.Topic, row.Partition)
-		}
-	}
-	begin, all := time.Now(), slices.Clone(waiting)
-	for pause := 20 * time.Millisecond; len(waiting) > 0; pause = min(2*pause, time.Second) {
-		if clock.Sleep(ctx, pause) != nil {
-			return stillMoving(cli.ExitFailed, "interrupted", waiting)
-		}
-		if time.Since(begin) > limit {
-			return stillMoving(cli.ExitTimeout, "timeout", waiting)
-		}
-		moving, err := cl.ListPartitionReassignments(ctx, set)
-		if err != nil {
-			if ctx.Err() != nil {
-				return stillMoving(cli.ExitFailed, "interrupted", waiting)
-			}
-			return err
-		}
-		over := map[client.PartitionName]bool{}
-		for _, row := range waiting {
-			if _, on := moving[row.Topic][row.Partition]; !on {
-				over[row.PartitionName] = true
-			}
-		}
-		if waiting, err = cancelWithoutRoom(ctx, cl, waiting, over); err != nil {
-			return err
-		}
-		if len(over) == 0 {
-			continue
-		}
-		before := countDone(all)
-		if waiting, err = collectFinished(ctx, cl, waiting, over); err != nil {
-			return err
-		}
-		if done := countDone(all); done > before {
-			pause = 10 * time.Millisecond
-			cli.Tell("%d of %s moved after %.1f s", done, cli.Counted(len(all), "partition"), time.Since(begin).Seconds())
-		}
-	}
-	return nil
-}
-
-func countDone(rows []*moveRow) (n int) {
-	for _, row := range rows {
-		if row.Done {
-			n++
-		}
-	}
-	return n
-}
-
-// cancelWithoutRoom cancels the moves to disks that are nearly full, and returns the others.
-func cancelWithoutRoom(ctx context.Context, cl *client.Cluster, waiting []*moveRow, over map[client.PartitionName]bool) ([]*moveRow, error) {
-	var moves []plannedMove
-	for _, row := range waiting {
-		if !over[row.PartitionName] {
-			moves = append(moves, plannedMove{row.PartitionName, row.From, row.To, row.size})
-		}
-	}
-	reasons := map[client.PartitionName]string{}
-	for _, disk := range copywatch.Measure(ctx, cl, transfersOf(moves, nil)).Full {
-		for _, name := range disk.Partitions {
-			reasons[name] = "the move was cancelled, because " + disk.Sentence()
-		}
-	}
-	moves = slices.DeleteFunc(moves, func(m plannedMove) bool { return reasons[m.PartitionName] == "" })
-	if err := cancelAll(context.WithoutCancel(ctx), cl, moves, nil); err != nil {
-		return nil, fmt.Errorf("cancel the moves to a disk that is nearly full: %w", err)
-	}
-	return slices.DeleteFunc(waiting, func(row *moveRow) bool {
-		row.Error = reasons[row.PartitionName]
-		return row.Error != ""
-	}), nil
-}
-
-// collectFinished records the result of the moves that are over, and returns the others.
-func collectFinished(ctx context.Context, cl *client.Cluster, waiting []*moveRow, over map[client.PartitionName]bool) (rest []*moveRow, err error) {
-	states, err := statesOf(ctx, cl, slices.Collect(maps.Keys(over)))
+func (f *moveFlags) showMoves(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	list, err := ops.ListReassignments(ctx, cl.Newest(ctx), topics)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for _, row := range waiting {
-		now := cmp.Or(states[row.PartitionName], new(client.PartitionState)) // a deleted partition has no replicas
-		if !over[row.PartitionName] || !row.settle(now.Replicas, time.Now()) {
-			rest = append(rest, row)
+	if f.output == "json" {
+		return cli.PrintJSON(os.Stdout, struct {
+			Schema     string             `json:"schema"`
+			Partitions []ops.Reassignment `json:"partitions"`
+		}{"millrace.cluster.move.list/v1", list})
+	}
+	if len(list) == 0 {
+		cli.Tell("no partition is being moved")
+		return nil
+	}
+	rows := [][]string{{"TOPIC", "PARTITION", "REPLICAS", "ADDING", "REMOVING", "ISR"}}
+	for _, p := range list {
+		rows = append(rows, []string{p.Topic, fmt.Sprint(p.Partition), cli.JoinNumbers(p.Replicas),
+			cli.NumbersOrDash(p.Adding), cli.NumbersOrDash(p.Removing), cli.NumbersOrDash(p.InSync)})
+	}
+	return cli.PrintTable(os.Stdout, rows)
+}
+
+func (f *moveFlags) electLeaders(ctx context.Context, cl *client.Cluster, topics client.Selection) error {
+	d, err := moves.Elect(ctx, cl, topics, f.dryRun)
+	if err != nil {
+		return err
+	}
+	if f.output == "json" {
+		document := struct {
+			Schema string `json:"schema"`
+			*moves.Election
+		}{"millrace.cluster.move.leaders/v1", d}
+		if err := cli.PrintJSON(os.Stdout, document); err != nil {
+			return err
+		}
+	} else if len(d.Partitions) == 0 && d.Unknown == nil {
+		cli.Tell("all partitions have their preferred leader")
+	}
+	would := ""
+	if !d.Applied {
+		would = "would elect: "
+	}
+	var failed []string
+	for _, row := range d.Partitions {
+		if row.Error != "" {
+			failed = append(failed, row.String()+": "+row.Error)
+		} else if f.output != "json" {
+			if _, err := fmt.Printf("%sleader of %s: %s -> %d\n", would, row.PartitionName, client.LeaderText(row.From), row.To); err != nil {
+				return err
+			}
 		}
 	}
-	return rest, nil
-}
-
-// metadataLag is the time for which a broker may still report the replicas from before the end of
-// a move. The controller reports the end, and any broker reports the replicas.
-const metadataLag = 2 * time.Second
-
-// settle records the result of a move that is over. It returns false if the replicas are not the
-// target and may be outdated.
-func (row *moveRow) settle(replicas []int32, now time.Time) bool {
-	if row.endedAt.IsZero() {
-		row.endedAt = now
-	}
-	switch {
-	case slices.Equal(replicas, row.To):
-		row.Done = true
-	case now.Sub(row.endedAt) < metadataLag:
-		return false
-	case replicas == nil:
-		row.Error = "another client has deleted the topic"
-	case slices.Equal(replicas, row.From):
-		row.Error = "another client cancelled the move"
-	default:
-		row.Error = "another client has moved it to " + cli.NumbersOrDash(replicas)
-	}
-	return true
-}
-
-func stillMoving(exit int, code string, waiting []*moveRow) error {
-	return cli.NewFailure(exit, code, cli.Counted(len(waiting), "partition")+" still moving; the cluster continues without this command",
-		"to see the progress, run millrace cluster move --list; to cancel, run millrace cluster move --cancel TOPIC")
+	return cmp.Or(cli.AllFailures(failed), d.Unknown)
 }

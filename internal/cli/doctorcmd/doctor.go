@@ -18,23 +18,18 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops/doctor"
 )
 
-// check is the result of one check.
-type check struct {
-	Name   string `json:"name"`
-	Status status `json:"status"`
-	Found  string `json:"found"`
-	Fix    string `json:"fix,omitempty"` // the remedy, if the status is not ok
-}
+// check is one line of the output.
+type check doctor.Check
 
-type status string
-
+// The statuses of a check.
 const (
-	healthy  status = "ok"
-	doubtful status = "warn" // works, but not well or not for long
-	broken   status = "fail"
-	unknown  status = "skip" // the check was not possible
+	healthy  = doctor.OK
+	doubtful = doctor.Warn
+	broken   = doctor.Fail
+	unknown  = doctor.Skip
 )
 
 type diagnosis struct {
@@ -79,7 +74,7 @@ lists and deletes two objects there, one of 8 MiB, and sends a wrong checksum. T
 		if f.only != "" && f.only != "host" && f.only != "cluster" {
 			return cli.Usage(c, fmt.Errorf("--only %s: expected host or cluster", f.only))
 		}
-		d := &doctor{document: diagnosis{Schema: "millrace.doctor/v1", Healthy: true, Checks: []check{}}, quiet: *output == "json"}
+		d := &printer{document: diagnosis{Schema: "millrace.doctor/v1", Healthy: true, Checks: []check{}}, quiet: *output == "json"}
 		tried, err := probe(c.Context(), flags.Timeout)
 		if err != nil {
 			return err
@@ -99,31 +94,15 @@ lists and deletes two objects there, one of 8 MiB, and sends a wrong checksum. T
 	return c
 }
 
-// doctor collects the checks and prints each one when it is done.
-type doctor struct {
+// printer collects the checks and prints each one when it is done.
+type printer struct {
 	document diagnosis
 	quiet    bool
 	err      error   // first error of the output
 	gaps     []error // what the checks that could fail have not seen
 }
 
-// addUnless adds a check that could fail, and that has not seen everything if there is a gap.
-func (d *doctor) addUnless(c check, gaps ...error) {
-	if gap := cmp.Or(gaps...); gap != nil {
-		d.gaps, d.document.Healthy = append(d.gaps, gaps...), false
-	}
-	d.add(c.unless(gaps...))
-}
-
-// unless turns the result ok into skip if the check has not seen everything.
-func (c check) unless(gaps ...error) check {
-	if gap := cmp.Or(gaps...); gap != nil && c.Status == healthy {
-		return check{c.Name, unknown, cli.Explain(gap).Message, ""}
-	}
-	return c
-}
-
-func (d *doctor) add(c check) {
+func (d *printer) add(c check) {
 	d.document.Checks = append(d.document.Checks, c)
 	if c.Status == broken {
 		d.document.Healthy = false
@@ -133,7 +112,7 @@ func (d *doctor) add(c check) {
 	}
 	colour, plain := "", ""
 	if cli.UseColours(os.Stdout) {
-		colour, plain = map[status]string{healthy: "\x1b[32m", doubtful: "\x1b[33m", broken: "\x1b[31m", unknown: "\x1b[2m"}[c.Status], "\x1b[0m"
+		colour, plain = map[doctor.Status]string{healthy: "\x1b[32m", doubtful: "\x1b[33m", broken: "\x1b[31m", unknown: "\x1b[2m"}[c.Status], "\x1b[0m"
 	}
 	_, d.err = fmt.Println(colour + c.line(cli.TerminalWidth(os.Stdout), plain))
 }
@@ -155,8 +134,8 @@ func (c check) line(width int, after string) string {
 	return fmt.Sprintf("%-4s%s  %s%s", c.Status, after, text, fix)
 }
 
-func (d *doctor) conclude() error {
-	count := map[status]int{}
+func (d *printer) conclude() error {
+	count := map[doctor.Status]int{}
 	var failed []string
 	for _, c := range d.document.Checks {
 		count[c.Status]++
@@ -180,7 +159,7 @@ func (d *doctor) conclude() error {
 
 // examine checks the host and the cluster. A broker that runs on this host provides its data
 // directories and its limits.
-func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *doctor) {
+func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *printer) {
 	var cl *client.Cluster
 	var unreachable error
 	dirs := []string{f.dataDir}
@@ -201,8 +180,8 @@ func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *doct
 		}
 	}
 	if f.only != "cluster" {
-		for _, c := range examineHost(pid, dirs) {
-			d.add(c)
+		for _, c := range doctor.Host(pid, dirs) {
+			d.add(check(c))
 		}
 	}
 	if f.only == "host" {
@@ -213,7 +192,14 @@ func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *doct
 		d.add(check{"broker", broken, e.Message, cmp.Or(e.Hint, "check that the broker runs and that -b has its address")})
 		return
 	}
-	examineCluster(ctx, cl, flags, d, f.roundTrip)
+	o := doctor.Options{Seeds: flags.Brokers, Report: func(c doctor.Check) { d.add(check(c)) }}
+	if f.roundTrip {
+		o.Connect = flags.Connect
+	}
+	d.gaps = doctor.Cluster(ctx, cl, o)
+	if len(d.gaps) > 0 {
+		d.document.Healthy = false
+	}
 }
 
 // brokerHere returns the process on this machine that listens on one of the addresses, or 0 if it

@@ -16,7 +16,7 @@ func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Sele
 		return nil
 	}
 	return cli.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", limit),
-		d.unknownLags(), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx))
+		d.unknownLags(), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx), q.cl.OutdatedGap(ctx))
 }
 
 // unknownLags returns a gap if a partition with a committed offset has not told its end.

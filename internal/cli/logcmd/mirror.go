@@ -113,23 +113,18 @@ func showMirror(m *migrate.Mirror) (stop func()) {
 		defer close(ended)
 		clock := time.NewTicker(every)
 		defer clock.Stop()
+		var display cli.ProgressLine
 		shown, before := time.Now(), int64(0)
 		for {
 			select {
 			case <-end:
-				if person {
-					fmt.Fprint(os.Stderr, "\r\033[K")
-				}
+				display.Clear()
 				return
 			case now := <-clock.C:
 				records, bytes, behind := m.Progress()
 				line := fmt.Sprintf("copied %s records, %s, %s/s; lag %s",
 					cli.Thousands(records), cli.SizeOf(bytes), cli.SizeOf(int64(float64(bytes-before)/now.Sub(shown).Seconds())), cli.Thousands(behind))
-				if person {
-					fmt.Fprint(os.Stderr, "\r\033[K"+line)
-				} else {
-					fmt.Fprintln(os.Stderr, line)
-				}
+				display.Show(line)
 				shown, before = now, bytes
 			}
 		}

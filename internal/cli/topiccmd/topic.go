@@ -291,7 +291,7 @@ func describeTopic(ctx context.Context, cl *client.Cluster, name string) (*topic
 	if err != nil {
 		return nil, err
 	}
-	states, err := cl.Partitions(ctx, name)
+	states, err := cl.Newest(ctx).Partitions(ctx, name)
 	if err != nil {
 		return nil, err
 	}

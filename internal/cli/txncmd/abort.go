@@ -67,7 +67,11 @@ With --hanging the command writes an abort marker for each hanging transaction i
 		defer cl.Close()
 		plan := &txnAborts{Schema: "millrace.txn.abort/v1", Transactions: []txninfo.Transaction{}}
 		if *all {
-			err = plan.findHanging(c.Context(), cl, chosen)
+			// A broker with outdated metadata may call a transaction hanging that has ended.
+			err = cli.NoVerdict("it is unknown which transactions hang", cl.OutdatedGap(c.Context()))
+			if err == nil {
+				err = plan.findHanging(c.Context(), cl, chosen)
+			}
 		} else {
 			err = plan.findOpen(c.Context(), cl, cli.DistinctNames(ids))
 		}
@@ -192,7 +196,8 @@ func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) erro
 	defer cancel()
 	request := kmsg.NewPtrInitProducerIDRequest()
 	request.TransactionalID, request.TransactionTimeoutMillis = &t.ID, *t.TimeoutMs
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
+	for {
 		response, err := request.RequestWith(ctx, cl.Raw)
 		if err == nil {
 			err = kerr.ErrorForCode(response.ErrorCode)
@@ -201,7 +206,7 @@ func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) erro
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
 			return err
 		}
-		if clock.Sleep(ctx, pause) != nil {
+		if pause.Sleep(ctx) != nil {
 			return errors.New("the coordinator has begun to abort it, and has not finished in time")
 		}
 	}

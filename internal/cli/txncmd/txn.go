@@ -81,7 +81,7 @@ AGE is the time since the start of an open transaction. For a hanging one it is 
 			return err
 		}
 		if missing == nil && slices.ContainsFunc(*states, func(s string) bool { return strings.EqualFold(s, txninfo.StateHanging) }) {
-			return cli.NoVerdict("further transactions may hang", cl.HiddenTopics(c.Context()))
+			return cli.NoVerdict("further transactions may hang", cl.HiddenTopics(c.Context()), cl.OutdatedGap(c.Context()))
 		}
 		return missing // the transactions of the other brokers were printed
 	}

@@ -92,12 +92,13 @@ func codeOf(err error) int {
 func call[T any](ctx context.Context, c *Client, about string, request func(context.Context) (T, error)) (T, error) {
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
+	for {
 		result, err := request(limited)
 		if err == nil {
 			return result, nil
 		}
-		if code := codeOf(err); (code == codeNotForwarded || code == codeNoLeader) && clock.Sleep(limited, pause) == nil {
+		if code := codeOf(err); (code == codeNotForwarded || code == codeNoLeader) && pause.Sleep(limited) == nil {
 			continue
 		}
 		if ctx.Err() != nil {

@@ -22,7 +22,7 @@ type rule struct {
 }
 
 // commandImports is the rule of a family of commands. It names no other family.
-const commandImports = "* bench internal/cli internal/cli/connect internal/cli/bucketflags internal/cli/clusterinfo internal/cli/throttle internal/cli/launch internal/cli/benchrun"
+const commandImports = "* bench internal/cli internal/cli/connect internal/cli/bucketflags internal/cli/launch internal/cli/benchrun"
 
 var packages = []rule{
 	{9, "test/e2e", ""},                 // tests of the real binary over TCP
@@ -58,12 +58,12 @@ var packages = []rule{
 	{8, "internal/cli/txncmd", commandImports},
 	{8, "internal/cli/benchrun", "bench internal/cli internal/client"},
 	{8, "internal/cli/launch", "bench internal/cli"},
-	{8, "internal/cli/clusterinfo", "internal/cli internal/client internal/node/observe meta"},
 	{8, "internal/cli/bucketflags", "internal/cli internal/storage/objstore"},
-	{8, "internal/cli/throttle", "internal/cli internal/client"},
 	{8, "internal/cli/connect", "internal/cli internal/client internal/client/schemareg meta internal/security/acl"},
-	{8, "internal/cli", "internal/client"},
-	{7, "internal/web/console", "broker internal/client internal/client/schemareg internal/web internal/node/observe"},
+	{8, "internal/cli", "internal/client internal/ops/problem"},
+	{7, "internal/web/console", "broker internal/ops internal/client internal/client/schemareg internal/web internal/node/observe"},
+	{7, "internal/ops", "internal/ops/problem internal/client internal/cluster/balance internal/node/observe meta"},
+	{7, "internal/ops/problem", "internal/client"},
 	{7, "internal/client", "internal/node/observe meta"},
 	{7, "internal/client/schemafile", "internal/client/schemareg internal/schemas/jsontree"},
 	{7, "internal/client/schemareg", "internal/client internal/schemas/format internal/schemas/types"},
@@ -163,6 +163,7 @@ var packages = []rule{
 	{0, "internal/base/list", ""},
 	{0, "internal/base/schedule", ""},
 	{0, "internal/base/work", ""},
+	{0, "internal/tools/workfile", ""},
 	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/testing/deps", ""},
 	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages

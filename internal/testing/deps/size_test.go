@@ -34,6 +34,20 @@ func TestPackagesOfTheCommandLineStaySmall(t *testing.T) {
 	}
 }
 
+// The command line has only flags and printing.
+func TestTheCommandLineStaysThin(t *testing.T) {
+	const limit = 29_000
+	lines := 0
+	for path, text := range goSources(t) {
+		if strings.HasPrefix(path, "internal/cli/") {
+			lines += strings.Count(text, "\n")
+		}
+	}
+	if lines == 0 || lines >= limit {
+		t.Errorf("internal/cli has %d lines outside tests, and must have fewer than %d: move logic to internal/ops or internal/tools", lines, limit)
+	}
+}
+
 // goSources returns the Go files that are neither tests nor generated, by their paths.
 func goSources(t *testing.T) map[string]string {
 	files, generated := filesEndingIn(t, ".go"), regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\.$`)

@@ -3,7 +3,6 @@ package console
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/observe"
 )
 
 // bucketPatience is the time for which one call waits for downloads. They outlive the call, so the
@@ -94,22 +92,4 @@ func (c *call) timedOutInBucket(err error, topic string) bool {
 		}
 	}
 	return false
-}
-
-// withBuckets adds the problems of tiered storage to the health.
-func (h health) withBuckets(nodes []observe.Bucket) health {
-	findings := slices.DeleteFunc(observe.AssessBuckets(nodes), func(f observe.Finding) bool { return !f.Problem })
-	if len(findings) == 0 {
-		return h
-	}
-	if h.Level == "good" {
-		h = health{Level: "warn"}
-	}
-	for _, f := range findings {
-		if h.Sentence += " " + strings.ToUpper(f.Text[:1]) + f.Text[1:] + "."; f.Subject == observe.OfObjects {
-			h.Level = "bad"
-		}
-	}
-	h.Sentence = strings.TrimSpace(h.Sentence)
-	return h
 }

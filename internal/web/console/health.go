@@ -1,21 +1,60 @@
 package console
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
+	"unicode"
+	"unicode/utf8"
 
-	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
 )
 
 // health says whether all is well.
 type health struct {
-	// Level is good, warn, bad if some records cannot be written or read, or unknown if no problem
-	// was found in an incomplete picture.
+	// Level is good, warn, bad, or unknown if no problem was found in an incomplete picture.
 	Level    string `json:"level"`
 	Sentence string `json:"sentence"`
+}
+
+// levels has the level for each severity.
+var levels = [...]string{ops.Good: "good", ops.Weak: "warn", ops.Degraded: "warn", ops.Failing: "bad"}
+
+// headlinesOfACheck limits the findings of one check in the sentence.
+const headlinesOfACheck = 3
+
+// healthOf puts a verdict into one sentence, with the weaknesses last. unseen has the parts that
+// the snapshot lacks without knowing it.
+func healthOf(s *ops.Snapshot, v *ops.Verdict, unseen []string) health {
+	results := slices.Clone(v.Results)
+	slices.SortStableFunc(results, func(a, b ops.Result) int {
+		return cmp.Compare(min(b.Severity(), ops.Degraded), min(a.Severity(), ops.Degraded))
+	})
+	var headlines []string
+	for _, r := range results {
+		findings, more := firstOf(r.Findings, headlinesOfACheck)
+		for _, f := range findings {
+			headlines = append(headlines, cmp.Or(f.Headline, f.Text))
+		}
+		if more > 0 {
+			headlines = append(headlines, fmt.Sprintf("and %d more", more))
+		}
+	}
+	for _, gap := range v.Gaps() {
+		if !errors.Is(gap, client.ErrClusterHidden) { // unseenIn names it
+			unseen = append(unseen, gap.Error())
+		}
+	}
+	h := health{levels[v.Severity()], "All is well: " + s.AllInSync("every partition has a leader") + "."}
+	if sentence := strings.Join(slices.Compact(headlines), "; "); sentence != "" {
+		first, size := utf8.DecodeRuneInString(sentence)
+		h.Sentence = string(unicode.ToUpper(first)) + sentence[size:] + "."
+	}
+	return h.without(unseen)
 }
 
 // unseenIn names the parts of the cluster that the health does not cover.
@@ -47,102 +86,5 @@ func (h health) without(unseen []string) health {
 		h = health{"unknown", "No problem was found."}
 	}
 	h.Sentence += " Not checked: " + strings.Join(unseen, "; ") + "."
-	return h
-}
-
-// fullDisk is the share of free space below which a disk counts as nearly full.
-const fullDisk = 0.05
-
-// stalledFrom is the age of an unread record from which a group without commits is a problem.
-const stalledFrom = 30 * time.Second
-
-// partitionCount counts the partitions of internal topics apart, because the picture leaves them
-// out.
-type partitionCount struct{ all, internal int }
-
-func (c *partitionCount) add(n int, internal bool) {
-	if c.all += n; internal {
-		c.internal += n
-	}
-}
-
-func (c partitionCount) String() string {
-	if c.internal == 0 {
-		return text.Counted(c.all, "partition")
-	}
-	return fmt.Sprintf("%s (%s internal)", text.Counted(c.all, "partition"), text.Thousands(int64(c.internal)))
-}
-
-func assess(brokers []brokerCard, hasController bool, topics []topicState, groups []observe.Group, found *inspection) health {
-	var problems []string
-	// add names one thing, or counts several.
-	add := func(names []string, noun, singular, plural string) {
-		if len(names) == 1 {
-			problems = append(problems, noun+" "+names[0]+" "+singular)
-		} else if len(names) > 1 {
-			problems = append(problems, text.Counted(len(names), noun)+" "+plural)
-		}
-	}
-	var down, silent, full, behind, stalled []string
-	for _, b := range brokers {
-		switch id := fmt.Sprint(b.ID); {
-		case b.State == brokerDown:
-			down = append(down, id)
-		case b.State == brokerSilent:
-			silent = append(silent, id)
-		case float64(b.DiskFree) < fullDisk*float64(b.DiskSize):
-			full = append(full, id)
-		}
-	}
-	var offline, underMinISR, underReplicated partitionCount
-	var moves []client.Move
-	for _, t := range topics {
-		h := client.AssessPartitions(t.partitions, found.minISR)
-		offline.add(len(h.Offline), t.internal)
-		underMinISR.add(len(h.UnderMinISR), t.internal)
-		underReplicated.add(len(h.UnderReplicated), t.internal)
-		moves = append(moves, h.Moving...)
-	}
-	for i := range groups {
-		// A group without members is not expected to read.
-		switch p := groups[i].Progress(); {
-		case groups[i].Members == 0:
-		case p.Trend == observe.FallingBehind:
-			behind = append(behind, groups[i].Name)
-		case p.Trend == observe.Stalled && p.Age >= stalledFrom:
-			stalled = append(stalled, groups[i].Name)
-		}
-	}
-	if !hasController {
-		problems = append(problems, "the cluster has no controller")
-	}
-	add(down, "broker", "is down", "are down")
-	add(silent, "broker", "does not respond", "do not respond")
-	if offline.all > 0 {
-		problems = append(problems, "there is no leader for "+offline.String())
-	}
-	if underMinISR.all > 0 {
-		problems = append(problems, "fewer replicas than min.insync.replicas are in sync in "+underMinISR.String())
-	}
-	add(found.failed, "disk", "has failed", "have failed")
-	add(found.damaged, "replica", "is damaged", "are damaged")
-	if underReplicated.all > 0 {
-		problems = append(problems, "a replica is out of sync in "+underReplicated.String())
-	}
-	add(full, "broker", "has a nearly full disk", "have nearly full disks")
-	add(behind, "group", "is falling behind", "are falling behind")
-	add(stalled, "group", "is not reading", "are not reading")
-	if len(problems) == 0 && len(moves) > 0 {
-		return health{"good",
-			"All is well: every partition has a leader, and all replicas are in sync except the new ones of " + client.FormatMoves(moves) + "."}
-	}
-	if len(problems) == 0 {
-		return health{"good", "All is well: every partition has a leader, and all replicas are in sync."}
-	}
-	sentence := strings.Join(problems, "; ") + "."
-	h := health{"warn", strings.ToUpper(sentence[:1]) + sentence[1:]}
-	if offline.all+underMinISR.all > 0 || !hasController {
-		h.Level = "bad"
-	}
 	return h
 }

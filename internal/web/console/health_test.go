@@ -1,18 +1,19 @@
 package console
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -48,14 +49,6 @@ func TestHealthIsUnknownWhileSomethingIsHidden(t *testing.T) {
 	expect("topics that you may not describe; groups that you may not describe; the disks, because you may not describe the cluster.")
 }
 
-func TestAMoveIsHealthy(t *testing.T) {
-	move := &client.Move{PartitionName: client.PartitionName{Topic: "t"}, Adding: []int32{2}}
-	topics := []topicState{{name: "t", partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Move: move}}}}
-	if got := assess(nil, true, topics, nil, &inspection{}); got.Level != "good" || !strings.Contains(got.Sentence, "t/0 is moving to broker 2") {
-		t.Error(got)
-	}
-}
-
 func TestHealthNamesATopicThatRefusesRecords(t *testing.T) {
 	p := start(t)
 	_, err := kadm.NewClient(p.client()).CreateTopic(t.Context(), 1, 1, map[string]*string{"min.insync.replicas": new("2")}, "strict")
@@ -71,23 +64,34 @@ func TestHealthNamesATopicThatRefusesRecords(t *testing.T) {
 func TestOverviewShowsCordons(t *testing.T) {
 	start(t).expect(http.StatusOK, `"cordons":null`, "overview", nil)
 	start(t, "cordoned.log.dirs=*").expect(http.StatusOK, `"all":true`, "overview", nil)
-	found := &inspection{}
-	found.addLogDirs(client.BrokerDirs{Broker: 2, Dirs: []kmsg.DescribeLogDirsResponseDir{{Dir: "/a"}, {Dir: "/b", IsCordoned: true}}}, nil)
-	if got := found.cordons[2]; got.All || len(got.Dirs) != 1 || got.Dirs[0] != "/b" {
-		t.Errorf("one of two directories: %+v", got)
-	}
 }
 
-func TestHealthNamesDamage(t *testing.T) {
-	topics, found := []topicState{{name: "t"}}, &inspection{}
-	damaged := []kmsg.DescribeLogDirsResponseDirTopicPartition{{Partition: 0}, {Partition: 1, OffsetLag: -1}}
-	found.addLogDirs(client.BrokerDirs{Broker: 2, Dirs: []kmsg.DescribeLogDirsResponseDir{
-		{Dir: "/a", Topics: []kmsg.DescribeLogDirsResponseDirTopic{{Topic: "t", Partitions: damaged}, {Topic: "hidden", Partitions: damaged}}},
-		{Dir: "/b", ErrorCode: kerr.KafkaStorageError.Code},
-	}}, topics)
-	found.addLogDirs(client.BrokerDirs{Broker: 3, Err: context.DeadlineExceeded}, topics)
-	want := health{"warn", "Disk /b of broker 2 has failed; replica t/1 on broker 2 is damaged. Not checked: damage on the disks of broker 3."}
-	if got := assess(nil, true, topics, nil, found).without(found.unseen); got != want {
-		t.Errorf("got %v, want %v", got, want)
+func TestTheSentenceOnHealth(t *testing.T) {
+	name := client.PartitionName{Topic: "t"}
+	moving := client.PartitionState{Leader: 1, Replicas: []int32{2, 1}, ISR: []int32{1}, Move: &client.Move{PartitionName: name, Adding: []int32{2}}}
+	stuck := []observe.GroupTopic{{Partitions: []observe.Committed{{Lag: 5, Age: time.Hour}}, Recent: observe.Flow{Over: time.Minute}}}
+	damaged := ops.LogDirs{
+		All:      []ops.LogDir{{Path: "/a"}, {Path: "/b", Failed: true}},
+		Replicas: map[client.PartitionName]ops.ReplicaCopy{name: {Dir: "/a"}},
+		Damaged:  map[client.PartitionName]bool{name: true},
+	}
+	for want, s := range map[health]*ops.Snapshot{
+		{"good", "All is well: every partition has a leader, and all replicas are in sync except the new ones of 1 move (t/0 is moving to broker 2)."}: {
+			Partitions: []client.PartitionState{moving},
+		},
+		{"warn", "Group a is not reading."}: {Groups: []observe.Group{{Name: "a", Members: 1, Topics: stuck}, {Name: "b", Topics: stuck}}},
+		{"bad", "Broker 2 is down; there is no leader for 1 partition; a replica is out of sync in 1 partition; broker 1 responds with outdated metadata."}: {
+			Nodes:      []ops.Node{{ID: 1}, {ID: 2, Fenced: true}},
+			Outdated:   []int32{1},
+			Partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}}, {Leader: -1, Replicas: []int32{2}}},
+		},
+		{"bad", "Replica t/0 on broker 2 is damaged; disk /b of broker 2 has failed. Not checked: the disks of broker 3."}: {
+			Nodes: []ops.Node{{ID: 2, LogDirs: damaged}},
+			Gaps:  ops.Gaps{Disks: errors.New("the disks of broker 3")},
+		},
+	} {
+		if got := healthOf(s, s.Judge(), nil); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -29,8 +30,10 @@ const (
 // overview is the first page.
 type overview struct {
 	Health     health        `json:"health"`
-	Gaps       *problem      `json:"gaps"` // set during an upgrade; Health names brokers that are missing
-	Rate       *observe.Rate `json:"rate"` // of the topics that the user sees; null while it is unknown
+	Findings   []ops.Finding `json:"findings"`
+	CheckedAt  time.Time     `json:"checked_at"` // the time of the oldest fact behind Health
+	Gaps       *problem      `json:"gaps"`       // set during an upgrade; Health names brokers that are missing
+	Rate       *observe.Rate `json:"rate"`       // of the topics that the user sees; null while it is unknown
 	TopicCount int           `json:"topic_count"`
 	Partitions int           `json:"partitions"`
 
@@ -64,6 +67,12 @@ type brokerCard struct {
 	DiskSize   int64         `json:"disk_size"` // 0: unknown
 	Cordons    *cordons      `json:"cordons"`   // null without a cordon
 	Others     roles         `json:"others"`    // in the topics that the picture leaves out
+}
+
+// cordons has the log directories of a broker that get no new replicas.
+type cordons struct {
+	Dirs []string `json:"dirs"`
+	All  bool     `json:"all"` // the broker has no other working directory
 }
 
 // roles counts the replicas of one broker.
@@ -127,20 +136,21 @@ func (c *call) overview() (any, error) {
 	asking.Go(func() { groups, o.MoreGroups = c.picturedGroups() })
 	report, rates := c.traffic()
 	asking.Wait()
-	before := c.console.view.Node()
-	existing := before.Topics
-	o.Controllers = c.controllerCards(&before)
-	topics, err := c.metadata(c.ctx) // last, so that the leaders are the newest part of the picture
+	node := c.console.view.Node()
+	s, topics, err := c.snapshot(&node, report) // last, so that the leaders are the newest part of the picture
 	if err != nil {
 		return nil, err
 	}
-	node := c.console.view.Node()
+	o.Controllers = controllerCards(&node, s.Controllers)
 	for _, b := range node.Brokers {
 		card := brokerCard{ID: b.ID, Address: b.Address, State: brokerUp, Controller: b.ID == node.Controller}
-		if b.Fenced {
+		switch n := s.Node(b.ID); {
+		case n.Fenced:
 			card.State = brokerDown
-		} else if slices.Contains(report.Silent, b.ID) && !report.Upgrading {
+		case !n.Up:
 			card.State = brokerSilent
+		case len(n.CordonedPaths()) > 0:
+			card.Cordons = &cordons{n.CordonedPaths(), n.Cordoned}
 		}
 		if rate, ok := rates.Nodes[b.ID]; ok && card.State == brokerUp {
 			card.Rate, card.ProduceP99 = &rate.Rate, recorder.QuantilesOf(rate.Produce).P99
@@ -152,15 +162,10 @@ func (c *call) overview() (any, error) {
 	}
 	slices.SortFunc(o.Brokers, func(a, b brokerCard) int { return cmp.Compare(a.ID, b.ID) })
 	// A topic may be created or deleted between the counts.
-	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(existing, node.Topics)
-	found := c.inspect(o.Brokers, topics, !report.Restricted)
-	for i := range o.Brokers {
-		if c, has := found.cordons[o.Brokers[i].ID]; has {
-			o.Brokers[i].Cordons = &c
-		}
-	}
-	o.Health = assess(o.Brokers, node.Controller >= 0, topics, report.Groups, found).withBuckets(report.Buckets).withControllers(o.Controllers)
-	o.Health = o.Health.without(slices.Concat(unseenIn(report, hidesTopics), found.unseen, unseenControllers(o.Controllers)))
+	hidesTopics := c.console.config.Authorizer().Enabled && len(topics) < min(node.Topics, c.console.view.Node().Topics)
+	verdict := s.Judge()
+	o.Health, o.Findings = healthOf(s, verdict, unseenIn(report, hidesTopics)), client.EmptyIfNil(verdict.Findings())
+	o.CheckedAt = s.At
 	if report.Upgrading {
 		o.Gaps = gapsOf(report)
 	}

@@ -213,13 +213,6 @@ func TestAMemberWithALongClientIDIsShownOnce(t *testing.T) {
 	}
 }
 
-func TestHealthNamesAGroupThatDoesNotRead(t *testing.T) {
-	stuck := []observe.GroupTopic{{Partitions: []observe.Committed{{Lag: 5, Age: time.Hour}}, Recent: observe.Flow{Over: time.Minute}}}
-	if got := assess(nil, true, nil, []observe.Group{{Name: "a", Members: 1, Topics: stuck}, {Name: "b", Topics: stuck}}, &inspection{}); got.Sentence != "Group a is not reading." {
-		t.Error(got)
-	}
-}
-
 func TestIncompleteNumbersAreNamed(t *testing.T) {
 	if got := gapsOf(&observe.Report{Upgrading: true, Silent: []int32{2}}); got == nil || !strings.Contains(got.Message, "this release") {
 		t.Errorf("during an upgrade: %v", got)

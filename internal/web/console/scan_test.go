@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -89,14 +88,5 @@ func TestBlobs(t *testing.T) {
 		if got := blobOf([]byte(in), 4); *got != want {
 			t.Errorf("%q: got %+v, want %+v", in, *got, want)
 		}
-	}
-}
-
-func TestHealth(t *testing.T) {
-	topics := []topicState{{partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}}, {Leader: -1, Replicas: []int32{2}}}}}
-	brokers := []brokerCard{{ID: 1, State: brokerUp, DiskFree: 1, DiskSize: 100}, {ID: 2, State: brokerDown}}
-	want := health{"bad", "Broker 2 is down; there is no leader for 1 partition; a replica is out of sync in 1 partition; broker 1 has a nearly full disk."}
-	if got := assess(brokers, true, topics, nil, &inspection{}); got != want {
-		t.Errorf("got %v", got)
 	}
 }

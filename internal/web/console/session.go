@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/schemareg"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/web"
 )
 
@@ -49,7 +50,7 @@ type session struct {
 	earlier *observe.Report
 	rates   observe.Rates
 
-	inspected *inspection // the last one, or nil
+	detailed *ops.Snapshot // the last one whose details were read, or nil; it never changes
 }
 
 // acquire returns the client of the session. The caller must call release, unless there is an

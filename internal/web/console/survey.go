@@ -28,11 +28,11 @@ func cardOf(p client.PartitionState) partitionCard {
 }
 
 // withMoves returns a func that makes the state of a partition, with its move if that adds
-// replicas. The func asks this node for the moves when it first meets a replica that is not in
+// replicas. The func asks a broker for the moves when it first meets a replica that is not in
 // sync. A user who may not list them gets none.
-func (c *call) withMoves(ctx context.Context) func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
+func (c *call) withMoves(ctx context.Context, from kmsg.Requestor) func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
 	list := sync.OnceValue(func() map[client.PartitionName]client.Move {
-		moves, _ := client.Moves(ctx, c.cluster.Raw.SeedBrokers()[0]) // after an error the list is empty
+		moves, _ := client.Moves(ctx, from) // after an error the list is empty
 		return moves
 	})
 	return func(topic string, partition, leader int32, replicas, inSync []int32) client.PartitionState {
@@ -51,15 +51,17 @@ type topicState struct {
 	partitions []client.PartitionState // in order
 }
 
-// metadata returns the topics that the user may describe, sorted by name. It asks this node,
-// because another one may be paused.
-func (c *call) metadata(ctx context.Context) ([]topicState, error) {
-	response, err := c.cluster.Raw.SeedBrokers()[0].RetriableRequest(ctx, kmsg.NewPtrMetadataRequest())
+// ownBroker returns this node. The console prefers it, because another one may be paused.
+func (c *call) ownBroker() kmsg.Requestor { return client.Retrying(c.cluster.Raw.SeedBrokers()[0]) }
+
+// metadataFrom returns the topics that the user may describe, sorted by name.
+func (c *call) metadataFrom(ctx context.Context, from kmsg.Requestor) ([]topicState, error) {
+	response, err := from.Request(ctx, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
 	var all []topicState
-	stateOf := c.withMoves(ctx)
+	stateOf := c.withMoves(ctx, from)
 	for _, t := range response.(*kmsg.MetadataResponse).Topics {
 		if t.Topic == nil || len(t.Partitions) == 0 {
 			continue

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
 )
 
 // listedRows is the number of rows in a list. The server filters and sorts, so the page stays
@@ -38,7 +39,7 @@ func contains(name, part string) bool {
 
 func (c *call) topics() (any, error) {
 	report, rates := c.traffic()
-	topics, err := c.metadata(c.ctx)
+	topics, err := c.metadataFrom(c.ctx, c.ownBroker())
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +64,7 @@ func (c *call) topics() (any, error) {
 		}
 		row := sums[t.name]
 		row.Name, row.Internal, row.Partitions, row.Rate = t.name, t.internal, len(t.partitions), rates.Topics[t.name]
-		found := client.AssessPartitions(t.partitions, nil)
+		found := (&ops.Snapshot{Partitions: t.partitions}).AssessPartitions()
 		row.Replicas, row.Offline, row.UnderReplicated = t.partitions[0].ReplicationFactor(), len(found.Offline), len(found.UnderReplicated)
 		rows = append(rows, row)
 	}
@@ -124,7 +125,7 @@ func (c *call) topic() (any, error) {
 		return nil, err
 	}
 	var troubled, others []partitionRow
-	stateOf := c.withMoves(c.ctx)
+	stateOf := c.withMoves(c.ctx, c.ownBroker())
 	for _, p := range t.Partitions.Sorted() {
 		b := bounds[t.Topic][p.Partition]
 		card := cardOf(stateOf(t.Topic, p.Partition, p.Leader, p.Replicas, p.ISR))

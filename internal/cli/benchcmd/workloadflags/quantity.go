@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
+	"github.com/millrace/millrace/internal/tools/workfile"
 )
 
 // Rate is the value of a flag for records a second, such as 500, 10k, 50k/s or 1.5M/s. 0 means no

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/bench/host"
 	"github.com/millrace/millrace/bench/trial"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
+	"github.com/millrace/millrace/internal/tools/workfile"
 )
 
 // CheckRoom refuses a workload that this machine cannot hold. The disk counts for the brokers of

@@ -16,8 +16,8 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/tools/workfile"
 )
 
 // Groups of flags in the help of commands that run a workload.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/benchcmd/workfile"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/tools/workfile"
 )
 
 // readFiles sets the flags that the command line has not set. In ascending order of precedence the

@@ -5,19 +5,17 @@ package disks
 import (
 	"context"
 	"fmt"
-	"os"
-	"path"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/clustercmd/retry"
-	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
+	"github.com/millrace/millrace/internal/cli/clustercmd/copying"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops"
+	"github.com/millrace/millrace/internal/ops/drain"
 )
 
 // New returns the command disk.
@@ -31,15 +29,8 @@ func New() *cobra.Command {
 	}, newList(), newCordon(), newUncordon(), newDrain())
 }
 
-// node is a running broker with its log directories.
-type node struct {
-	cl *client.Cluster
-	id int32
-	survey.LogDirs
-}
-
 // withNode gives a command the arguments ID and DIRECTORY, and runs it with that node.
-func withNode(c *cobra.Command, flags *connect.Flags, run func(ctx context.Context, n *node, directory string) error) {
+func withNode(c *cobra.Command, flags *connect.Flags, run func(ctx context.Context, n *drain.Node, directory string) error) {
 	c.Args, c.ValidArgsFunction = cli.Needs("ID", "DIRECTORY"), connect.Complete(nodeOrDirectory)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		id, err := strconv.ParseInt(args[0], 10, 32)
@@ -51,7 +42,7 @@ func withNode(c *cobra.Command, flags *connect.Flags, run func(ctx context.Conte
 			return err
 		}
 		defer cl.Close()
-		n, err := findNode(c.Context(), cl, int32(id))
+		n, err := drain.FindNode(c.Context(), cl, int32(id), copying.Display())
 		if err != nil {
 			return err
 		}
@@ -67,75 +58,6 @@ func nodeOrDirectory(ctx context.Context, cl *client.Cluster, args []string, wor
 	if err != nil || len(args) > 1 {
 		return nil
 	}
-	dirs, _ := survey.DescribeDirs(ctx, cl, int32(id), nil) // after an error the list is empty
-	return pathsOf(dirs.All)
-}
-
-func findNode(ctx context.Context, cl *client.Cluster, id int32) (*node, error) {
-	var s survey.Cluster
-	if err := s.ReadNodes(ctx, cl); err != nil {
-		return nil, err
-	}
-	switch found := s.Node(id); {
-	case slices.Contains(s.Controllers, id):
-		return nil, cli.NewFailure(cli.ExitFailed, "unknown_broker", fmt.Sprintf("node %d has only the controller role, so its disk has no replicas", id),
-			"millrace cluster disk list shows the disks of the brokers")
-	case found == nil:
-		return nil, s.NoSuchNode(id, s.Controllers...)
-	case !found.Up:
-		return nil, cli.NewFailure(cli.ExitFailed, "broker_away", fmt.Sprintf("node %d is down, and only it knows its log directories", id), "start it")
-	case !found.HasCordons:
-		return nil, cli.NewFailure(cli.ExitFailed, "unsupported", fmt.Sprintf("node %d cannot cordon log directories", id), "upgrade it")
-	default:
-		return &node{cl, id, found.LogDirs}, nil
-	}
-}
-
-// refresh reads the log directories again.
-func (n *node) refresh(ctx context.Context) error {
-	dirs, err := retry.Get(ctx, n.cl, func(ctx context.Context) (survey.LogDirs, error) { return survey.DescribeDirs(ctx, n.cl, n.id, nil) })
-	if err != nil {
-		return fmt.Errorf("node %d: %w", n.id, err)
-	}
-	n.LogDirs = dirs
-	return nil
-}
-
-// find returns the log directory to which the path of a user leads. A link or a relative path is
-// resolved on this machine, so it works only on that of the node.
-func (n *node) find(given string) (survey.LogDir, error) {
-	at := slices.IndexFunc(n.All, func(d survey.LogDir) bool { return path.Clean(d.Path) == path.Clean(given) })
-	if info, err := os.Stat(given); at < 0 && err == nil {
-		at = slices.IndexFunc(n.All, func(d survey.LogDir) bool {
-			other, err := os.Stat(d.Path)
-			return err == nil && os.SameFile(info, other)
-		})
-	}
-	if at < 0 {
-		return survey.LogDir{}, cli.NewFailure(cli.ExitFailed, "unknown_directory", fmt.Sprintf("%q is not a log directory of node %d", given, n.id),
-			"its log.dirs has "+strings.Join(pathsOf(n.All), ", "))
-	}
-	return n.All[at], nil
-}
-
-func pathsOf(dirs []survey.LogDir) []string {
-	paths := []string{}
-	for _, d := range dirs {
-		paths = append(paths, d.Path)
-	}
-	return paths
-}
-
-// command returns the text of a sub-command for a directory of the node.
-func (n *node) command(name, dir string) string {
-	return fmt.Sprintf("millrace cluster disk %s %d %s", name, n.id, quoted(dir))
-}
-
-// quoted returns a path as one word of a shell.
-func quoted(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	dirs, _ := ops.DescribeDirs(ctx, cl, int32(id), nil) // after an error the list is empty
+	return drain.PathsOf(dirs.All)
 }

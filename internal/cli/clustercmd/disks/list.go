@@ -12,10 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/clustercmd/survey"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/ops"
+	"github.com/millrace/millrace/internal/ops/drain"
 )
 
 type (
@@ -66,19 +67,19 @@ code is 1 if a node is down.`,
 }
 
 func list(ctx context.Context, cl *client.Cluster) (*listDocument, error) {
-	var s survey.Cluster
-	if err := s.ReadNodes(ctx, cl); err != nil {
+	s, err := ops.SurveyNodes(ctx, cl)
+	if err != nil {
 		return nil, err
 	}
-	reported, _ := reportedDirectories(ctx, cl) // without it the place of the metadata log is unknown
+	reported, _ := drain.ReportedDirectories(ctx, cl) // without it the place of the metadata log is unknown
 	d := &listDocument{Schema: "millrace.cluster.disk.list/v1", Disks: []diskRow{}, Down: []int32{}}
 	for _, n := range s.Nodes {
 		if !n.Up {
 			d.Down = append(d.Down, n.ID)
 		}
-		loads := loadsOf(&n.LogDirs)
+		loads := drain.LoadsOf(&n.LogDirs)
 		for _, dir := range n.All {
-			row := diskRow{Node: n.ID, Path: dir.Path, Replicas: loads[dir.Path].replicas, Size: loads[dir.Path].bytes,
+			row := diskRow{Node: n.ID, Path: dir.Path, Replicas: loads[dir.Path].Replicas, Size: loads[dir.Path].Bytes,
 				Cordoned: dir.Cordoned, Failed: dir.Failed, Full: n.Full[dir.Path]}
 			if dir.Total > 0 {
 				row.Free = new(dir.Free)
@@ -111,19 +112,4 @@ func (d *listDocument) rows() [][]string {
 		rows = append(rows, []string{fmt.Sprint(r.Node), r.Path, replicas, size, free, strings.Join(state, ", ")})
 	}
 	return rows
-}
-
-// reportedDirectories returns the directories that each node reports. Kafka returns client.ErrNoReports.
-func reportedDirectories(ctx context.Context, cl *client.Cluster) (map[int32][]observe.Directory, error) {
-	o := cl.Observer()
-	defer o.Close()
-	report, err := o.Ask(ctx, observe.Query{Nodes: true, Directories: true})
-	if err != nil {
-		return nil, err
-	}
-	dirs := map[int32][]observe.Directory{}
-	for _, n := range report.Nodes {
-		dirs[n.ID] = n.Directories
-	}
-	return dirs, nil
 }

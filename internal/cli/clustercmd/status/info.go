@@ -1,5 +1,4 @@
-// Package status has the sub-commands of cluster that only show its state. It also has the selection
-// of partitions, which the other sub-commands use too.
+// Package status has the sub-commands of cluster that only show its state.
 package status
 
 import (
@@ -15,10 +14,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/internal/cli"
-	"github.com/millrace/millrace/internal/cli/clusterinfo"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/ops"
 )
 
 type (
@@ -51,7 +50,7 @@ type (
 		Internal    int                      `json:"internal_topics"`
 		Partitions  int                      `json:"partitions"`
 		Groups      *int                     `json:"groups"`
-		Health      clusterinfo.Health       `json:"health"`
+		Health      *health                  `json:"health"`
 	}
 )
 
@@ -78,13 +77,13 @@ The exit code is that of millrace cluster health.`,
 		if err := info.print(*output); err != nil {
 			return err
 		}
-		return info.Health.Failure()
+		return info.Health.err
 	})
 	return c
 }
 
 func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, error) {
-	s, err := clusterinfo.Read(ctx, cl)
+	s, err := ops.Read(ctx, cl)
 	if err != nil {
 		return nil, err
 	}
@@ -92,11 +91,11 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 	if err != nil {
 		return nil, err
 	}
-	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ID, Controller: m.Controller,
+	info := &clusterInfo{Schema: "millrace.cluster.info/v1", ClusterID: s.ClusterID, Controller: m.Controller,
 		Quorum: s.Quorum, Features: s.Features, Brokers: []brokerRow{}, Controllers: client.EmptyIfNil(s.Controllers),
-		Partitions: len(s.Partitions), Health: s.Health()}
+		Partitions: len(s.Partitions), Health: healthOf(s)}
 	switch {
-	case s.QuorumErr != nil, s.Hidden && len(s.Brokers) > 1:
+	case s.QuorumErr != nil, s.Gaps.Quorum != nil && len(s.Nodes) > 1:
 		info.Controller = -1
 	case s.Quorum != nil:
 		// The metadata of a broker can contain any broker as controller.
@@ -116,13 +115,18 @@ func describeCluster(ctx context.Context, cl *client.Cluster) (*clusterInfo, err
 			replicas[id]++
 		}
 	}
-	for _, b := range s.Brokers {
-		info.Brokers = append(info.Brokers, brokerRow{
-			ID: b.ID, Host: b.Host, Port: b.Port, Rack: b.Rack, Controller: b.ID ==
-				info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID], Size: b.Size,
-			Reachable: b.APIs > 0, Speaks: b.Release,
-			Cordoned: slices.Contains(s.Cordoned, b.ID), CordonedDirs: client.EmptyIfNil(s.CordonedDirs[b.ID]),
-		})
+	for _, b := range s.Nodes {
+		row := brokerRow{
+			ID: b.ID, Host: b.Host, Port: b.Port, Controller: b.ID == info.Controller, Fenced: b.Fenced, Leads: leads[b.ID], Replicas: replicas[b.ID],
+			Reachable: b.Up, Speaks: b.Release, Cordoned: b.Cordoned, CordonedDirs: b.CordonedPaths(),
+		}
+		if b.Rack != "" {
+			row.Rack = &b.Rack
+		}
+		if b.Described {
+			row.Size = new(b.Bytes())
+		}
+		info.Brokers = append(info.Brokers, row)
 		if b.APIs > 0 {
 			info.Speaks, info.APIs = b.Release, b.APIs
 		}
@@ -162,7 +166,7 @@ func (i *clusterInfo) print(output string) error {
 	}
 	if _, err := fmt.Printf("cluster     %s\ncontroller  %s\nprotocol    %s\ncontent     %s and %d internal, %s, %s\nhealth      %s\n\n",
 		i.ClusterID, controller, speaks, cli.Counted(i.Topics, "topic"), i.Internal, cli.Counted(i.Partitions,
-			"partition"), groups, i.Health.Sentence()); err != nil {
+			"partition"), groups, i.Health.sentence); err != nil {
 		return err
 	}
 	rows := [][]string{{"BROKER", "ADDRESS", "RACK", "LEADS", "REPLICAS", "SIZE", "ROLE"}}

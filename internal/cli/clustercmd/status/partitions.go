@@ -1,7 +1,6 @@
 package status
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops"
 )
 
 type partitionDetail struct {
@@ -63,7 +63,15 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 			return err
 		}
 		defer cl.Close()
-		all, err := ChosenPartitions(c.Context(), cl, topics)
+		// A list of the partitions with a problem is a verdict on the others.
+		byState := *wanted["offline"] || *wanted["under-min-isr"] || *wanted["under-replicated"]
+		var currency client.Currency
+		if byState {
+			cl, currency = cl.Current(c.Context())
+		} else {
+			cl = cl.Newest(c.Context())
+		}
+		all, err := ops.ChosenPartitions(c.Context(), cl, topics)
 		if err != nil {
 			return err
 		}
@@ -72,7 +80,6 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 			return err
 		}
 		list := []partitionDetail{}
-		byState := *wanted["offline"] || *wanted["under-min-isr"] || *wanted["under-replicated"]
 		for i := range all {
 			d := detailOf(all[i], least)
 			applies := slices.ContainsFunc(d.State, func(state string) bool { return *wanted[state] })
@@ -83,8 +90,7 @@ partition is listed if one of them applies. With these flags the exit code is 6 
 		if err := printPartitions(list, *output); err != nil {
 			return err
 		}
-		// A list of the partitions with a problem is a verdict on the others.
-		var gaps []error
+		gaps := []error{currency.Gap}
 		if topics == nil && byState {
 			gaps = append(gaps, cl.HiddenTopics(c.Context()))
 		}
@@ -132,30 +138,4 @@ func printPartitions(list []partitionDetail, output string) error {
 			cli.JoinNumbers(p.Replicas), cli.NumbersOrDash(p.ISR), cli.NumbersOrDash(p.ELR), state})
 	}
 	return cli.PrintTable(os.Stdout, rows)
-}
-
-// ChosenPartitions returns the partitions of arguments such as TOPIC:0,2-5, or all partitions
-// without arguments. It returns an error if a topic or partition does not exist.
-func ChosenPartitions(ctx context.Context, cl *client.Cluster, topics client.Selection) ([]client.PartitionState, error) {
-	all, err := cl.PartitionsWithMoves(ctx, topics.Names()...)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range topics.Names() {
-		count := 0
-		for i := range all {
-			if all[i].Topic == name {
-				count++
-			}
-		}
-		if count == 0 {
-			return nil, cl.NoSuchTopic(ctx, name)
-		}
-		for _, p := range topics[name] {
-			if int(p) >= count {
-				return nil, client.NoSuchPartition(name, p, count)
-			}
-		}
-	}
-	return slices.DeleteFunc(all, func(p client.PartitionState) bool { return !topics.Has(p.Topic, p.Partition) }), nil
 }

@@ -1,0 +1,100 @@
+package ops
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
+)
+
+// DiskProblem is a log directory that has failed, is full, or has a damaged partition.
+type DiskProblem struct {
+	Broker int32  `json:"broker"`
+	Path   string `json:"path"`
+	What   string `json:"what"`
+
+	headline string
+}
+
+// DiskProblems lists the problems of all log directories.
+func (s *Snapshot) DiskProblems() (found []DiskProblem) {
+	for _, n := range s.Nodes {
+		damaged := slices.SortedFunc(maps.Keys(n.Damaged), client.PartitionName.Compare)
+		for _, d := range n.All {
+			add := func(what, headline string) { found = append(found, DiskProblem{n.ID, d.Path, what, headline}) }
+			for _, name := range damaged {
+				if n.Replicas[name].Dir == d.Path {
+					add(fmt.Sprintf("has a damaged partition: %s-%d", name.Topic, name.Partition),
+						fmt.Sprintf("replica %s on broker %d is damaged", name, n.ID))
+				}
+			}
+			disk := fmt.Sprintf("disk %s of broker %d", d.Path, n.ID)
+			switch {
+			case d.Failed:
+				add("has failed: "+client.KafkaError(d.Err, ""), disk+" has failed")
+			case n.Full[d.Path]:
+				add(fmt.Sprintf("is full: %s left of %s, so it refuses producers", text.Size(d.Free), text.Size(d.Total)),
+					disk+" is full, and refuses producers")
+			}
+		}
+	}
+	return found
+}
+
+func checkDisks(s *Snapshot) Result {
+	r := Result{Check: OfDisks, Passed: "none is full or has failed", Gaps: []error{s.Gaps.Disks}}
+	for _, d := range s.DiskProblems() {
+		r.add(Finding{
+			Severity: Failing,
+			Text:     fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What),
+			Remedy:   "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems",
+			Headline: d.headline,
+		})
+	}
+	for _, n := range s.Nodes {
+		for _, d := range n.All {
+			if room, known := n.Rooms[d.Path]; known && room == 0 && d.Free >= 0 && !n.Full[d.Path] {
+				r.add(Finding{
+					Severity: Weak,
+					Text:     fmt.Sprintf("%s of broker %d is nearly full: %s left of %s", d.Path, n.ID, text.Size(d.Free), text.Size(d.Total)),
+					Remedy:   "free some space or reduce the retention, before the broker refuses producers",
+					Headline: fmt.Sprintf("broker %d has a nearly full disk", n.ID),
+				})
+			}
+		}
+	}
+	switch silent := s.idsWhere(func(n *Node) bool { return !n.Described }); {
+	case len(silent) == len(s.Nodes) && s.Gaps.Disks == nil:
+		r.Skipped = "no broker has described its log directories"
+	case len(silent) > 0:
+		r.Skipped = fmt.Sprintf("broker %s has not described its log directories; no other is full or has failed", text.JoinNumbers(silent))
+	}
+	return r
+}
+
+// checkCordons finds cordoned brokers and disks. A cordon is meant to last only until they are empty.
+func checkCordons(s *Snapshot) Result {
+	r := Result{Check: OfCordons}
+	for _, id := range s.Cordoned() {
+		r.add(Finding{
+			Severity: Weak,
+			Text:     fmt.Sprintf("broker %d is cordoned and gets no new partitions", id),
+			Remedy:   fmt.Sprintf("finish with millrace cluster decommission %d, or keep the broker with --cancel", id),
+			Detail:   fmt.Sprintf("a cordon keeps new partitions away from broker %d", id),
+		})
+	}
+	for _, n := range s.Nodes {
+		for _, path := range n.CordonedPaths() {
+			if !n.Cordoned {
+				r.add(Finding{
+					Severity: Weak,
+					Text:     fmt.Sprintf("%s of broker %d is cordoned and gets no new partitions", path, n.ID),
+					Remedy:   "finish with millrace cluster disk drain, or keep the disk with millrace cluster disk uncordon",
+				})
+			}
+		}
+	}
+	return r
+}

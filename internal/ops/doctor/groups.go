@@ -1,0 +1,81 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/ops/problem"
+)
+
+// idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
+// group is missing or incomplete.
+func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64, unread, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*cl.Timeout)
+	defer cancel()
+	groups, unread, err := groupinfo.Lags(ctx, cl)
+	if err != nil {
+		return nil, nil, err
+	}
+	timer := groupinfo.NewTimer(cl)
+	defer timer.Close()
+	_ = timer.Add(ctx, groups) // without ages, markers and aborted records count as unread
+	idle = map[string]int64{}
+	for _, g := range groups {
+		if unread == nil && g.Err != nil {
+			unread = client.Gap("the group "+text.Printable(g.Name), g.Err)
+		}
+		if lag, _ := groupinfo.SumUnread(g.Partitions); len(g.Members) == 0 && lag != nil && *lag > 0 {
+			idle[g.Name] = *lag
+		}
+	}
+	return idle, unread, nil
+}
+
+// growing checks the same groups again, one second later.
+func growing(ctx context.Context, cl *client.Cluster, before map[string]int64, err error, first time.Time) Check {
+	const name = "groups"
+	if err != nil {
+		return Check{name, Skip, problem.Explain(err).Message, ""}
+	}
+	if len(before) == 0 {
+		return Check{name, OK, "every group with a lag has members", ""}
+	}
+	if clock.Sleep(ctx, time.Until(first.Add(time.Second))) != nil {
+		return Check{name, Skip, "interrupted", ""}
+	}
+	after, unread, err := idleGroups(ctx, cl)
+	if err != nil {
+		return Check{name, Skip, problem.Explain(err).Message, ""}
+	}
+	return grown(before, after, time.Since(first).Round(100*time.Millisecond)).unless(unread)
+}
+
+// grown compares two measurements of groups without members.
+func grown(before, after map[string]int64, took time.Duration) Check {
+	const name = "groups"
+	var grew, stopped []string
+	for group, lag := range before {
+		switch now, ok := after[group]; {
+		case ok && now > lag:
+			grew = append(grew, fmt.Sprintf("%s by %s to %s", group, text.Thousands(now-lag), text.Thousands(now)))
+		case ok:
+			stopped = append(stopped, group)
+		}
+	}
+	slices.Sort(grew)
+	slices.Sort(stopped)
+	switch {
+	case len(grew) > 0:
+		return Check{name, Warn, fmt.Sprintf("no members, and the lag grew within %s: %s", took, client.FirstFew(grew)),
+			"start the consumers, or delete the groups with millrace group delete"}
+	case len(stopped) > 0:
+		return Check{name, OK, fmt.Sprintf("groups with a constant lag and no members: %s", client.FirstFew(stopped)), ""}
+	}
+	return Check{name, OK, "every group with a lag has members", ""}
+}

@@ -1,0 +1,110 @@
+package ops
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/meta"
+)
+
+// internalTopic is a topic that the cluster creates at its first use.
+type internalTopic struct {
+	name, users    string
+	factor, minISR string // its settings in a broker; minISR is "" if it has none
+}
+
+var internalTopics = [...]internalTopic{
+	{meta.OffsetsTopic, "groups", "offsets.topic.replication.factor", ""},
+	{meta.TransactionsTopic, "transactions", "transaction.state.log.replication.factor", "transaction.state.log.min.isr"},
+	{meta.ShareStateTopic, "share groups", "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"},
+}
+
+// BlockedTopics are internal topics that do not exist yet, and need more brokers than are
+// available.
+type BlockedTopics struct {
+	open                   int // brokers that take replicas
+	names, users, settings []string
+}
+
+// FindBlockedTopics returns the internal topics that could not be created in a cluster with that many
+// brokers, of which open take replicas. It returns nil if there is none. Each of the brokers in
+// asked may create a topic, so the settings of all of them count.
+func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []client.PartitionState, asked []int32, brokers, open int) (*BlockedTopics, error) {
+	topics := client.TopicsOf(existing)
+	missing := slices.DeleteFunc(slices.Clone(internalTopics[:]), func(t internalTopic) bool { return slices.Contains(topics, t.name) })
+	if len(missing) == 0 || len(asked) == 0 {
+		return nil, nil
+	}
+	const onlyInMillrace, fixed, dynamic = "millrace.durability", "controller.quorum.voters", "controller.quorum.bootstrap.servers"
+	names := []string{onlyInMillrace, fixed, dynamic}
+	for _, t := range missing {
+		if names = append(names, t.factor); t.minISR != "" {
+			names = append(names, t.minISR)
+		}
+	}
+	described, err := client.DescribeSettings(ctx, cl.Raw, client.Resources(asked, client.BrokerResource), names...)
+	if err != nil {
+		return nil, err
+	}
+	most := map[string]int{} // by setting, the largest value that would apply
+	for _, r := range described {
+		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
+			return nil, err
+		}
+		values := map[string]string{}
+		for _, c := range r.Configs {
+			if c.Value != nil {
+				values[c.Name] = *c.Value
+			}
+		}
+		voters := values[fixed]
+		if strings.TrimSpace(voters) == "" {
+			voters = values[dynamic]
+		}
+		for _, t := range missing {
+			factor, _ := strconv.Atoi(values[t.factor]) // a broker without the setting has no such topic
+			least, _ := strconv.Atoi(values[t.minISR])
+			// Millrace limits the factor to the brokers, but counts each node that its settings
+			// name.
+			if values[onlyInMillrace] != "" {
+				factor = min(factor, max(brokers, 1+strings.Count(strings.Trim(voters, ", "), ",")))
+			}
+			most[t.factor], most[t.minISR] = max(most[t.factor], factor), max(most[t.minISR], least)
+		}
+	}
+	b := &BlockedTopics{open: open}
+	for _, t := range missing {
+		if most[t.factor] <= open {
+			continue
+		}
+		b.names, b.users = append(b.names, fmt.Sprintf("%s with %d replicas", t.name, most[t.factor])), append(b.users, t.users)
+		if b.settings = append(b.settings, fmt.Sprintf("%s=%d", t.factor, open)); most[t.minISR] > open {
+			b.settings = append(b.settings, fmt.Sprintf("%s=%d", t.minISR, open))
+		}
+	}
+	if b.names == nil {
+		return nil, nil
+	}
+	return b, nil
+}
+
+// Sentence names the topics and the effect.
+func (b *BlockedTopics) Sentence() string {
+	return fmt.Sprintf("%s would find no coordinator: only %s can take a replica, and the first use has to create %s",
+		strings.Join(b.users, ", "), text.Counted(b.open, "node"), strings.Join(b.names, ", "))
+}
+
+// Remedy says how the topics can be created.
+func (b *BlockedTopics) Remedy() string {
+	if b.open == 0 {
+		return "add a node, or remove a cordon"
+	}
+	return "add a node, or restart the remaining nodes with " + strings.Join(b.settings, " ")
+}

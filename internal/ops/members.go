@@ -1,0 +1,63 @@
+package ops
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/client"
+)
+
+// The methods of this file need a snapshot with a quorum.
+
+// Member returns a voter or an observer, or nil.
+func (s *Snapshot) Member(id int32) *client.Voter {
+	for _, m := range slices.Concat(s.Quorum.Voters, s.Quorum.Observers) {
+		if m.ID == id {
+			return &m
+		}
+	}
+	return nil
+}
+
+// Votes reports whether a node is a voter.
+func (s *Snapshot) Votes(id int32) bool { return slices.Contains(s.Quorum.VoterIDs(), id) }
+
+// Responds reports whether a broker or a separate controller is up.
+func (s *Snapshot) Responds(id int32) bool {
+	return s.IsUp(id) || slices.ContainsFunc(s.Controllers, func(c client.ControllerState) bool { return c.ID == id && c.Up })
+}
+
+// works reports whether a node responds and follows the metadata. A node whose disk hangs only
+// responds.
+func (s *Snapshot) works(id int32) bool { return s.Responds(id) && !slices.Contains(s.Outdated, id) }
+
+// TakesPart reports whether a member takes part in the quorum now.
+func (s *Snapshot) TakesPart(m client.Voter) bool {
+	hasCaughtUp := s.Node(m.ID) != nil || m.ID == s.Quorum.Leader || m.CaughtUp != nil
+	return s.works(m.ID) && hasCaughtUp && !slices.Contains(s.Quorum.Behind(), m.ID)
+}
+
+// OtherVoters returns the voters other than a node: those that take part, and those that do not.
+func (s *Snapshot) OtherVoters(id int32) (running, down []int32) {
+	for _, m := range s.Quorum.Voters {
+		switch {
+		case m.ID == id:
+		case s.TakesPart(m):
+			running = append(running, m.ID)
+		default:
+			down = append(down, m.ID)
+		}
+	}
+	return running, down
+}
+
+// CheckExists returns an error unless a node is a broker or a member of the quorum.
+func (s *Snapshot) CheckExists(id int32) error {
+	if s.Node(id) != nil || s.Member(id) != nil {
+		return nil
+	}
+	var others []int32
+	for _, c := range s.Controllers {
+		others = append(others, c.ID)
+	}
+	return s.NoSuchNode(id, others...)
+}
