@@ -123,6 +123,8 @@ func TestUploadsAndBackupsOverASlowLink(t *testing.T) {
 			n.tool.Must(0, "topic create -p 1 "+topic)
 			produceSegments(t, n.Node, topic, records/4)
 		}
-		n.tool.Must(0, "backup --timeout 5s "+n.url, "complete up to")
+		if output := n.tool.Must(0, "backup --timeout 5s "+n.url, "complete up to"); strings.Contains(output, "trying again") {
+			t.Errorf("a request was ended while its bytes moved: %s", output)
+		}
 	})
 }
