@@ -16,7 +16,7 @@ func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 		pause time.Duration // after each batch of all partitions that have records
 		// apart means that the consumer goes on to ask for the other partitions during its pause.
 		apart bool
-	}{"together": {20 * time.Second, false}, "apart": {5 * time.Second, true}} {
+	}{"together": {25 * time.Second, false}, "apart": {5 * time.Second, true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startOnDirectory(t, Options{partBytes: batchesEach * wideBatch}, "millrace.bucket.cache.bytes=16777216", "remote.fetch.max.wait.ms=20")
@@ -58,7 +58,7 @@ func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 				}
 				return asked == 0
 			})
-			if got := b.broker.tier.Status().DownloadedBytes; 2*got > 3*stored {
+			if got := b.broker.tier.Status().DownloadedBytes; 4*got > 5*stored {
 				t.Errorf("%d bytes were downloaded for %d", got, stored)
 			}
 		})

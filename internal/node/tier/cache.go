@@ -34,6 +34,7 @@ const (
 	heldAtMost  = 30_000  // an unsent response keeps its part from a waiting reader for this time
 	retryAfter  = 500     // after a failed request
 	lostFor     = 5000    // readers get the error of a missing or damaged object without a new request
+	fetchTakes  = 100     // a fetch has asked for all its partitions after this time
 	roomEvery   = 50      // between two attempts to make room
 	sweepEvery  = 10_000
 )
@@ -130,6 +131,7 @@ type entry struct {
 	finished bool // a reader has reached the end of the part
 
 	loadedAt, usedAt, lookedAheadAt int64 // ms
+	askedAt, sampledAsk             int64 // ms; see settledAsk
 	link, openLink                  list.Link[entry]
 }
 
@@ -198,7 +200,7 @@ func (c *cache) startLocked() {
 				break
 			}
 			skipped := now-e.usedAt >= idleAfter || (!e.wanted && e.part >= 0 && c.debt > 0)
-			if skipped || (!c.makeRoomLocked(pl, e.size, e.wanted, e.usedAt, now) && !e.wanted) {
+			if skipped || (!c.makeRoomLocked(pl, e.size, e.wanted, e.settledAsk(now), now) && !e.wanted) {
 				queue.Remove(&e.link)
 				if delete(c.entries, e.key); e.wanted {
 					c.s.o.Go(e.p.Downloaded) // a reader that still waits asks again
@@ -228,6 +230,18 @@ func (pl *pool) nextWanted(now int64) *entry {
 		}
 	}
 	return pl.wanted.First()
+}
+
+// settledAsk returns a recent time at which a reader has asked for a queued entry, or 0. That fetch
+// has also used the parts of its other partitions by now.
+func (e *entry) settledAsk(now int64) int64 {
+	if e.sampledAsk == e.askedAt {
+		e.sampledAsk = e.usedAt
+	}
+	if now-e.sampledAsk >= fetchTakes {
+		e.askedAt = e.sampledAsk
+	}
+	return e.askedAt
 }
 
 // wakeWaitersLocked lets the parked readers ask again, because only that shows that they still wait.
@@ -265,7 +279,7 @@ func (c *cache) retrySoonLocked() {
 // makeRoomLocked evicts entries until size more bytes fit, and reports whether they will. A download
 // that is not wanted yet evicts only parts that their readers have left.
 //
-// The pause of a reader counts up to askedAt, when the new entry was last asked for. So a consumer
+// The pause of a reader counts up to askedAt, when a reader has asked for the new entry. So a consumer
 // that asks for all its partitions together keeps its parts, however long its pauses are.
 func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now int64) bool {
 	fits := func() bool { return pl.used == pl.freeing || pl.used-pl.freeing+size <= pl.limit }
@@ -278,7 +292,11 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 			e = next
 		}
 	}
-	evict(func(e *entry) bool { return !e.inUse() && (e.finished || askedAt-e.usedAt >= idleAfter) })
+	evict(func(e *entry) bool {
+		idle := now - e.usedAt
+		left := e.finished || idle >= keptAtMost || askedAt-e.usedAt >= idleAfter
+		return !e.inUse() && (left || (idle >= idleAfter && (e.part < 0 || (!wanted && e.reads <= 1))))
+	})
 	if !wanted {
 		return fits()
 	}
