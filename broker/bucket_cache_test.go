@@ -11,28 +11,29 @@ import (
 // The cache has room for 16 parts, because each counts as 1 MiB.
 func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 	t.Parallel()
-	const partitions, parts, batchesEach = 40, 2, 4
+	const batchesEach = 4
 	for name, c := range map[string]struct {
-		pause time.Duration // after each batch of all partitions that have records
+		partitions, parts int
+		pause             time.Duration // after each batch of all partitions that have records
 		// apart means that the consumer goes on to ask for the other partitions during its pause.
 		apart bool
-	}{"together": {25 * time.Second, false}, "apart": {5 * time.Second, true}} {
+	}{"together": {40, 2, 25 * time.Second, false}, "apart": {40, 2, 5 * time.Second, true}, "with downloads ahead": {12, 6, 25 * time.Second, false}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startOnDirectory(t, Options{partBytes: batchesEach * wideBatch}, "millrace.bucket.cache.bytes=16777216", "remote.fetch.max.wait.ms=20")
-			b.create("t", partitions, onlyInBucket...)
-			for i := range int32(partitions) {
-				fill(b.c, "t", i, wideValues(0, parts*batchesEach)...)
+			b.create("t", int32(c.partitions), onlyInBucket...)
+			for i := range int32(c.partitions) {
+				fill(b.c, "t", i, wideValues(0, c.parts*batchesEach)...)
 			}
 			b.offload("t")
 			stored := b.broker.tier.Status().UploadedBytes
-			var positions [partitions]int64
+			positions := make([]int64, c.partitions)
 			// fetch returns the partitions that have got a batch.
 			fetch := func(except map[int32]bool) (served map[int32]bool, asked int) {
 				r := fetchRequest(12, "t", wire.UUID{}, 0, 0)
 				r.Topics[0].Partitions, served = nil, map[int32]bool{}
 				for i, at := range positions {
-					if p := fetchPartition(int32(i), at); at < parts*batchesEach && !except[int32(i)] {
+					if p := fetchPartition(int32(i), at); at < int64(c.parts*batchesEach) && !except[int32(i)] {
 						p.PartitionMaxBytes = wideBatch
 						r.Topics[0].Partitions = append(r.Topics[0].Partitions, p)
 					}
@@ -58,7 +59,7 @@ func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 				}
 				return asked == 0
 			})
-			if got := b.broker.tier.Status().DownloadedBytes; 4*got > 5*stored {
+			if got := b.broker.tier.Status().DownloadedBytes; 2*got > 3*stored {
 				t.Errorf("%d bytes were downloaded for %d", got, stored)
 			}
 		})

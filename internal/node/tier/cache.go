@@ -30,7 +30,7 @@ const (
 	firstPause  = 10_000  // a part that was read at most once gives way after a pause of its reader
 	keptAtMost  = 300_000 // a part gives way to a waiting reader, also while another one reads it
 	askEvery    = 1000    // waiting readers show at this interval that they still wait
-	idleAfter   = 30_000  // a part without readers gives way to a download ahead of a reader
+	idleAfter   = 30_000  // any part gives way after such a pause of its reader
 	heldAtMost  = 30_000  // an unsent response keeps its part from a waiting reader for this time
 	retryAfter  = 500     // after a failed request
 	lostFor     = 5000    // readers get the error of a missing or damaged object without a new request
@@ -287,6 +287,9 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 		for e := pl.ready.First(); e != nil && !fits(); {
 			next := e.link.Next()
 			if givesWay(e) {
+				if e.early && e.reads == 0 && now-e.usedAt < keptAtMost {
+					c.debt += wasteFactor * e.size
+				}
 				c.evictLocked(e)
 			}
 			e = next
@@ -311,9 +314,6 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 		case e.inUse():
 			return size > 0 && e.openers == 0 && now-e.usedAt >= heldAtMost // each reference is at least that old
 		case !e.wanted && e.reads == 0: // it was downloaded ahead, or for a search that has ended
-			if e.early {
-				c.debt += wasteFactor * e.size
-			}
 			return true
 		case e.part < 0 || size == 0: // the second means that the cache must shrink
 			return now-e.loadedAt >= keptAtLeast

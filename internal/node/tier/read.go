@@ -180,7 +180,11 @@ func (c *cache) noteRead(h held, l *meta.RemoteList, i, bytes int, atEnd bool) {
 			x = next.index
 		}
 		for ; left > 0 && part < len(x.Parts) && x.Parts[part].Base < local; part, left = part+1, left-1 {
-			c.findLocked(e.p, l, s, x, part, now).early = true
+			ahead := c.findLocked(e.p, l, s, x, part, now)
+			ahead.early = true
+			if !ahead.wanted && ahead.reads == 0 {
+				ahead.usedAt = now // its reader is still on the way
+			}
 		}
 	}
 	c.startLocked()
