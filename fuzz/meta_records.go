@@ -56,6 +56,7 @@ func metaSeeds() []meta.Record {
 			Drops: []meta.RemoteDrop{{Before: 5, Bytes: 100, At: 7}}}},
 		remoteSegment(id, 0, 1), remoteSegment(id, 10, 1), remoteSegment(id, 20, 3),
 		meta.RemoteStartRecord{TopicID: id, Start: 12},
+		meta.LocalStartRecord{TopicID: id, Broker: meta.AllReplicas, Start: 20}, meta.LocalStartRecord{TopicID: id, Broker: 2, Start: 30},
 		meta.RemoteTimeRecord{At: 9},
 		meta.RemoteForgetRecord{TopicID: id, Partition: 1, Before: 5},
 		meta.RemoveTopicRecord{ID: id})

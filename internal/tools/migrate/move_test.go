@@ -88,6 +88,9 @@ func imported(t *testing.T, from string) (p *Plan, end int64, err error) {
 	if im.TopicCount() != 2 || len(im.TopicByName("empty").Partitions) != 2 || im.TopicByName("full").Config["retention.ms"] != "-1" {
 		t.Errorf("the copy has %d topics: %+v", im.TopicCount(), im.TopicByName("full"))
 	}
+	if !im.NeedsBucketFolder() {
+		t.Error("the copy would share its folder in a bucket with other imports of its source")
+	}
 	l := s.dir.Log("full", im.TopicByName("full").ID, 0, engine.Config{RetentionMs: -1})
 	if err := WhenReady(l, l.Ready); err != nil {
 		t.Fatal(err)
