@@ -246,7 +246,8 @@ func TestTieringCanBeTurnedOffWhenLocalRetentionHasPassedANewReplica(t *testing.
 	}
 }
 
-// The follower has smaller segments, so its own local retention would delete more than the leader's.
+// The follower has smaller segments, so its own local retention would delete more than the
+// leader's.
 func TestAllReplicasHaveTheLogAfterTieringWasOffAndOn(t *testing.T) {
 	t.Parallel()
 	c := newTieredThree(t, []int32{1, 2}, fmt.Sprint("local.retention.bytes=", 8*wideBatch))

@@ -143,10 +143,10 @@ func (ss Segments) KeptFrom(now, below, ms, bytes int64) (int64, error) {
 	return max(l.LogStart(), min(o.list.nextBase(n-1), below)), nil
 }
 
-// keepProducers returns how many of the first n segments may be deleted, because a durable producers
-// file lies at the base of the next one. A truncation and a recovery then begin with that file. That
-// is n, unless the disk has no room for the file. The segments below logStart may always go, so that
-// the total retention can free a full disk. The caller holds work.
+// keepProducers returns how many of the first n segments may be deleted, because a durable
+// producers file lies at the base of the next one. A truncation and a recovery then begin with that
+// file. That is n, unless the disk has no room for the file. The segments below logStart may always
+// go, so that the total retention can free a full disk. The caller holds work.
 func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error) {
 	o.mu.Lock()
 	producers := o.producers.Len()

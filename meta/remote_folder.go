@@ -7,10 +7,12 @@ import (
 
 // A cluster writes and deletes only in its own folder of a bucket, which has its id as a name. But
 // two restores of one backup, or two imports of one Kafka, have the same cluster id and the same
-// topic ids. Such a cluster chooses a folder with a random suffix before its first upload or backup.
+// topic ids. Such a cluster chooses a folder with a random suffix before its first upload or
+// backup.
 //
 // Release 0.4.0 had no such choice, so a cluster that it has restored may share its former folder.
-// The image keeps the lists from the moment of the choice, to identify the cluster's segments there.
+// The image keeps the lists from the moment of the choice, to identify the cluster's segments
+// there.
 
 // IDFeature is the name of the feature that says whether another cluster may have the same id.
 // Clients do not see it, and earlier releases ignore it.
@@ -29,8 +31,8 @@ const RestoreEpochs = 100_000
 // BucketFolderRecord gives the cluster its own folder. It needs FolderLevel.
 type BucketFolderRecord struct {
 	Name string
-	// FormerMark is the mark of the cluster in the folder that has its id as a name. It is "" if the
-	// cluster has written no segments there.
+	// FormerMark is the mark of the cluster in the folder that has its id as a name. It is "" if
+	// the cluster has written no segments there.
 	FormerMark string
 }
 

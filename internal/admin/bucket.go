@@ -22,7 +22,8 @@ func bucket(out *sink, b *broker.ReportBucket) {
 	out.counter("millrace_bucket_deleted_objects_total", "Objects that this node has deleted in the bucket.", float64(b.DeletedObjects))
 	out.gauge("millrace_bucket_failing", "1 when the last read, write or deletion in the bucket has failed, or the last write to its cache; else 0.",
 		truth(b.Failure != ""))
-	out.gauge("millrace_bucket_lost_objects", "Objects that reads have found missing, damaged or refused, until they are read again or their segment is deleted.",
+	out.gauge("millrace_bucket_lost_objects",
+		"Objects that reads have found missing, damaged or refused, until they are read again or their segment is deleted.",
 		float64(b.LostObjects))
 	out.gauge("millrace_bucket_backlog_bytes", "Closed segments that this broker has yet to upload.", float64(b.BacklogBytes))
 	stalled := 0.0

@@ -20,7 +20,8 @@ const (
 	probeEvery = 10_000
 	// warnEvery is the time in ms between two messages about the same kind of failure.
 	warnEvery = 60_000
-	// forgetAfter is the time in ms for which a failed write or deletion is reported, unless it is repeated.
+	// forgetAfter is the time in ms for which a failed write or deletion is reported, unless it is
+	// repeated.
 	forgetAfter = 2 * 60_000
 )
 

@@ -21,8 +21,8 @@ const (
 	// leastCharge is the least space that a part takes in the cache. It limits the number of files.
 	leastCharge = 1 << 20
 
-	// wasteFactor is the number of bytes that readers must download for each byte that was downloaded
-	// ahead in vain, before such downloads resume.
+	// wasteFactor is the number of bytes that readers must download for each byte that was
+	// downloaded ahead in vain, before such downloads resume.
 	wasteFactor = 4
 
 	// Times in ms.
@@ -44,8 +44,8 @@ const (
 // download wait until an older part can be evicted. A client that does not read its response cannot
 // prolong that wait beyond heldAtMost: its part is then emptied, which ends its connection.
 //
-// A part stays until its reader has finished it or has left. So a consumer of more partitions than the
-// cache has parts reads them in turns, and no part is downloaded twice.
+// A part stays until its reader has finished it or has left. So a consumer of more partitions than
+// the cache has parts reads them in turns, and no part is downloaded twice.
 //
 // mu is held only for work in memory. Partition.Downloaded is called after unlock.
 type cache struct {
@@ -222,7 +222,8 @@ func (c *cache) startLocked() {
 	}
 }
 
-// nextWanted returns the first queued entry whose reader has lately asked for it, or else the first one.
+// nextWanted returns the first queued entry whose reader has lately asked for it, or else the first
+// one.
 func (pl *pool) nextWanted(now int64) *entry {
 	for e := pl.wanted.First(); e != nil; e = e.link.Next() {
 		if now-e.usedAt <= 2*askEvery {
@@ -244,7 +245,8 @@ func (e *entry) settledAsk(now int64) int64 {
 	return e.askedAt
 }
 
-// wakeWaitersLocked lets the parked readers ask again, because only that shows that they still wait.
+// wakeWaitersLocked lets the parked readers ask again, because only that shows that they still
+// wait.
 func (c *cache) wakeWaitersLocked(now int64) {
 	if now-c.wokenAt < askEvery {
 		return
@@ -276,11 +278,11 @@ func (c *cache) retrySoonLocked() {
 	})
 }
 
-// makeRoomLocked evicts entries until size more bytes fit, and reports whether they will. A download
-// that is not wanted yet evicts only parts that their readers have left.
+// makeRoomLocked evicts entries until size more bytes fit, and reports whether they will. A
+// download that is not wanted yet evicts only parts that their readers have left.
 //
-// The pause of a reader counts up to askedAt, when a reader has asked for the new entry. So a consumer
-// that asks for all its partitions together keeps its parts, however long its pauses are.
+// The pause of a reader counts up to askedAt, when a reader has asked for the new entry. So a
+// consumer that asks for all its partitions together keeps its parts, however long its pauses are.
 func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now int64) bool {
 	fits := func() bool { return pl.used == pl.freeing || pl.used-pl.freeing+size <= pl.limit }
 	evict := func(givesWay func(*entry) bool) {
@@ -303,7 +305,8 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 	if !wanted {
 		return fits()
 	}
-	// A finished part is free as soon as its response is sent, which is cheaper than a second download.
+	// A finished part is free as soon as its response is sent, which is cheaper than a second
+	// download.
 	for e := pl.ready.First(); e != nil && !fits(); e = e.link.Next() {
 		if size > 0 && e.finished && now-e.usedAt < askEvery {
 			return false

@@ -37,8 +37,8 @@ type collector struct {
 	queue   []deletion
 	running int
 	lastAt  int64 // ms
-	// refusals has the drops whose last attempt the store has refused. The success of other deletions
-	// does not clear them.
+	// refusals has the drops whose last attempt the store has refused. The success of other
+	// deletions does not clear them.
 	refusals map[listKey]failure
 }
 
@@ -138,7 +138,8 @@ func (c *collector) note(key listKey, err error) {
 	c.refusals[key] = failure{err: err, since: cmp.Or(c.refusals[key].since, now), at: now}
 }
 
-// oldestRefusal forgets the refusals that this node no longer repeats, and returns the oldest other one.
+// oldestRefusal forgets the refusals that this node no longer repeats, and returns the oldest other
+// one.
 func (c *collector) oldestRefusal(now int64) (oldest failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,8 +179,8 @@ func (c *collector) deleteObjects(d *deletion) error {
 }
 
 // deleteInSharedFolder deletes in the folder of a mark, to which another restore of the same backup
-// may write. If the folder has another mark, it deletes only the segments of the list own, which may
-// be nil.
+// may write. If the folder has another mark, it deletes only the segments of the list own, which
+// may be nil.
 func (c *collector) deleteInSharedFolder(d *deletion, mark string, own *meta.RemoteList) error {
 	b, folder := c.s.bucket, remote.FolderOfMark(mark)
 	unlisted := map[uint64]bool{} // by the names of the segments

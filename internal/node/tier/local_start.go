@@ -66,8 +66,8 @@ func (ls *localStarts) sendLocked(p *replica.Partition, l *meta.RemoteList, star
 	})
 }
 
-// check corrects the start of this replica in its list. It differs after a restore or an upgrade, and
-// after the replica was copied again.
+// check corrects the start of this replica in its list. It differs after a restore or an upgrade,
+// and after the replica was copied again.
 func (ls *localStarts) check(p *replica.Partition) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

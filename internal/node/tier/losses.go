@@ -62,8 +62,8 @@ func (s *Service) noteRefused(p *replica.Partition, object string, size int, err
 	}
 }
 
-// retryRefused reads the refused object that was not tried for the longest time, and after a success
-// the next one. So the report of a short failure ends although its reader has left.
+// retryRefused reads the refused object that was not tried for the longest time, and after a
+// success the next one. So the report of a short failure ends although its reader has left.
 func (s *Service) retryRefused() {
 	l, now := &s.losses, s.o.Now()
 	l.mu.Lock()

@@ -155,8 +155,8 @@ func (s *Service) Tick() {
 	}
 	s.o.Go(func() {
 		defer s.ticking.Store(false)
-		// The choice does not wait for an upload, because the deletion of topics removes the traces of
-		// a restore by an earlier release.
+		// The choice does not wait for an upload, because the deletion of topics removes the traces
+		// of a restore by an earlier release.
 		if im := s.image.Load(); im.RemoteSegments() > 0 {
 			_ = s.bucket.chooseFolder(im) // the next tick tries again
 		}

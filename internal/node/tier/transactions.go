@@ -2,21 +2,20 @@ package tier
 
 import (
 	"math"
-	"slices"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // A segment is uploaded only when all its transactions have their markers. So a transaction that
-// began in the bucket is open on a leader only if an unclean election or a lost tail has removed its
-// marker. Its coordinator will not send that again. The index shows the outcome, which consumers
-// may have seen already, so the leader writes the marker itself.
+// began in the bucket is open on a leader only if an unclean election or a lost tail has removed
+// its marker. Its coordinator will not send that again. The index shows the outcome, which
+// consumers may have seen already, so the leader writes the marker itself.
 
-// endDecided ends such transactions. After an error the next tick tries again. It may wait for the disk.
+// endDecided ends such transactions. After an error the next tick tries again. It may wait for the
+// disk.
 func (s *Service) endDecided(p *replica.Partition) {
 	log, l := p.Log(), p.RemoteList()
 	if l.Len() == 0 || !log.HasLateTransaction(s.o.Now(), math.MinInt64) || p.Open() != nil {
@@ -60,8 +59,8 @@ func (s *Service) hasContinued(p *replica.Partition, l *meta.RemoteList, open *e
 	return epoch > l.EpochAt(l.End()-1) && epoch >= t.Partition(p.Index).LastUncleanEpoch
 }
 
-// outcomeOf looks an open transaction up in the index of a segment that has one of its batches. known
-// is false until that index is in the cache.
+// outcomeOf looks an open transaction up in the index of a segment that has one of its batches.
+// known is false until that index is in the cache.
 func (s *Service) outcomeOf(p *replica.Partition, l *meta.RemoteList, open *engine.Producer) (commit, known bool) {
 	first, at := l.At(0).Base, open.TxnFirst
 	if at < first && open.Last {
@@ -80,8 +79,10 @@ func (s *Service) outcomeOf(p *replica.Partition, l *meta.RemoteList, open *engi
 	if err != nil {
 		return false, false
 	}
-	covers := func(a index.Aborted) bool {
-		return a.ProducerID == open.ID && a.FirstOffset <= at && at <= a.LastOffset
+	for _, a := range e.index.Aborted {
+		if a.ProducerID == open.ID && a.FirstOffset <= at && at <= a.LastOffset {
+			return false, true
+		}
 	}
-	return !slices.ContainsFunc(e.index.Aborted, covers), true
+	return true, true
 }

@@ -251,7 +251,8 @@ func (u *upload) put(name string, part []byte, failures int) {
 	u.stepDone()
 }
 
-// write puts an object. The backlog keeps the error, which the puts of other partitions do not clear.
+// write puts an object. The backlog keeps the error, which the puts of other partitions do not
+// clear.
 func (u *upload) write(name string, data []byte) error {
 	err := u.s.bucket.put(name, data)
 	if err != nil {

@@ -14,11 +14,12 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// A Bucket holds the backups of clusters, each in the folder backup below its meta.Image.BucketFolder.
+// A Bucket holds the backups of clusters, each in the folder backup below its
+// meta.Image.BucketFolder.
 type Bucket struct {
 	Store objstore.Store
-	// Cluster is the id or the folder of the cluster whose backup is read. "" means the only one. Save
-	// ignores it.
+	// Cluster is the id or the folder of the cluster whose backup is read. "" means the only one.
+	// Save ignores it.
 	Cluster string
 	// Timeout is the time for which a request that fails is repeated, and for which its bytes
 	// may stand still.
@@ -76,10 +77,10 @@ func openObjects(ctx context.Context, b *Bucket) (_ *folder, begun bool, err err
 	return &folder{newObjects(r), r.store.String()}, true, nil
 }
 
-// chooseCluster returns the folder of the wanted cluster, or of the only one that has begun a backup.
-// It never takes the newest of several, which may be an empty cluster that has replaced the lost
-// one. wanted is the id of a cluster, or a folder. A slash at its end excludes the folders that
-// clusters with this id have chosen.
+// chooseCluster returns the folder of the wanted cluster, or of the only one that has begun a
+// backup. It never takes the newest of several, which may be an empty cluster that has replaced the
+// lost one. wanted is the id of a cluster, or a folder. A slash at its end excludes the folders
+// that clusters with this id have chosen.
 func chooseCluster(r *requests, wanted string) (string, error) {
 	exact, isFolder := strings.CutSuffix(wanted, "/")
 	hasExact := false

@@ -40,8 +40,8 @@ type manifest struct {
 	Deleted       []*deletedTopic `json:"deleted_topics,omitempty"`
 	// Mark is set in a backup that refers to segments. It names an object of their bucket.
 	Mark string `json:"bucket_mark,omitempty"`
-	// Folder is the meta.Image.BucketFolder of a cluster that has chosen one. It tells the cluster from
-	// others with the same id.
+	// Folder is the meta.Image.BucketFolder of a cluster that has chosen one. It tells the cluster
+	// from others with the same id.
 	Folder string `json:"folder,omitempty"`
 
 	image *meta.Image // decoded Metadata
