@@ -111,6 +111,8 @@ func (n *Node) Frame(conn *netio.Conn, reply *netio.Reply) {
 		if !n.controller.member.TakeStream(conn, reply) {
 			n.controller.Frame(conn, reply)
 		}
+	case n.broker.registration.Stale():
+		reply.Abort(member.ErrStale)
 	case !n.listeners.Admit(conn, &cl.auth, reply):
 	case member.IsPeerGreeting(reply.Frame):
 		n.broker.admitPeer(conn, reply)

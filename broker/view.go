@@ -31,6 +31,9 @@ func (v View) Unready() string {
 	if err := errors.Join(v.n.disks.Metadata.Err(), v.n.disks.Data.Err()); err != nil {
 		return "the log directory is offline until restart: " + err.Error()
 	}
+	if v.n.registration.Stale() {
+		return "this broker gets no metadata from the controller"
+	}
 	return ""
 }
 

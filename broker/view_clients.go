@@ -66,11 +66,20 @@ func (v View) NeedsCertificate(listener string) bool {
 // PasswordMechanism returns a SASL mechanism with which the user can log in at a listener, or "".
 // It computes for some milliseconds, for unknown users as well.
 func (v View) PasswordMechanism(listener, user, password string) string {
+	if v.n.registration.Stale() {
+		return ""
+	}
 	return v.n.listeners.PasswordMechanism(listener, user, password)
 }
 
-// MetadataIndex returns a number that grows with each change of the metadata, such as of a user.
-func (v View) MetadataIndex() int64 { return int64(v.n.image().Index()) }
+// MetadataIndex returns a number that grows with each change of the metadata, such as of a user. It
+// is -1 while the node knows that its metadata is outdated, and accepts no password.
+func (v View) MetadataIndex() int64 {
+	if v.n.registration.Stale() {
+		return -1
+	}
+	return v.n.image().Index()
+}
 
 // RightsDependOnHost reports whether an ACL of a principal, such as "User:alice", names a host.
 func (v View) RightsDependOnHost(principal string) (depend bool) {

@@ -44,7 +44,8 @@ type listener struct {
 	reserve int // -1 when it is lost
 	open    atomic.Int64
 	pace    pace
-	// local is the local address of the last connection. Most connections share it.
+	// local is the local address of the last connection. Most connections share it. acceptor.pick
+	// guards it.
 	local *netip.AddrPort
 }
 
@@ -145,30 +146,59 @@ func (a *acceptor) run(l *listener) {
 			now := time.Now()
 			time.Sleep(max(a.pace.after(now, rate("")), l.pace.after(now, rate(l.name)))) // others wait in the kernel's queue
 		}
-		admitted := s.admit(l, nc)
-		s.resumeTicker() // after admit has counted the connection
-		if !admitted {
-			s.refused.Add(1)
-			_ = nc.Close() // the client has received nothing yet
-			s.closedOne(1)
-			continue
+		if e, ok := a.take(l, nc); ok {
+			pending <- e
 		}
-		c := a.newConn(l, nc)
-		if a.throttled(c, nc) {
-			continue
-		}
-		if config := s.tlsFor(l); config != nil {
-			a.screen(newcomer{c, nc, config, time.Now()})
-			continue
-		}
-		result, err := s.engine.enroll(c, nc)
-		if err != nil {
-			c.lost(err)
-			_ = nc.Close()
-			continue
-		}
-		pending <- enrolment{c, result}
 	}
+}
+
+// take begins to serve a new connection. If ok is true, the caller has to follow the enrolment.
+func (a *acceptor) take(l *listener, nc *net.TCPConn) (e enrolment, ok bool) {
+	s := a.server
+	admitted := s.admit(l, nc)
+	s.resumeTicker() // after admit has counted the connection
+	if !admitted {
+		s.refused.Add(1)
+		_ = nc.Close() // the client has received nothing yet
+		s.closedOne(1)
+		return e, false
+	}
+	c := a.newConn(l, nc)
+	if a.throttled(c, nc) {
+		return e, false
+	}
+	if config := s.tlsFor(l); config != nil {
+		a.screen(newcomer{c, nc, config, time.Now()})
+		return e, false
+	}
+	result, err := s.engine.enroll(c, nc)
+	if err != nil {
+		c.lost(err)
+		_ = nc.Close()
+		return e, false
+	}
+	return enrolment{c, result}, true
+}
+
+// adopter is a Handler that also serves connections which its own process has opened. AdoptWith gets
+// acceptor.adopt before the server accepts.
+type adopter interface {
+	AdoptWith(adopt func(listener string, nc *net.TCPConn))
+}
+
+// adopt serves a connection as if the listener with that name had accepted it.
+func (a *acceptor) adopt(name string, nc *net.TCPConn) {
+	a.changing.Lock()
+	defer a.changing.Unlock()
+	for _, l := range a.all() {
+		if l.name == name && a.started && !a.closed {
+			if e, ok := a.take(l, nc); ok {
+				e.follow()
+			}
+			return
+		}
+	}
+	_ = nc.Close() // the client has received nothing
 }
 
 // longestThrottle bounds the time for which a refused connection stays open. close waits that long.
@@ -244,16 +274,17 @@ func (a *acceptor) newConn(l *listener, nc *net.TCPConn) *Conn {
 	a.pick.next++
 	best.load.Add(1)
 	l.open.Add(1)
-	a.pick.Unlock()
 	if local := addrPort(nc.LocalAddr()); l.local == nil || *l.local != local {
 		l.local = &local
 	}
+	local := l.local
+	a.pick.Unlock()
 	remote := addrPort(nc.RemoteAddr())
 	return &Conn{
 		id:         s.lastID.Add(1)<<loopBits | uint64(best.index),
 		loop:       best,
 		listener:   l,
-		local:      l.local,
+		local:      local,
 		remote:     remote.Addr(),
 		remotePort: remote.Port(),
 		fd:         -1,

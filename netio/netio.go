@@ -311,6 +311,9 @@ func Prepare(o Options, h Handler) (*Server, error) {
 		s.accept.close()
 		return nil, err
 	}
+	if h, ok := h.(adopter); ok {
+		h.AdoptWith(s.accept.adopt)
+	}
 	return s, nil
 }
 

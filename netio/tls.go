@@ -125,6 +125,9 @@ func (s *socket) Close() error {
 	return s.direct.Close()
 }
 
+// NetConn returns the socket after Detach, as tls.Conn.NetConn does.
+func (s *socket) NetConn() net.Conn { return s.direct }
+
 // LocalAddr implements net.Conn, as do the next four.
 func (s *socket) LocalAddr() net.Addr {
 	if s.direct == nil {

@@ -26,6 +26,9 @@ type Dialer struct {
 	Plain func() bool
 	// Greet makes nodecall.Greeting follow the login.
 	Greet bool
+	// Reverse has connections that the other node has opened, for an address that cannot be reached. It may
+	// be nil.
+	Reverse *Reverse
 	// Failed is called when a node was reached and has refused the TLS handshake or the login. Any
 	// goroutine may call it. It may be nil.
 	Failed func(*SetupError)
@@ -77,7 +80,7 @@ func (d *Dialer) Dial(
 	conn, err := d.connect(ctx, address, control)
 	var failed *SetupError
 	if errors.As(err, &failed) && failed.unknownStep() && d.Plain != nil && d.Plain() {
-		older := Dialer{} // the password of this node is not sent without the TLS that belongs to it
+		older := Dialer{Reverse: d.Reverse} // the password of this node is not sent without the TLS that belongs to it
 		if failed.login {
 			older.TLS = d.TLS
 		}
@@ -85,6 +88,9 @@ func (d *Dialer) Dial(
 	}
 	if errors.As(err, &failed) && !failed.closed() && d.Failed != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		d.Failed(failed)
+	}
+	if d.Reverse != nil && errors.As(err, &failed) && !failed.closed() && ctx.Err() == nil {
+		d.Reverse.Reached() // A refused login is no fault of the network.
 	}
 	return conn, err
 }
@@ -96,7 +102,12 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 		return nil, err
 	}
 	dialer := net.Dialer{Control: control}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	var conn net.Conn
+	if d.Reverse != nil {
+		conn, err = d.Reverse.dial(ctx, &dialer, address)
+	} else {
+		conn, err = dialer.DialContext(ctx, "tcp", address)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -53,8 +53,8 @@ var (
 type LinkOptions struct {
 	Address string // host:port
 	Dialer  Dialer
-	// Refused is called on the link's goroutine when the host refuses a connection, so that the
-	// process there has ended. It may be nil.
+	// Refused is called on the link's goroutine when the host refuses a connection and no reversed
+	// one is there. The process has then probably ended. It may be nil.
 	Refused func()
 	// ResponseTimeout is the time after which a missing response breaks the connection. Otherwise a
 	// frozen process, whose kernel still acknowledges, could hold a message forever. 0: there is no

@@ -48,6 +48,8 @@ type Broker struct {
 	mayLeave    chan struct{}
 	leaveOne    sync.Once
 
+	ownMetadata ownWatch
+
 	endpointsUnknown atomic.Bool // the last request of UpdateEndpoints has had no result
 
 	reportsCordons atomic.Bool // repeatCordons waits for a response

@@ -20,12 +20,14 @@ import (
 // be called on any goroutine.
 type Controller struct {
 	*local
+	links   *Links
 	search  *search
 	repeats func(over time.Time) bool // Client.Repeats
 
 	sessions struct {
 		sync.Mutex
 		*meta.Sessions
+		watches map[int32]*brokerWatch
 	}
 	elections        elections
 	uncleanElections atomic.Int64
@@ -241,7 +243,7 @@ func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, d
 		if err := meta.CheckNotRemoved(im, h.Broker, h.Epoch); err != nil {
 			return nil, err
 		}
-		rs, resp, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, h, c.Rules())
+		rs, resp, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, c.withFenceLocked(im, h), c.Rules())
 		b.Heartbeat = &resp
 		return rs, err
 	}, done)

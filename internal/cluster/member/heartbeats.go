@@ -60,6 +60,7 @@ func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 	request := &controllerRequest{details: details{Cluster: br.o.Metadata.ClusterID()}, Heartbeat: &meta.Heartbeat{
 		Broker: br.id, Epoch: br.start.epoch.Load(), Offset: br.image().Index(), WantShutdown: br.leaving.Load(),
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
+		WantFence: br.Stale(),
 	}}
 	message, onResponse := request.encode(), br.onHeartbeatResponse
 	br.client.controller.decideRequest(request, onResponse)
@@ -78,6 +79,7 @@ func (br *Broker) onHeartbeatResponse(b *controllerResponse) {
 	}
 	if b.Code == wire.None {
 		br.heardLeader.Store(true)
+		br.noteNewest(b.Index)
 	}
 	if b.Code == wire.None && b.Heartbeat != nil && b.Heartbeat.ShutDown && br.leaving.Load() {
 		br.leaveOne.Do(func() { close(br.mayLeave) })

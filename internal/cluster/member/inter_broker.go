@@ -94,7 +94,8 @@ func (ls *Links) connectBrokers(im *meta.Image, self int32, dialer func(listener
 		if l == nil || l.address != address || l.listener != e.Name {
 			d := dialer(e.Name)
 			d.Greet = true
-			l = newLinks(address, e.Name, &d, nil)
+			l = &nodeLinks{address: address, listener: e.Name, dialer: &d}
+			l.openLanes()
 		}
 		if all == nil {
 			all = map[int32]*nodeLinks{}

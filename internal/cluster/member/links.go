@@ -3,6 +3,7 @@ package member
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -16,9 +17,11 @@ import (
 // Links has the connections of this node to the other members of the quorum. Its exported methods
 // may be called on any goroutine.
 type Links struct {
-	dialer *peer.Dialer
-	died   func(id int32) // is called when the address of a node refuses connections
-	all    atomic.Pointer[map[int32]*nodeLinks]
+	dialer  *peer.Dialer
+	died    func(id int32) // is called when the address of a node refuses connections
+	log     *slog.Logger
+	offerTo func(ctx context.Context, id int32, l *nodeLinks) // Member.offerTo
+	all     atomic.Pointer[map[int32]*nodeLinks]
 	// brokers has the connections to the listeners that brokers have registered for each other.
 	brokers atomic.Pointer[map[int32]*nodeLinks]
 	closing sync.WaitGroup // of replaced elements of brokers
@@ -32,9 +35,14 @@ type nodeLinks struct {
 	raft     *peer.Link // It is nil at a listener for clients.
 	ask      *peer.Link // This is the link of nodecall.LaneControl.
 
-	mu     sync.Mutex
-	lanes  [nodecall.Lanes]*peer.Link // A lazy lane is nil before its first use.
-	closed bool
+	reverse    *peer.Reverse // It is nil at a listener for clients.
+	stopOffers func()
+	offers     sync.WaitGroup
+
+	mu          sync.Mutex
+	offersEnded bool
+	lanes       [nodecall.Lanes]*peer.Link // A lazy lane is nil before its first use.
+	closed      bool
 }
 
 // respondWithin is the time in which a node responds on the lanes after nodecall.LaneControl. It is
@@ -42,20 +50,26 @@ type nodeLinks struct {
 // the partitions have a new leader.
 const respondWithin = 15 * time.Second
 
-// newLinks opens the lanes that are not lazy. refused is peer.LinkOptions.Refused of the lane for Raft.
-// A listener for clients has no such lane.
-func newLinks(address, listener string, dialer *peer.Dialer, refused func()) *nodeLinks {
-	l := &nodeLinks{address: address, listener: listener, dialer: dialer}
-	if listener == "" {
-		l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer, Refused: refused})
-		l.lanes[nodecall.LaneRaft] = l.raft
-	}
-	l.ask = peer.Open(peer.LinkOptions{Address: address, Dialer: *dialer})
+// newControllerLinks returns the connections to the controller listener of a node.
+func (ls *Links) newControllerLinks(id int32, address string) *nodeLinks {
+	dialer := *ls.dialer
+	l := &nodeLinks{address: address, dialer: &dialer}
+	l.reverse = ls.newReverse(id, l)
+	dialer.Reverse = l.reverse
+	l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: dialer, Refused: func() { ls.died(id) }})
+	l.lanes[nodecall.LaneRaft] = l.raft
+	l.openLanes()
+	ls.beginOffers(id, l)
+	return l
+}
+
+// openLanes opens the lanes for requests that are not lazy.
+func (l *nodeLinks) openLanes() {
+	l.ask = peer.Open(peer.LinkOptions{Address: l.address, Dialer: *l.dialer})
 	l.lanes[nodecall.LaneControl] = l.ask
 	for lane := nodecall.LaneControl + 1; !lane.Lazy(); lane++ {
 		l.lane(lane)
 	}
-	return l
 }
 
 // lane returns the link of a lane, and opens it if necessary. It may return nil after close.
@@ -69,13 +83,21 @@ func (l *nodeLinks) lane(lane nodecall.Lane) *peer.Link {
 }
 
 func (l *nodeLinks) close() {
+	l.endOffers()
 	l.mu.Lock()
 	l.closed = true
+	l.mu.Unlock()
+	l.eachLane((*peer.Link).Close)
+}
+
+// eachLane calls do for the link of each open lane.
+func (l *nodeLinks) eachLane(do func(*peer.Link)) {
+	l.mu.Lock()
 	lanes := l.lanes
 	l.mu.Unlock()
 	for _, link := range lanes {
 		if link != nil {
-			link.Close()
+			do(link)
 		}
 	}
 }
@@ -89,7 +111,7 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 			all[id] = l
 			continue
 		}
-		all[id] = newLinks(address, "", ls.dialer, func() { ls.died(id) })
+		all[id] = ls.newControllerLinks(id, address)
 	}
 	ls.all.Store(&all)
 	for id, l := range old {
@@ -101,6 +123,14 @@ func (ls *Links) connect(at map[int32]config.Voter) {
 
 // to returns the connections to a node. It returns nil for this node and for unknown ones.
 func (ls *Links) to(id int32) *nodeLinks { return (*ls.all.Load())[id] }
+
+// endOffers closes all offers. Otherwise the other nodes would take them from a node that has stopped
+// listening.
+func (ls *Links) endOffers() {
+	for _, l := range *ls.all.Load() {
+		l.endOffers()
+	}
+}
 
 func (ls *Links) close() {
 	for _, l := range *ls.all.Load() {
@@ -153,8 +183,8 @@ func (ls *Links) Call(node int32, api nodecall.API, body []byte, done func(respo
 // streamTimeout limits the time in which another broker turns a connection into a stream.
 const streamTimeout = time.Second
 
-// streamTaken is the response to a request for a stream: an empty frame.
-var streamTaken = [4]byte{}
+// emptyFrame confirms a request for a stream, and an offer.
+var emptyFrame = [4]byte{}
 
 // askForStream connects to another broker and turns the connection into a stream.
 func askForStream(address string, dialer *peer.Dialer) (net.Conn, error) {

@@ -46,7 +46,7 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 			r.Abort(fmt.Errorf("a request of another node cannot be decoded: %w", err))
 			return
 		}
-		l.decide(a, c, func(resp *controllerResponse) {
+		respond := func(resp *controllerResponse) {
 			b, err := json.Marshal(resp)
 			if err != nil {
 				r.Abort(err)
@@ -54,7 +54,12 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 			}
 			r.Buf = append(r.Buf, b...)
 			r.Send()
-		})
+		}
+		if a.Offer == nil {
+			l.decide(a, c, respond)
+		} else if refusal := l.m.acceptOffer(a, c, r); refusal != nil {
+			respond(refusal)
+		}
 	case nodecall.KeyStream:
 		if less := l.m.o.LessProtected; less != nil && less() {
 			r.Abort(ErrLessProtected)
@@ -76,6 +81,9 @@ var errNoQuorum = &meta.Refusal{Code: wire.NotController, Message: "this node is
 // decide responds to a controllerRequest.
 func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done func(*controllerResponse)) {
 	inside := l.m.quorumOpen.Load()
+	if a.Unreachable != "" {
+		l.m.o.Log.Warn("another node cannot connect to this one", "node", a.From, "address", a.Unreachable, "remedy", "open this address to the other nodes")
+	}
 	switch {
 	case a.Who && inside:
 		done(&controllerResponse{Who: l.m.locator.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})

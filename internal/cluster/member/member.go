@@ -23,7 +23,8 @@
 // ms, requests that only the controller can decide (requests.go), client requests that belong to
 // the controller (forward.go), and streams of replicated records (replication.go). Every voter
 // gets every heartbeat, so a new controller knows at once which brokers live. Brokers may use another
-// listener among themselves (inter_broker.go).
+// listener among themselves (inter_broker.go). A node whose controller listener cannot be reached opens
+// the connections for the other nodes (offers.go).
 //
 // These goroutines belong to a Member: one for the heartbeats, two for each stream, and those of
 // its links and of its listener. The metadata log has its own (package quorum).
@@ -33,6 +34,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"log/slog"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -143,6 +145,10 @@ type Member struct {
 	role    role
 	server  *netio.Server // the controller listener
 
+	// adopt serves a socket as if the listener with that name had accepted it.
+	adopt       func(listener string, socket *net.TCPConn)
+	unreachable unreachable
+
 	replacesVoter bool // this start has taken the place of a voter whose disk is lost
 	hasVoted      bool // this start was a voter; it belongs to run
 
@@ -164,7 +170,7 @@ func New(o Options) *Member {
 			o.Dialer.Failed(err)
 		}
 	}
-	m := &Member{local: n, Links: &Links{dialer: &n.o.Dialer}, stop: make(chan struct{})}
+	m := &Member{local: n, Links: &Links{dialer: &n.o.Dialer, log: o.Log}, stop: make(chan struct{})}
 	m.images.applied.Store(meta.Empty())
 	m.start = &start{local: n, images: &m.images, previousEpoch: -1}
 	m.start.epoch.Store(-1)
@@ -172,9 +178,11 @@ func New(o Options) *Member {
 	m.locator = newLocator(m.start, m.Links)
 	m.locator.listenPort = func() int { return int(m.server.Addr(m.o.Config.ControllerListener().Name).Port()) }
 	m.Client = &Client{local: n, links: m.Links, images: &m.images, sender: forward.NewSender(n.id, o.Incarnation)}
-	m.Controller = &Controller{local: n, search: &m.locator.search, repeats: m.Client.Repeats}
+	m.Controller = &Controller{local: n, links: m.Links, search: &m.locator.search, repeats: m.Client.Repeats}
 	m.Controller.sessions.Sessions = m.Controller.newSessions()
 	m.Client.controller, m.Links.died, m.role = m.Controller, m.Controller.onNodeDied, &controllerRole{start: m.start, client: m.Client}
+	m.Controller.sessions.watches = map[int32]*brokerWatch{}
+	m.Links.offerTo = m.offerTo
 	m.Links.all.Store(&map[int32]*nodeLinks{})
 	m.Links.brokers.Store(&map[int32]*nodeLinks{})
 	return m
@@ -271,6 +279,7 @@ func (m *Member) run() {
 		}
 		if count%contactEvery == 0 {
 			m.keepInTouch(m.role.lostContact())
+			m.logUnreachable(leader)
 		} else if count < contactEvery {
 			m.locator.search.ask() // finds out at which configured address this node responds
 		}
@@ -367,6 +376,7 @@ func (m *Member) Close() (err error) {
 	m.closeOnce.Do(func() {
 		close(m.stop)
 		m.running.Wait()
+		m.Links.endOffers()
 		if m.server != nil {
 			err = m.server.Close()
 		}

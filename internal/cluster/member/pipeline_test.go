@@ -42,7 +42,7 @@ func (x *tap) to(leader string) string {
 		defer up.Close()
 		// Before the frames, the follower asks for a stream and the leader accepts.
 		if _, err = io.CopyN(up, follower, 6); err == nil {
-			_, err = io.CopyN(follower, up, int64(len(streamTaken)))
+			_, err = io.CopyN(follower, up, int64(len(emptyFrame)))
 		}
 		if err != nil {
 			return

@@ -240,7 +240,7 @@ func (r *replication) serveOne(conn net.Conn) error {
 		return err
 	}
 	defer r.end(s)
-	if err := s.Write(streamTaken[:], vfs.Slice{}); err != nil {
+	if err := s.Write(emptyFrame[:], vfs.Slice{}); err != nil {
 		return err
 	}
 	h, body, err := s.Read()

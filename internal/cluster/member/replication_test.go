@@ -348,10 +348,10 @@ func TestReplicationRefusesStrangers(t *testing.T) {
 			t.Fatal(err)
 		}
 		answer, err := io.ReadAll(conn)
-		if err != nil || len(answer) < len(streamTaken) {
+		if err != nil || len(answer) < len(emptyFrame) {
 			t.Fatal(answer, err)
 		}
-		h, err := peer.ParseHeader(answer[len(streamTaken):])
+		h, err := peer.ParseHeader(answer[len(emptyFrame):])
 		if err != nil || h.Kind != peer.Refused || h.Code != test.want {
 			t.Errorf("%+v is answered %+v: %v", test.id, h, err)
 		}

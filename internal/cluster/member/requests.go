@@ -62,10 +62,10 @@ type controllerRequest struct {
 
 // details has the further arguments of some operations. JSON has them beside the operation.
 type details struct {
-	// From is the broker that sends Found.
+	// From is the node that sends Found or Unreachable.
 	From int32 `json:",omitempty"`
-	// Incarnation and Cluster identify the sender of Admit, and Cluster also that of Heartbeat and
-	// Controller. Older releases leave them empty.
+	// Incarnation and Cluster identify the sender of Admit, and Cluster also that of Heartbeat,
+	// Controller and Offer. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.
@@ -78,6 +78,10 @@ type details struct {
 	Replaces bool `json:",omitempty"`
 	// IfNamed limits Join to a node that the settings of the controller name.
 	IfNamed bool `json:",omitempty"`
+	// Offer makes the connection of Who an offer. Unreachable is an address of the receiver of Who to which
+	// the sender cannot connect. Release 0.4.0 and earlier ones ignore both.
+	Offer       *offer `json:",omitempty"`
+	Unreachable string `json:",omitempty"`
 }
 
 // grant identifies the broker that asks for producer IDs.

@@ -1,0 +1,90 @@
+package member
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/cluster/staleness"
+	"github.com/millrace/millrace/meta"
+)
+
+// A broker whose heartbeats arrive may still get no metadata. The controller then fences it until it has
+// caught up, and the broker serves no clients. Both decide that by themselves, because either may have an
+// earlier release.
+
+// staleAfter is the time without new metadata after which a broker is stale. It leaves time to replace
+// broken connections by reversed ones. A longer session of brokers replaces it.
+const staleAfter = 10 * time.Second
+
+// staleLimit returns that time in ms.
+func (n *local) staleLimit() int64 {
+	return max(staleAfter.Milliseconds(), n.o.Config.Int64("broker.session.timeout.ms"))
+}
+
+const staleRemedy = "let the controllers connect to this address, and check the disk with the metadata log of that broker"
+
+// brokerWatch is the view that the controller has of the metadata of one start of a broker.
+type brokerWatch struct {
+	epoch int64
+	staleness.Watch
+}
+
+// withFenceLocked returns the heartbeat with WantFence set if its broker must not lead. That is so while
+// it is stale. A fenced broker also stays fenced while Raft has no connection to it. Otherwise an address
+// that refuses connections would fence the broker again after each heartbeat.
+func (c *Controller) withFenceLocked(im *meta.Image, h *meta.Heartbeat) *meta.Heartbeat {
+	b, l := im.Broker(h.Broker), c.links.to(h.Broker)
+	if b == nil || b.Epoch != h.Epoch || l == nil {
+		return h
+	}
+	w := c.sessions.watches[b.ID]
+	if w == nil || w.epoch != b.Epoch {
+		for id := range c.sessions.watches {
+			if im.Broker(id) == nil {
+				delete(c.sessions.watches, id)
+			}
+		}
+		w = &brokerWatch{epoch: b.Epoch}
+		c.sessions.watches[b.ID] = w
+	}
+	if w.Note(h.Offset, c.image().Index(), c.o.Now(), c.staleLimit()) && w.Stale() {
+		c.o.Log.Warn("a broker sends heartbeats but applies no metadata, so it is fenced until it has caught up",
+			"broker", b.ID, "address", l.address, "remedy", staleRemedy)
+	}
+	fenced := *h
+	fenced.WantFence = h.WantFence || w.Stale() || (b.Fenced && !l.raft.Connected())
+	return &fenced
+}
+
+// ownWatch is the view that a broker has of its own metadata.
+type ownWatch struct {
+	mu    sync.Mutex
+	watch staleness.Watch
+	stale atomic.Bool
+}
+
+// noteNewest compares the image of this broker with that of the controller, whose index is newest.
+func (br *Broker) noteNewest(newest int64) {
+	w := &br.ownMetadata
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.watch.Note(br.image().Index(), newest, br.o.Now(), br.staleLimit()) {
+		return
+	}
+	w.stale.Store(w.watch.Stale())
+	if !w.watch.Stale() {
+		br.o.Log.Info("this broker has caught up with the metadata, and serves clients again")
+		return
+	}
+	br.o.Log.Warn("this broker reaches the controller but gets no metadata, so it serves no clients until it has caught up",
+		"address", addressOf(br.image().Node(br.id)).Address(), "remedy", staleRemedy)
+}
+
+// ErrStale closes the connections of clients to a stale broker.
+var ErrStale = errors.New("this broker has outdated metadata")
+
+// Stale reports whether the controller has long had metadata that this broker does not get. The broker
+// may then know users, permissions and leaderships that have ended.
+func (br *Broker) Stale() bool { return br.ownMetadata.stale.Load() }
