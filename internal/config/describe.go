@@ -37,7 +37,7 @@ func (c *Config) Describe() []Entry {
 	}
 	others := map[string]bool{}
 	note := func(name string) {
-		if lookup(Broker, name) == nil {
+		if lookup(Broker, name) == nil && name != grownKey {
 			others[name] = true
 		}
 	}

@@ -137,11 +137,14 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		}
 		controller := slices.Contains(controllers, one.Name)
 		if controller && st.voters == nil {
-			l.warnings = append(l.warnings, fmt.Sprintf("%s is not opened: a single node is its own controller", one))
+			l.warnings = append(l.warnings, fmt.Sprintf("%s serves no requests while this node runs alone: a single node is its own controller", one))
 			continue
 		}
-		if !insecure && one.Protocol == "PLAINTEXT" && one.Everywhere() &&
-			slices.ContainsFunc(st.advertised, func(o Listener) bool { return o.Name == one.Name && o.Loopback() }) {
+		onLoopback := slices.ContainsFunc(st.advertised, func(o Listener) bool { return o.Name == one.Name && o.Loopback() })
+		if controller && own >= 0 && l.set[grownKey].text != "" {
+			onLoopback = onLoopback || Listener{Host: st.voters[own].Host}.Loopback()
+		}
+		if !insecure && one.Protocol == "PLAINTEXT" && one.Everywhere() && onLoopback {
 			// This is the case in the file that Kafka ships: clients on other machines cannot use
 			// the advertised address.
 			l.warnings = append(l.warnings,

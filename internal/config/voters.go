@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,8 +31,24 @@ func (v Voter) String() string {
 	return fmt.Sprintf("%d@%s", v.ID, v.Address())
 }
 
+// grownKey is a default that no user can set. See Grown.
+const grownKey = "(grown)"
+
+// Grown returns the defaults for a load, with one more: a broker that names only itself in
+// controller.quorum.voters is a cluster of one, and does not run alone.
+func Grown(defaults map[string]string) map[string]string {
+	all := map[string]string{grownKey: "true"}
+	maps.Copy(all, defaults)
+	return all
+}
+
+// MayGrow reports whether the node runs alone, and would be a cluster of one with Grown.
+func MayGrow(c *Config) bool {
+	return c.Voters() == nil && len(c.List("controller.quorum.voters")) == 1
+}
+
 // voters returns the nodes through which this one finds the metadata quorum. It returns nil if this
-// node is the only voter and a broker.
+// node is the only voter and a broker, unless it has grown.
 func (l *loader) voters(get func(string) string, controllerOnly bool) []Voter {
 	const fixed, servers = "controller.quorum.voters", "controller.quorum.bootstrap.servers"
 	voters := l.named(fixed, get(fixed), "id@host:port", parseVoter)
@@ -39,7 +56,7 @@ func (l *loader) voters(get func(string) string, controllerOnly bool) []Voter {
 		return l.named(servers, get(servers), "host:port", func(text string) (Voter, error) { return parseVoterAddress(AnyNode, text) })
 	}
 	slices.SortFunc(voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
-	if len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == get("node.id") && !controllerOnly {
+	if len(voters) == 1 && strconv.Itoa(int(voters[0].ID)) == get("node.id") && !controllerOnly && l.set[grownKey].text == "" {
 		return nil
 	}
 	return voters

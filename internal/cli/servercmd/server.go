@@ -3,6 +3,7 @@
 package servercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/launch"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/growth"
 	"github.com/millrace/millrace/internal/node/tier"
 	"github.com/millrace/millrace/internal/security/identity"
 	"github.com/millrace/millrace/internal/vfs"
@@ -36,6 +38,8 @@ import (
 )
 
 type serverFlags struct {
+	grown bool // This is no flag. A second node has asked to join this single voter.
+
 	config, dataDir, portsFile string
 	bucket                     string
 	port                       int
@@ -108,6 +112,9 @@ func loadConfig(f serverFlags, defaults map[string]string) (*config.Config, erro
 	if f.schemas {
 		defaults = withSchemas(defaults, f.container)
 	}
+	if f.grown {
+		defaults = config.Grown(defaults)
+	}
 	if f.container {
 		options := f.options
 		if f.dataDir != "" { // the data in the directory can decide the node id
@@ -137,6 +144,16 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	if f.bucket != "" {
 		f.options = append(slices.Clip(f.options), config.Bucket+"="+f.bucket)
 	}
+	err := serveOnce(ctx, f, portSet, stderr)
+	if err == errGrown {
+		f.grown = true
+		err = serveOnce(ctx, f, portSet, stderr)
+	}
+	return err
+}
+
+// serveOnce runs the broker until the context ends, or until it returns errGrown.
+func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) error {
 	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
 	cfg, secured, err := loadSecureConfig(ctx, f, log)
 	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
@@ -157,6 +174,9 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	}
 	if f.dataDir != "" {
 		cfg.SetDataDir(f.dataDir)
+	}
+	if config.MayGrow(cfg) && growth.Marked(cfg.DataDirs()) {
+		return errGrown
 	}
 	if portSet {
 		if err := cfg.SetPort(f.port); err != nil {
@@ -187,7 +207,9 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 		return err
 	}
 	limits := cgroup.Read(os.DirFS("/"))
-	fitRuntime(limits, log)
+	if !sleep.Reserved() {
+		fitRuntime(limits, log)
+	}
 	sleep.Reserve()
 	broken, removed := make(chan error, 1), make(chan struct{})
 	node, err := broker.Start(broker.Options{
@@ -234,7 +256,11 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	admin.findPortUser(log)
 	banner(stderr, cfg, node, admin, at, fresh, files)
 
+	second, grown := awaitSecondNode(f, cfg, portSet, secured, log), false
 	select {
+	case <-second.Asked():
+		log.Info("another node wants to join, so this node starts again as a cluster")
+		grown = true
 	case err = <-broken:
 		log.Error("the broker stops after a fatal error", "err", err)
 	case <-removed:
@@ -242,12 +268,16 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 	case <-ctx.Done():
 		log.Info("shutting down; send the signal again to stop at once")
 	}
+	second.Close()
 	admin.stopping()
 	if f.portsFile != "" {
 		// The file is only a hint for other programs, and may be deleted already.
 		_ = os.Remove(f.portsFile)
 	}
-	return errors.Join(err, shutdown(node, cfg))
+	if err = errors.Join(err, shutdown(node, cfg)); err != nil || !grown {
+		return err
+	}
+	return cmp.Or(growth.Mark(cfg.DataDirs()), errGrown)
 }
 
 // isNew reports whether no broker has used one of the data directories.
