@@ -217,15 +217,24 @@ func (c *controller) heartbeat(n *node) {
 	h := meta.Heartbeat{Broker: n.id, Epoch: n.epoch, Offset: n.known.Index()}
 	if c.w.quorum == nil {
 		c.sessions.Touch(c.newest(), &h, c.w.now)
-	} else if c.w.quorum.touch(&h); !c.w.quorum.serves(n) {
-		return
+	} else {
+		c.w.quorum.touch(&h)
+		if !c.w.quorum.hears(n) {
+			return
+		}
+		h.WantFence = c.w.quorum.isStale(n)
+		defer c.w.quorum.checkFencedOnce(n)
 	}
 	rs, _, err := meta.BrokerHeartbeat(c.newest(), c.sessions, &h, &c.rules)
 	if err != nil {
 		c.w.fail("controller: heartbeat of broker %d: %v", n.id, err)
 		return
 	}
-	c.commit(fmt.Sprintf("broker %d is let in", n.id), rs...)
+	what := "broker %d is let in"
+	if h.WantFence {
+		what = "broker %d is fenced for its old metadata"
+	}
+	c.commit(fmt.Sprintf(what, n.id), rs...)
 }
 
 // notice fences a broker that is known to be gone, or that has sent no heartbeat.

@@ -17,6 +17,8 @@ const firstController = 101
 
 // QuorumResult counts the events of separate controllers.
 type QuorumResult struct {
+	OneWay    int `json:"links_cut_one_way"`
+	Stale     int `json:"brokers_stale"`
 	Elections int `json:"elections"`
 	Crashes   int `json:"crashes"`
 	Pauses    int `json:"pauses"` // also of their disks
@@ -32,6 +34,8 @@ type QuorumResult struct {
 }
 
 func (s *QuorumResult) add(r *QuorumResult) {
+	s.OneWay += r.OneWay
+	s.Stale += r.Stale
 	s.Elections += r.Elections
 	s.Crashes += r.Crashes
 	s.Pauses += r.Pauses
@@ -51,11 +55,13 @@ func (s *QuorumResult) add(r *QuorumResult) {
 //
 //   - one role: no node is both a broker and a controller, and no controller has a replica.
 //   - acting broker: an active broker works in the bucket for the leader, if there is one.
+//   - fenced once: a broker that gets no metadata is fenced, and stays so until it gets some.
 //   - liveness: at the end all three controllers are registered and vote.
 type quorum struct {
 	w      *world
 	voters []*voter
-	leader *voter // nil: none
+	leader *voter           // nil: none
+	links  [Most + 1]oneWay // by broker
 }
 
 // voter is one controller through all its lives.
@@ -129,7 +135,12 @@ func (q *quorum) decides() bool {
 }
 
 // serves reports whether a broker gets decisions. It is always true for a nil quorum.
-func (q *quorum) serves(n *node) bool { return q == nil || q.decides() && !q.leader.cut[n.id] }
+func (q *quorum) serves(n *node) bool {
+	return q == nil || (q.hears(n) && !q.links[n.id].isCut(q.w.now))
+}
+
+// hears reports whether the leader gets the heartbeats of a broker.
+func (q *quorum) hears(n *node) bool { return q.decides() && !q.leader.cut[n.id] }
 
 // isWhole reports whether all controllers have their disks and votes. Only then may one lose them.
 func (q *quorum) isWhole() bool {
@@ -248,6 +259,8 @@ func (q *quorum) fault() {
 		sum.Pauses++
 		v.paused = w.now + int64(50+w.r.IntN(1500))
 		w.tell("controller %d is paused", v.id)
+	case x == 5 && w.r.IntN(2) == 0:
+		q.cutOneWay(w.anyNode())
 	case x == 5:
 		broker := w.anyNode().id
 		v.cut = [Most + 1]bool{} // it stays connected to the others
@@ -319,6 +332,9 @@ func (q *quorum) touch(h *meta.Heartbeat) {
 
 // heal ends the faults, and waits for a leader.
 func (q *quorum) heal() {
+	for i := range q.links {
+		q.links[i].until = 0
+	}
 	for _, v := range q.voters {
 		v.paused, v.cut = 0, [Most + 1]bool{}
 	}
