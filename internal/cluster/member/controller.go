@@ -206,10 +206,12 @@ func (c *Controller) fence(id int32, why string) {
 	if b == nil || b.Fenced {
 		return
 	}
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return meta.FenceBroker(im, id, b.Epoch, c.Rules())
+	var records []meta.Record // There are none if an earlier proposal has fenced the broker.
+	c.quorum.Propose(func(im *meta.Image, _ int64) (_ []meta.Record, err error) {
+		records, err = meta.FenceBroker(im, id, b.Epoch, c.Rules())
+		return records, err
 	}, func(_ *meta.Image, err error) {
-		if err == nil {
+		if err == nil && len(records) > 0 {
 			c.o.Log.Warn("a broker is fenced", "broker", id, "why", why)
 		}
 	})
