@@ -137,7 +137,7 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		}
 		controller := slices.Contains(controllers, one.Name)
 		if controller && st.voters == nil {
-			l.warnings = append(l.warnings, fmt.Sprintf("%s serves no requests while this node runs alone: a single node is its own controller", one))
+			l.warnings = append(l.warnings, fmt.Sprintf("%s is not opened for requests while this node runs alone: a single node is its own controller", one))
 			continue
 		}
 		onLoopback := slices.ContainsFunc(st.advertised, func(o Listener) bool { return o.Name == one.Name && o.Loopback() })

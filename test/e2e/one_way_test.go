@@ -133,6 +133,7 @@ func replicatesBothWays(t *testing.T, seeds kgo.Opt, topic string) {
 	if _, err := kadm.NewClient(client).CreateTopic(ctx, 2, 2, map[string]*string{"min.insync.replicas": new("2")}, topic); err != nil {
 		t.Fatal(err)
 	}
+	defer context.AfterFunc(ctx, client.Close)() // A transactional producer waits for its records without a limit.
 	if err := client.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}
