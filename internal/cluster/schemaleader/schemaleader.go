@@ -161,12 +161,14 @@ func (r retry) Error() string { return string(r) }
 
 const errMoved retry = "the leader of the topic _schemas is changing"
 
-// uncertain is the error of a request that may have had its effect. Only a delete is not repeated,
-// because its second response would differ.
+// uncertain is the error of a request that may have had its effect. A delete is not repeated, because
+// its second response would differ. A repeated change of a setting could undo a later one.
 func uncertain(q *schemas.Request, reason error) error {
 	switch q.Op {
 	case schemas.DeleteSubject, schemas.DeleteVersion, schemas.DeleteConfig, schemas.DeleteMode:
 		return schemas.Errorf(schemas.ForwardFailed, "The delete may have happened or not, because %v. Check that, and repeat it if necessary.", reason)
+	case schemas.SetConfig, schemas.SetMode:
+		return schemas.Errorf(schemas.ForwardFailed, "The change may have happened or not, because %v. Check that, and repeat it if necessary.", reason)
 	}
 	return retry(reason.Error())
 }
