@@ -48,7 +48,13 @@ func TestLongChecksDelayNoLookUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parsing, release := make(chan string, 10), make(chan struct{})
 		defer close(release)
-		decide := withParser(func(text string) { parsing <- text; <-release })
+		decide := withParser(func(text string) {
+			select {
+			case parsing <- text:
+			case <-release: // an invalid schema is parsed a second time, without validation
+			}
+			<-release
+		})
 		for range cap(parsing) {
 			go func() { _, _ = decide(schemas.Check, "slow") }()
 		}
