@@ -72,7 +72,7 @@ func (cl *Cluster) BrokerIDs(ctx context.Context) (ids []string, err error) {
 func (cl *Cluster) Versions(ctx context.Context, broker int32) (*kmsg.ApiVersionsResponse, error) {
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "0"
-	response, err := request.RequestWith(ctx, cl.Raw.Broker(int(broker)))
+	response, err := request.RequestWith(ctx, Retrying(cl.Raw.Broker(int(broker))))
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
@@ -51,7 +50,7 @@ func (cl *Cluster) Current(ctx context.Context) (*Cluster, Currency) {
 // CurrentAmong is Current for a caller that knows the brokers. Among equals it prefers the first one.
 func (cl *Cluster) CurrentAmong(ctx context.Context, brokers []int32) (*Cluster, Currency) {
 	var c Currency
-	candidates := newestFirst(brokers, cl.appliedPositions(ctx, brokers))
+	candidates := newestFirst(brokers, cl.appliedPositions(ctx, brokers, comparisonPatience))
 	if len(candidates) == 0 {
 		c.Quorum, c.QuorumErr = cl.Quorum(ctx)
 		c.Gap = NewError(Unreachable, "unreachable", "the metadata may be outdated, because no broker responds at its advertised address")
@@ -84,7 +83,7 @@ func (cl *Cluster) Newest(ctx context.Context) *Cluster {
 	if len(brokers) < 2 {
 		return cl
 	}
-	applied := cl.appliedPositions(ctx, brokers)
+	applied := cl.appliedPositions(ctx, brokers, comparisonPatience)
 	order := newestFirst(brokers, applied)
 	if len(order) == 0 || (len(order) == len(brokers) && applied[order[0]] == applied[order[len(order)-1]]) {
 		return cl
@@ -97,7 +96,7 @@ func (cl *Cluster) Outdated(ctx context.Context, brokers []int32) []int32 {
 	if len(brokers) < 2 {
 		return nil
 	}
-	applied := cl.appliedPositions(ctx, brokers)
+	applied := cl.appliedPositions(ctx, brokers, catchUpPatience)
 	behind := newestFirst(brokers, applied)
 	if len(behind) == 0 {
 		return nil
@@ -110,7 +109,7 @@ func (cl *Cluster) Outdated(ctx context.Context, brokers []int32) []int32 {
 			slices.Sort(behind)
 			return behind
 		}
-		maps.Copy(applied, cl.appliedPositions(ctx, behind))
+		maps.Copy(applied, cl.appliedPositions(ctx, behind, catchUpPatience))
 	}
 }
 
@@ -138,16 +137,6 @@ func (cl *Cluster) readingFrom(broker int32) *Cluster {
 	return &pinned
 }
 
-// requestorFunc makes a func a kmsg.Requestor.
-type requestorFunc func(context.Context, kmsg.Request) (kmsg.Response, error)
-
-func (f requestorFunc) Request(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
-	return f(ctx, request)
-}
-
-// Retrying returns a broker to which a request is sent again after a broken connection.
-func Retrying(broker *kgo.Broker) kmsg.Requestor { return requestorFunc(broker.RetriableRequest) }
-
 // listedBrokers returns the brokers that any broker lists as running, or nil after an error.
 func (cl *Cluster) listedBrokers(ctx context.Context) (ids []int32) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
@@ -162,9 +151,9 @@ func (cl *Cluster) listedBrokers(ctx context.Context) (ids []int32) {
 	return ids
 }
 
-// appliedPositions returns the position of each broker in the metadata. Brokers that fail, or are
-// much slower than the first one, are missing.
-func (cl *Cluster) appliedPositions(ctx context.Context, brokers []int32) map[int32]int64 {
+// appliedPositions returns the position of each broker in the metadata. After the first response it
+// waits for the time patience. Brokers that fail or respond later are missing.
+func (cl *Cluster) appliedPositions(ctx context.Context, brokers []int32, patience time.Duration) map[int32]int64 {
 	type result struct {
 		broker   int32
 		response *kmsg.ApiVersionsResponse
@@ -191,7 +180,7 @@ func (cl *Cluster) appliedPositions(ctx context.Context, brokers []int32) map[in
 			}
 			applied[r.broker] = r.response.FinalizedFeaturesEpoch
 			if enough == nil {
-				enough = time.After(comparisonPatience)
+				enough = time.After(patience)
 			}
 		case <-enough:
 			return applied

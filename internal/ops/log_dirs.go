@@ -110,7 +110,7 @@ func DescribeDirs(ctx context.Context, cl *client.Cluster, id int32, only []clie
 	for topic, partitions := range ByTopic(only) {
 		request.Topics = append(request.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: topic, Partitions: partitions})
 	}
-	response, err := request.RequestWith(ctx, cl.Raw.Broker(int(id)))
+	response, err := request.RequestWith(ctx, client.Retrying(cl.Raw.Broker(int(id))))
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}

@@ -218,7 +218,8 @@ func TestHealthDoctorAndConsoleAgree(t *testing.T) {
 func TestVerdictsRestOnCurrentMetadata(t *testing.T) {
 	t.Parallel()
 	c := startJudged(t, 3, "replica.lag.time.max.ms=1000", "broker.session.timeout.ms=600000")
-	producer := brokertest.Connect(t, kgo.SeedBrokers(c.at.Clients...))
+	// The request for a producer id could go to the node that hangs.
+	producer := brokertest.Connect(t, kgo.SeedBrokers(c.at.Clients...), kgo.DisableIdempotentWrite())
 	c.Until(0, "cluster health")
 	leader, _, err := brokertest.QuorumLeader(producer, time.Minute)
 	if err != nil {
