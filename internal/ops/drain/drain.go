@@ -140,7 +140,8 @@ func (d *Drain) othersMove() bool {
 
 func (d *Drain) removeThrottle(ctx context.Context) error {
 	if d.limit.Rate > 0 && d.othersMove() {
-		d.node.report.Tell("note: the throttle stays while other replicas move between the disks of node %d; this command removes it after their end", d.node.ID)
+		d.node.report.Tell("note: the throttle stays while other replicas move between the disks of node %d; this command removes it after their end",
+			d.node.ID)
 		return nil
 	}
 	return retry.Do(ctx, d.node.cl, func(ctx context.Context) error { return d.limit.Set(ctx, 0) })
