@@ -278,9 +278,10 @@ func (l *locator) connectNodes() {
 		}
 	}
 	im := l.image()
-	if located := l.changed.Swap(false); im.NodeCount() == 0 {
+	changed := l.changed.Swap(false)
+	if im.NodeCount() == 0 {
 		l.search.ask()
-	} else if !located && l.linkedImage != nil && im.SameNodes(l.linkedImage) {
+	} else if !changed && l.linkedImage != nil && im.SameNodes(l.linkedImage) {
 		return
 	}
 	at := map[int32]config.Voter{}

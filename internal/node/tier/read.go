@@ -168,7 +168,11 @@ func (c *cache) noteRead(h held, l *meta.RemoteList, i, bytes int, atEnd bool) {
 	}
 	e.lookedAheadAt = now
 	x, part := h.index.index, e.part+1
-	for left := partsAhead; left > 0 && i < l.Len() && l.At(i).Base < local; i, x, part = i+1, nil, 0 {
+	first := i
+	for left := partsAhead; left > 0 && i < l.Len() && l.At(i).Base < local; i++ {
+		if i > first {
+			x, part = nil, 0
+		}
 		s := l.At(i)
 		if x == nil {
 			next := c.findLocked(e.p, l, s, nil, theIndex, now)

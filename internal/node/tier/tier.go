@@ -234,7 +234,9 @@ type buffers struct{ free [][]byte }
 // take returns an empty buffer, or nil if there is none.
 func (b *buffers) take() (buf []byte) {
 	if n := len(b.free); n > 0 {
-		buf, b.free[n-1], b.free = b.free[n-1], nil, b.free[:n-1]
+		buf = b.free[n-1]
+		b.free[n-1] = nil
+		b.free = b.free[:n-1]
 	}
 	return buf
 }
