@@ -201,11 +201,11 @@ chaos: build ## an order system on three nodes with KILLS kills and other faults
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
 	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
 
-lint: lint-go lint-scripts ## gofmt, the width of lines, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
+lint: lint-go lint-scripts ## gofmt, the width of lines, dense statements, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
 
 lint-go:
 	@files=$$(.ci/files '*.go') || exit 1; out=$$(gofmt -l $$files); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
-	$(GO) test ./internal/testing/deps -vet=off -count=1 -run '^TestGoFitsItsWidth$$'
+	$(GO) test ./internal/testing/deps -vet=off -count=1 -run '^(TestGoFitsItsWidth|TestOneStatementDoesOneThing)$$'
 	$(GO) vet -tags compat,dist ./...
 	$(STATICCHECK) -tags compat,dist ./...
 	$(GO) -C test/compat/clients/go vet ./contract ./franz-go ./kafka-go ./kcat ./sarama

@@ -125,7 +125,7 @@ func (d *kgoDriver) awaitGroups(ctx context.Context) error {
 // pauseShares keeps share consumers from acquiring records before they read them. It waits until
 // their last fetches have ended.
 func (d *kgoDriver) pauseShares(ctx context.Context) error {
-	if d.spec.GroupType != "share" || d.spec.Consume == "live" && d.spec.Backlog == 0 {
+	if d.spec.GroupType != "share" || (d.spec.Consume == "live" && d.spec.Backlog == 0) {
 		return nil
 	}
 	for _, c := range d.consumers {

@@ -59,7 +59,9 @@ func readLines(path string) ([]string, *sizes, error) {
 		if len(lines) == mostLines {
 			return nil, nil, fmt.Errorf("payload file %s has more than %d lines; use a part of it", path, mostLines)
 		}
-		lines, total, d.largest = append(lines, line), total+len(line), max(d.largest, len(line))
+		lines = append(lines, line)
+		total = total + len(line)
+		d.largest = max(d.largest, len(line))
 	}
 	if len(lines) == 0 {
 		return nil, nil, fmt.Errorf("payload file %s has only empty lines; give one value a line", path)

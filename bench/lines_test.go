@@ -49,7 +49,7 @@ func TestNeedsNameEachLimit(t *testing.T) {
 		"need 3.0 GiB of disk, and 1": {Rate: 1e6, Backlog: 1 << 30, TopicConfigs: map[string]string{"retention.bytes": "1"}},
 	} {
 		err := must(s.Needs(Shard{}))(t).Check(room, 3)
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v", want, err)
 		}
 	}

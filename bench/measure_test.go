@@ -72,7 +72,9 @@ func TestCollector(t *testing.T) {
 	const s = time.Second
 	sp := span{begin: 0, from: s, to: 3 * s}
 	c := newCollector()
-	producer, consumer, late := c.recorder(produceKind, serviceKind, slipKind), c.recorder(endToEndKind), c.recorder(endToEndKind)
+	producer := c.recorder(produceKind, serviceKind, slipKind)
+	consumer := c.recorder(endToEndKind)
+	late := c.recorder(endToEndKind)
 	var published []Second
 	c.publish = func(s Second) { published = append(published, s) }
 	ended := make(chan struct{})

@@ -136,7 +136,9 @@ func (r *Result) add(shard *Result) {
 			r.Notes = append(r.Notes, note)
 		}
 	}
-	r.Saturated, r.Errors, r.GoneAfter = r.Saturated || shard.Saturated, r.Errors+shard.Errors, max(r.GoneAfter, shard.GoneAfter)
+	r.Saturated = r.Saturated || shard.Saturated
+	r.Errors = r.Errors + shard.Errors
+	r.GoneAfter = max(r.GoneAfter, shard.GoneAfter)
 	r.ClocksDiffer = r.ClocksDiffer || shard.ClocksDiffer
 	r.Busy, r.NetworkWait = max(r.Busy, shard.Busy), max(r.NetworkWait, shard.NetworkWait)
 	r.Own.User, r.Own.System = r.Own.User+shard.Own.User, r.Own.System+shard.Own.System
@@ -197,7 +199,7 @@ func (s *Second) add(o *Second) {
 		return to
 	}
 	// The heat map shows the end-to-end latency if any shard has one.
-	if s.Heat == nil || s.EndToEnd == nil && o.EndToEnd != nil {
+	if s.Heat == nil || (s.EndToEnd == nil && o.EndToEnd != nil) {
 		s.Heat = slices.Clone(o.Heat)
 	} else if (s.EndToEnd == nil) == (o.EndToEnd == nil) {
 		for i := range min(len(s.Heat), len(o.Heat)) {

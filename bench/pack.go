@@ -49,7 +49,10 @@ func (t *template) pack(run uint64, number int) error {
 	if err != nil {
 		return fmt.Errorf("pack a batch of %s: %w", t.codec, err)
 	}
-	t.frame, t.coded, t.builder, t.records = frame, nil, record.Builder{}, nil
+	t.frame = frame
+	t.coded = nil
+	t.builder = record.Builder{}
+	t.records = nil
 	t.codec, t.packed = record.None, true
 	t.patched = newPatchSum(frame[t.at.batch+batchAttributes:], [][2]int{{batchBaseTimestamp - batchAttributes, batchCount - batchAttributes}}, shifts{})
 	return nil

@@ -48,7 +48,9 @@ func (c *counters) watch(progress func(Progress), total int64) (stop func() *Pha
 		phase.Elapsed = time.Since(begin)
 		close(quit)
 		<-done
-		phase.Records, phase.Bytes, phase.Requests = c.records.Load(), c.bytes.Load(), c.requests.Load()
+		phase.Records = c.records.Load()
+		phase.Bytes = c.bytes.Load()
+		phase.Requests = c.requests.Load()
 		progress(Progress{Records: phase.Records, Bytes: phase.Bytes, Done: c.done.Load(), Total: total, Elapsed: phase.Elapsed, Last: true})
 		return phase
 	}

@@ -202,7 +202,9 @@ func (r *run) fill(ctx context.Context) error {
 	share := max(1, r.spec.Backlog/int64(r.producers()))
 	for _, s := range d.senders {
 		for _, p := range s.senders {
-			p.schedule, p.ahead, p.left = nil, nil, share
+			p.schedule = nil
+			p.ahead = nil
+			p.left = share
 		}
 	}
 	unmeasured := span{begin: r.clock.now(), from: never, to: never}

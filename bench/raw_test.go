@@ -162,7 +162,7 @@ func TestRawLosesALeader(t *testing.T) {
 			})
 			r, got := sendTo(t, Spec{Rate: 1000, Duration: 200 * time.Millisecond}, fine, bad)
 			// Responses that were not read yet may be lost with the connection.
-			if acked := got.whole.acked; fine.of(0) != 100 || acked > 110 || acked < 110 && c.code > 0 || got.whole.failed != 200-acked {
+			if acked := got.whole.acked; fine.of(0) != 100 || acked > 110 || (acked < 110 && c.code > 0) || got.whole.failed != 200-acked {
 				t.Errorf("acknowledged %d, failed %d; %v and %v came", got.whole.acked, got.whole.failed, fine.came, bad.came)
 			}
 			if r.errors.n.Load() == 0 || !strings.Contains(strings.Join(r.errors.mu.first, "\n"), c.says) {

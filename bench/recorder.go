@@ -71,7 +71,9 @@ const maxCountsPerWorker = 4
 func newRecorder(worker int, out chan<- *secondCounts, records []kind) *recorder {
 	c := &recorder{worker: worker, kinds: records, out: out, spare: make(chan *secondCounts, maxCountsPerWorker)}
 	c.counts = c.empty()
-	c.counts.second, c.until, c.span = beforehand, never, span{never, never, never}
+	c.counts.second = beforehand
+	c.until = never
+	c.span = span{never, never, never}
 	return c
 }
 

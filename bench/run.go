@@ -125,7 +125,7 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
-	if s.Append && spec.Mode != "raw" || s.Unread && spec.Consume != "after" {
+	if (s.Append && spec.Mode != "raw") || (s.Unread && spec.Consume != "after") {
 		return nil, errors.New("a run that appends needs mode raw, and a run that leaves its records unread needs consume after")
 	}
 	words, err := newWorkload(spec, 0)
@@ -193,7 +193,9 @@ func newTrackers(s Spec, run uint64, starts []int64) [][]*tracker {
 		for i, offset := range starts {
 			t := newTracker(group, int32(i%s.Partitions), run, s.Producers, offset)
 			t.topic, t.topics = i/s.Partitions, s.Topics
-			t.firstProducer, t.packed, t.shared = int32(t.topic*s.Producers), s.packedRecords(), s.GroupType == "share"
+			t.firstProducer = int32(t.topic * s.Producers)
+			t.packed = s.packedRecords()
+			t.shared = s.GroupType == "share"
 			all[group] = append(all[group], t)
 		}
 	}
@@ -299,7 +301,8 @@ func (r *run) publish() (tell func(Second), stop func()) {
 func (r *run) progress(s Second) Live {
 	phase := r.phase.Load().(string)
 	if phase == "" {
-		if phase = "measure"; s.Second < 0 {
+		phase = "measure"
+		if s.Second < 0 {
 			phase = "warm-up"
 		}
 	}

@@ -101,7 +101,7 @@ func TestSizesAreOfTheirDistribution(t *testing.T) {
 			t.Errorf("%s: a mean of %.1f bytes was drawn, %.1f was told", text, sum, sizes.Mean())
 		}
 		slices.Sort(all)
-		if all[n-1] != sizes.Max() && sizes.sigma == 0 || all[n-1] > sizes.Max() {
+		if (all[n-1] != sizes.Max() && sizes.sigma == 0) || all[n-1] > sizes.Max() {
 			t.Errorf("%s: at most %d bytes were drawn, %d was told", text, all[n-1], sizes.Max())
 		}
 		return all, sizes
@@ -227,11 +227,15 @@ func TestSchedulesOfAllProducersMakeTheArrivals(t *testing.T) {
 func TestPoissonArrivals(t *testing.T) {
 	const n = 200_000
 	s := must(parseArrivals("poisson"))(t).Schedule(2000, 0, 2, 1, seeded(5)) // one of two producers: 1,000 a second
-	last, sum, squares, longer := time.Duration(0), 0.0, 0.0, 0
+	last := time.Duration(0)
+	sum := 0.0
+	squares := 0.0
+	longer := 0
 	for range n {
 		at := s.Next()
 		gap := (at - last).Seconds()
-		if last = at; gap > 0.001 {
+		last = at
+		if gap > 0.001 {
 			longer++
 		}
 		sum += gap / n
@@ -284,9 +288,14 @@ func TestShapesComeFromTheirSeedAndAllocateNothing(t *testing.T) {
 		}
 		return sum
 	}
-	a, b, other := make1(1), make1(1), make1(2)
+	a := make1(1)
+	b := make1(1)
+	other := make1(2)
 	for i := range 100 {
-		if x, y, z := draw(a), draw(b), draw(other); x != y || x == z {
+		x := draw(a)
+		y := draw(b)
+		z := draw(other)
+		if x != y || x == z {
 			t.Fatalf("draw %d: %x and %x of one seed, %x of another", i, x, y, z)
 		}
 	}

@@ -155,7 +155,7 @@ func (s Spec) Validate() error {
 		{s.Duration <= 0 || s.Warmup < 0, "duration must be more than 0, warm-up not negative"},
 		{!(s.Entropy >= 0 && s.Entropy <= 1), "entropy must be between 0 and 1"},
 		{s.Data != "" && s.Data != "random" && s.Entropy != 1, "an entropy needs random data"},
-		{s.PayloadFile != "" && (s.Data != "" && s.Data != "random" || s.Entropy != 1),
+		{s.PayloadFile != "" && ((s.Data != "" && s.Data != "random") || s.Entropy != 1),
 			"the lines of a payload file are sent unchanged: omit data and entropy"},
 		{s.Topics < 0, "topics must be at least 1"},
 		{s.Topics > 1 && s.Topic != "", "a run with several topics creates them itself: omit the name of the topic"},

@@ -46,5 +46,5 @@ func isClosed(conn net.Conn) bool {
 		var one [1]byte
 		n, _, failed = unix.Recvfrom(int(fd), one[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 	})
-	return err != nil || failed == nil && n == 0 || failed != nil && failed != unix.EAGAIN && failed != unix.EINTR
+	return err != nil || (failed == nil && n == 0) || (failed != nil && failed != unix.EAGAIN && failed != unix.EINTR)
 }

@@ -87,9 +87,13 @@ func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *
 			copy(p[at.value:], line)
 			p = append(binary.AppendVarint(binary.AppendVarint(p, 1), int64(len(stampHeader))), stampHeader...)
 			p = append(binary.AppendVarint(p, MinSize), make([]byte, MinSize)...)
-			at.stamp, at.stampEnd, at.body = len(p)-MinSize, len(p), xxhash.Sum64String(line)
+			at.stamp = len(p) - MinSize
+			at.stampEnd = len(p)
+			at.body = xxhash.Sum64String(line)
 		} else {
-			at.stamp, at.stampEnd, at.body = at.value, at.value+stampSize(size), xxhash.Sum64(values.fillValue(p[at.value:]))
+			at.stamp = at.value
+			at.stampEnd = at.value + stampSize(size)
+			at.body = xxhash.Sum64(values.fillValue(p[at.value:]))
 			p = append(p, 0) // number of headers
 		}
 		t.records = append(t.records, at)
@@ -245,7 +249,7 @@ func newTemplates(s Spec, topic string, run uint64, w *workload) (*templates, er
 	if w.lines != nil {
 		least = (len(w.lines) + s.BatchRecords - 1) / s.BatchRecords
 	}
-	for bytes := 0; len(ts.list) < least || w.lines == nil && bytes < templateBytes && len(ts.list) < maxTemplates; {
+	for bytes := 0; len(ts.list) < least || (w.lines == nil && bytes < templateBytes && len(ts.list) < maxTemplates); {
 		t := newTemplate(s, topic, w, values, by)
 		bytes += len(t.frame)
 		ts.list = append(ts.list, t)

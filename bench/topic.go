@@ -102,7 +102,7 @@ func (p *testTopic) create(ctx context.Context, r *run) error {
 				err = explained(c.Err, c.ErrMessage)
 			}
 		}
-		p.made = p.made || some && alone && !r.setup.Keep
+		p.made = p.made || (some && alone && !r.setup.Keep)
 		for n := first; err == nil && n < r.spec.Partitions; {
 			n = min(n+4*partitionsPerRequest, r.spec.Partitions)
 			err = p.grow(ctx, names[0], n, alone)
@@ -166,7 +166,8 @@ func (p *testTopic) findLeaders(ctx context.Context, named bool, partitions int)
 			for _, b := range m.Brokers {
 				addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 			}
-			if topic := m.Topics[p.names[0]]; named {
+			topic := m.Topics[p.names[0]]
+			if named {
 				if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) && late {
 					return fmt.Errorf("topic %s does not exist: create it, or omit it to use a temporary topic", p.names[0])
 				}

@@ -37,7 +37,7 @@ func TestEntropyDeterminesCompression(t *testing.T) {
 		for _, entropy := range []float64{0, 0.1, 0.25, 0.5, 0.75, 0.9, 1} {
 			r := ratio(codec, entropy)
 			t.Logf("%-6s entropy %.2f: %.3f", codec, entropy, r)
-			if r < last || r == last && entropy < 0.9 {
+			if r < last || (r == last && entropy < 0.9) {
 				t.Errorf("%s: a ratio of %.3f at entropy %v, after %.3f for less", codec, r, entropy, last)
 			}
 			last = r
@@ -68,7 +68,9 @@ func TestEntropyIsTheShareOfRandomBytes(t *testing.T) {
 	for _, size := range []int{1, 5, 63, 64, 65, 1000} {
 		const bytes = 1_000_000
 		v := newValues("", 0.3, rand.NewPCG(9, 9))
-		body, strange, total := make([]byte, size), 0, 0
+		body := make([]byte, size)
+		strange := 0
+		total := 0
 		for total < bytes {
 			v.Fill(body)
 			for _, b := range body {

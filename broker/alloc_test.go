@@ -119,7 +119,12 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 		b := record.Batch(x.frame[bytes.Index(x.frame, raw):][:len(raw)])
 		next := uint32(0)
 		x.patch = func([]byte) {
-			const crc, attributes, sequence = 17, 21, 53 // These are positions in a batch.
+			const (
+				// These are positions in a batch.
+				crc        = 17
+				attributes = 21
+				sequence   = 53
+			)
 			binary.BigEndian.PutUint32(b[sequence:], next)
 			binary.BigEndian.PutUint32(b[crc:], record.CRC32C(b[attributes:]))
 			next++

@@ -120,7 +120,10 @@ var errTooManyPartitions = errors.New("the request names too many partitions")
 
 func (n *Node) handleProduce(c *call) {
 	s := produces.get((*produce).bind)
-	s.n, s.c, s.now, s.wall = n.broker, c, n.nowOn(c.conn), n.wallOn(c.conn)
+	s.n = n.broker
+	s.c = c
+	s.now = n.nowOn(c.conn)
+	s.wall = n.wallOn(c.conn)
 	if err := s.req.Decode(c.header.Version, c.body); err != nil {
 		s.abort(err)
 		return
@@ -203,7 +206,7 @@ func (s *produce) prepare() (slow bool, err error) {
 	for i := range s.req.Topics {
 		t := &s.req.Topics[i]
 		topic, unknown := s.n.topic(t.Name, t.TopicID, byID)
-		s.named = s.named || topic == nil && !byID
+		s.named = s.named || (topic == nil && !byID)
 		denied := (topic != nil || !byID) && !s.c.mayUse(topic, t.Name, mayWrite)
 		for j := range t.Partitions {
 			s.items = s.items[:len(s.items)+1]
@@ -230,7 +233,8 @@ func (s *produce) prepare() (slow bool, err error) {
 			if it.err == nil && it.batch.Transactional() {
 				s.addTransactional(it.batch)
 			}
-			if work += len(it.batch); it.err != nil {
+			work += len(it.batch)
+			if it.err != nil {
 				continue
 			}
 			// The whole check uses one version of the settings, because they may change meanwhile.
@@ -297,7 +301,9 @@ func (s *produce) check(onLoop bool) bool {
 			continue
 		}
 		c := it.config
-		foreign, oneTime, time := it.foreign(), it.batch.LogAppendTime(), it.batch.MaxTimestamp()
+		foreign := it.foreign()
+		oneTime := it.batch.LogAppendTime()
+		time := it.batch.MaxTimestamp()
 		rewritten := foreign || it.needsRecount
 		it.err = it.batch.Check(&record.CheckOptions{
 			Now:                s.wall,
@@ -319,13 +325,17 @@ func (s *produce) check(onLoop bool) bool {
 			return false
 		}
 		if it.err == record.ErrOffsetDeltas {
-			it.err, it.needsRecount, s.needsRecompression = nil, true, true
+			it.err = nil
+			it.needsRecount = true
+			s.needsRecompression = true
 			return true // a worker continues here, because recompression is slow
 		}
 		if it.err == nil && rewritten {
 			o := record.RecompressOptions{MaxRaw: maxRaw(c), OneTime: oneTime, Time: time}
 			if foreign { // otherwise the batch stays uncompressed and may grow by a few bytes
-				o.Codec, o.Level, o.MaxBytes = record.Codec(c.Codec), codecLevel(c), int(c.MaxMessageBytes)
+				o.Codec = record.Codec(c.Codec)
+				o.Level = codecLevel(c)
+				o.MaxBytes = int(c.MaxMessageBytes)
 			}
 			it.batch, it.err = it.batch.Recompress(o)
 			it.recompressed = true
@@ -583,7 +593,9 @@ func (s *produce) respond() {
 				s.explain(rp, it)
 				continue
 			}
-			rp.BaseOffset, rp.LogAppendTimeMs, rp.LogStartOffset = it.appended.BaseOffset, it.appended.LogAppendTime, it.appended.LogStart
+			rp.BaseOffset = it.appended.BaseOffset
+			rp.LogAppendTimeMs = it.appended.LogAppendTime
+			rp.LogStartOffset = it.appended.LogStart
 		}
 	}
 	r := c.begin()
@@ -672,7 +684,14 @@ func (s *produce) free() {
 	for i := range s.items {
 		s.items[i].reset(s, nil, nil)
 	}
-	s.n, s.c, s.items, s.checked, s.next, s.named, s.needsRecompression, s.timerSet = nil, nil, s.items[:0], 0, 0, false, false, false
+	s.n = nil
+	s.c = nil
+	s.items = s.items[:0]
+	s.checked = 0
+	s.next = 0
+	s.named = false
+	s.needsRecompression = false
+	s.timerSet = false
 	if s.txn.begun {
 		s.txn = produceTxn{asked: s.txn.asked[:0]}
 	}

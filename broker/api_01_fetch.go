@@ -119,7 +119,9 @@ var fetches statePool[fetch]
 
 // bind sets the funcs of a new fetch. They stay when it returns to the pool.
 func (s *fetch) bind() {
-	s.resumeOnLoop, s.warmOffLoop, s.oneReady = s.resume, s.readOffLoop, s.countReady
+	s.resumeOnLoop = s.resume
+	s.warmOffLoop = s.readOffLoop
+	s.oneReady = s.countReady
 	s.parked.Wake = s.post
 	s.timer.Fire = s.expire
 }
@@ -192,8 +194,14 @@ func (s *fetch) reserve(n int) {
 func (s *fetch) add(key fetchsession.Key, want fetchsession.Want, sp *fetchsession.Part) {
 	s.parts = s.parts[:len(s.parts)+1]
 	part := &s.parts[len(s.parts)-1]
-	part.key, part.want, part.session = key, want, sp
-	part.p, part.topic, part.err, part.nearer, part.due = nil, nil, nil, -1, -1
+	part.key = key
+	part.want = want
+	part.session = sp
+	part.p = nil
+	part.topic = nil
+	part.err = nil
+	part.nearer = -1
+	part.due = -1
 	part.aborted = part.aborted[:0]
 	if n := len(s.parts); n == 1 || !part.findAs(&s.parts[n-2]) {
 		s.find(part)
@@ -361,13 +369,18 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 			}
 			continue
 		}
-		o.Offset, o.LeaderEpoch, o.LastFetchedEpoch = part.want.Offset, part.want.LeaderEpoch, part.want.LastFetchedEpoch
+		o.Offset = part.want.Offset
+		o.LeaderEpoch = part.want.LeaderEpoch
+		o.LastFetchedEpoch = part.want.LastFetchedEpoch
 		o.MaxBytes, o.MinOne = min(int(part.want.MaxBytes), left), minOne
-		if part.nearer = -1; s.rack != "" {
+		part.nearer = -1
+		if s.rack != "" {
 			part.nearer = part.p.Preferred(s.rack, o.Offset)
 		}
 		if part.nearer >= 0 { // the client gets the address of the nearer replica and no records
-			o.MaxBytes, o.MinOne, ready = 0, false, true
+			o.MaxBytes = 0
+			o.MinOne = false
+			ready = true
 		}
 		part.err = part.p.Read(&o, &part.got)
 		part.aborted = part.aborted[:0]
@@ -503,7 +516,8 @@ func (s *fetch) startSession() {
 	sn := fetchsession.New(len(s.parts), s.byID, s.n.now())
 	for i := range s.parts {
 		part := &s.parts[i]
-		if part.session = sn.Put(part.key, part.want); s.byID && part.topic != nil {
+		part.session = sn.Put(part.key, part.want)
+		if s.byID && part.topic != nil {
 			part.session.TopicName = part.topic.Name
 		}
 	}
@@ -570,11 +584,15 @@ func (s *fetch) addPartition(part *fetchPart) {
 	}
 	rp := t.AddPartition()
 	rp.Index = part.key.Index
-	rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = -1, -1, -1
+	rp.HighWatermark = -1
+	rp.LastStableOffset = -1
+	rp.LogStartOffset = -1
 	if part.p != nil {
-		rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = part.got.HighWatermark, part.got.LastStable, part.got.LogStart
+		rp.HighWatermark = part.got.HighWatermark
+		rp.LastStableOffset = part.got.LastStable
+		rp.LogStartOffset = part.got.LogStart
 	}
-	if s.committed && part.err == nil || part.p == nil && part.err != wire.InconsistentTopicID {
+	if (s.committed && part.err == nil) || (part.p == nil && part.err != wire.InconsistentTopicID) {
 		rp.AbortedTransactions = []wire.FetchResponseAbortedTransaction{} // empty, not null
 	}
 	if part.err != nil {
@@ -608,7 +626,7 @@ func (s *fetch) codeOf(err error) wire.Code {
 
 // explain adds the address of the leader, if that is another broker (KIP-951).
 func (s *fetch) explain(rp *wire.FetchResponsePartition, part *fetchPart) {
-	if part.topic == nil || rp.ErrorCode != wire.NotLeaderOrFollower && rp.ErrorCode != wire.FencedLeaderEpoch {
+	if part.topic == nil || (rp.ErrorCode != wire.NotLeaderOrFollower && rp.ErrorCode != wire.FencedLeaderEpoch) {
 		return
 	}
 	h, ok := s.n.leaderOf(part.topic, rp.Index, s.c.conn)
@@ -625,7 +643,10 @@ func (s *fetch) explain(rp *wire.FetchResponsePartition, part *fetchPart) {
 		}
 	}
 	e := s.resp.AddNodeEndpoint()
-	e.NodeID, e.Host, e.Port, e.Rack = h.id, h.host, h.port, wire.StrOrNull(h.rack)
+	e.NodeID = h.id
+	e.Host = h.host
+	e.Port = h.port
+	e.Rack = wire.StrOrNull(h.rack)
 }
 
 // refuse responds to the whole fetch with an error code.
@@ -665,9 +686,23 @@ func (s *fetch) free() {
 	}
 	for i := range s.parts {
 		part := &s.parts[i]
-		part.key, part.session, part.p, part.topic, part.err = fetchsession.Key{}, nil, nil, nil, nil
+		part.key = fetchsession.Key{}
+		part.session = nil
+		part.p = nil
+		part.topic = nil
+		part.err = nil
 	}
-	s.n, s.c, s.parts, s.bytes = nil, nil, s.parts[:0], 0
-	s.session, s.quota, s.rack, s.create, s.timedOut, s.warm, s.earlyUntil, s.bucketUntil = nil, nil, "", false, false, false, 0, 0
+	s.n = nil
+	s.c = nil
+	s.parts = s.parts[:0]
+	s.bytes = 0
+	s.session = nil
+	s.quota = nil
+	s.rack = ""
+	s.create = false
+	s.timedOut = false
+	s.warm = false
+	s.earlyUntil = 0
+	s.bucketUntil = 0
 	fetches.put(s)
 }

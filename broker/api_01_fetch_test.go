@@ -58,7 +58,7 @@ func TestFetchInEveryVersion(t *testing.T) {
 		req := fetchRequest(version, "t", id, 0, 1)
 		p := c.fetch(req)
 		wantValues(t, p, "b")
-		if p.HighWatermark != 2 || p.LastStableOffset != 2 || version >= 5 && p.LogStartOffset != 0 || version >= 11 && p.PreferredReadReplica != -1 {
+		if p.HighWatermark != 2 || p.LastStableOffset != 2 || (version >= 5 && p.LogStartOffset != 0) || (version >= 11 && p.PreferredReadReplica != -1) {
 			t.Errorf("v%d: %+v", version, p)
 		}
 		// At the end: empty, and not null, which librdkafka refuses.
@@ -153,7 +153,10 @@ func TestFetchReturnsErrorsAtOnce(t *testing.T) {
 	wantCode(t, c.fetch(long(fetchRequest(13, "", wire.UUID{9}, 0, 0))).ErrorCode, wire.UnknownTopicID)
 	wantCode(t, c.fetch(long(fetchRequest(12, "t", id, 5, 0))).ErrorCode, wire.UnknownTopicOrPartition)
 	empty := kmsg.NewPtrFetchRequest()
-	empty.Version, empty.MaxWaitMillis, empty.MinBytes, empty.SessionEpoch = 12, 60_000, 1, -1
+	empty.Version = 12
+	empty.MaxWaitMillis = 60_000
+	empty.MinBytes = 1
+	empty.SessionEpoch = -1
 	if resp := ask[*kmsg.FetchResponse](c, empty); len(resp.Topics) != 0 || resp.ErrorCode != 0 {
 		t.Errorf("answer to an empty fetch: %+v", resp)
 	}
@@ -288,7 +291,12 @@ func TestProduceAndFetchNameTheLeader(t *testing.T) {
 // sessionFetch is a fetch in a session.
 func sessionFetch(id, epoch int32, topics ...kmsg.FetchRequestTopic) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
-	r.Version, r.ReplicaID, r.MinBytes, r.MaxBytes, r.SessionID, r.SessionEpoch = 12, -1, 1, 50<<20, id, epoch
+	r.Version = 12
+	r.ReplicaID = -1
+	r.MinBytes = 1
+	r.MaxBytes = 50 << 20
+	r.SessionID = id
+	r.SessionEpoch = epoch
 	r.Topics = topics
 	return r
 }

@@ -80,7 +80,9 @@ func (s *listOffsets) find(block bool) {
 			for j := range t.Partitions {
 				rp := rt.AddPartition()
 				rp.Index, rp.ErrorCode = t.Partitions[j].Index, wire.TopicAuthorizationFailed
-				rp.Offset, rp.Timestamp, rp.LeaderEpoch = notFound.Offset, notFound.Timestamp, notFound.LeaderEpoch
+				rp.Offset = notFound.Offset
+				rp.Timestamp = notFound.Timestamp
+				rp.LeaderEpoch = notFound.LeaderEpoch
 			}
 			continue
 		}
@@ -109,7 +111,9 @@ func (s *listOffsets) find(block bool) {
 				s.n.workers.Cold.Go(func() { s.find(true) })
 				return
 			}
-			rp.Offset, rp.Timestamp, rp.LeaderEpoch = at.Offset, at.Timestamp, at.LeaderEpoch
+			rp.Offset = at.Offset
+			rp.Timestamp = at.Timestamp
+			rp.LeaderEpoch = at.LeaderEpoch
 			rp.ErrorCode = readCodeOf(err)
 			if rp.ErrorCode == wire.OffsetNotAvailable && s.c.header.Version < 5 {
 				rp.ErrorCode = wire.LeaderNotAvailable // older clients do not know the code

@@ -16,7 +16,9 @@ func listRequest(version int16, topic string, partition int32, timestamp int64) 
 	rt := kmsg.NewListOffsetsRequestTopic()
 	rt.Topic = topic
 	rp := kmsg.NewListOffsetsRequestTopicPartition()
-	rp.Partition, rp.Timestamp, rp.CurrentLeaderEpoch = partition, timestamp, -1
+	rp.Partition = partition
+	rp.Timestamp = timestamp
+	rp.CurrentLeaderEpoch = -1
 	rt.Partitions = append(rt.Partitions, rp)
 	r.Topics = append(r.Topics, rt)
 	return r
@@ -198,12 +200,16 @@ func TestManyPartitionsAreLookedUpByAWorker(t *testing.T) {
 	createTopic(t, n, "t", lookOnLoop+1)
 	c := dial(t, n)
 	list, epochs := kmsg.NewPtrListOffsetsRequest(), kmsg.NewPtrOffsetForLeaderEpochRequest()
-	list.Version, list.ReplicaID, epochs.Version = 7, -1, 4
+	list.Version = 7
+	list.ReplicaID = -1
+	epochs.Version = 4
 	lt, et := kmsg.NewListOffsetsRequestTopic(), kmsg.NewOffsetForLeaderEpochRequestTopic()
 	lt.Topic, et.Topic = "t", "t"
 	for i := range int32(lookOnLoop + 1) {
 		lp, ep := kmsg.NewListOffsetsRequestTopicPartition(), kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
-		lp.Partition, lp.Timestamp, ep.Partition = i, -1, i
+		lp.Partition = i
+		lp.Timestamp = -1
+		ep.Partition = i
 		lt.Partitions, et.Partitions = append(lt.Partitions, lp), append(et.Partitions, ep)
 	}
 	list.Topics, epochs.Topics = append(list.Topics, lt), append(epochs.Topics, et)

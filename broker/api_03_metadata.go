@@ -56,7 +56,7 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 func checkMetadata(req *wire.MetadataRequest, version int16) wire.Code {
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		if version < 12 && (!t.Name.Valid || !t.TopicID.IsZero()) || !t.Name.Valid && t.TopicID.IsZero() {
+		if (version < 12 && (!t.Name.Valid || !t.TopicID.IsZero())) || (!t.Name.Valid && t.TopicID.IsZero()) {
 			return wire.InvalidRequest
 		}
 	}
@@ -190,7 +190,10 @@ func (b *metadataBuilder) brokers() {
 			return true
 		}
 		a := b.resp.AddBroker()
-		a.NodeID, a.Host, a.Port, a.Rack = br.ID, host, port, wire.StrOrNull(br.Rack)
+		a.NodeID = br.ID
+		a.Host = host
+		a.Port = port
+		a.Rack = wire.StrOrNull(br.Rack)
 		b.alive, b.dirs = append(b.alive, br.ID), append(b.dirs, br.Directories)
 		return true
 	})
@@ -226,7 +229,9 @@ func (b *metadataBuilder) denied(asked *wire.MetadataRequestTopic, byID bool) *w
 
 func (b *metadataBuilder) absent(name string, codes map[string]wire.Code) {
 	a := b.resp.AddTopic()
-	a.Name, a.IsInternal, a.ErrorCode = wire.Str(name), meta.Internal(name), wire.UnknownTopicOrPartition
+	a.Name = wire.Str(name)
+	a.IsInternal = meta.Internal(name)
+	a.ErrorCode = wire.UnknownTopicOrPartition
 	if meta.CheckName(name) != "" {
 		a.ErrorCode = wire.InvalidTopicException
 	}
@@ -240,7 +245,9 @@ func (b *metadataBuilder) absent(name string, codes map[string]wire.Code) {
 
 func (b *metadataBuilder) topic(t *meta.Topic) {
 	a := b.resp.AddTopic()
-	a.Name, a.TopicID, a.IsInternal = wire.Str(t.Name), t.ID, meta.Internal(t.Name)
+	a.Name = wire.Str(t.Name)
+	a.TopicID = t.ID
+	a.IsInternal = meta.Internal(t.Name)
 	if b.operations {
 		a.TopicAuthorizedOperations = b.call.operations(meta.ACLTopic, t.Name)
 	}
@@ -251,7 +258,9 @@ func (b *metadataBuilder) topic(t *meta.Topic) {
 
 func (b *metadataBuilder) partition(ap *wire.MetadataResponsePartition, t *meta.Topic, index int32) {
 	p := &t.Partitions[index]
-	ap.Index, ap.LeaderID, ap.LeaderEpoch = index, p.Leader, p.LeaderEpoch
+	ap.Index = index
+	ap.LeaderID = p.Leader
+	ap.LeaderEpoch = p.LeaderEpoch
 	ap.ReplicaNodes, ap.ISRNodes = p.Replicas, p.ISR // encoded only, never changed
 	for i := range p.Replicas {
 		if !b.online(p, i) {
@@ -263,7 +272,9 @@ func (b *metadataBuilder) partition(ap *wire.MetadataResponsePartition, t *meta.
 	case p.Leader == meta.NoLeader:
 		ap.ErrorCode = wire.LeaderNotAvailable
 	case p.Leader == b.node.id && b.node.damagedAlone(t, index):
-		ap.ErrorCode, ap.LeaderID, ap.OfflineReplicas = wire.LeaderNotAvailable, meta.NoLeader, p.Replicas
+		ap.ErrorCode = wire.LeaderNotAvailable
+		ap.LeaderID = meta.NoLeader
+		ap.OfflineReplicas = p.Replicas
 	}
 }
 

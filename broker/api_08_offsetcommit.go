@@ -148,7 +148,8 @@ func (t *commitTask) fill(code wire.Code) {
 			case next == t.ends[i] || t.parts[next].Partition != ap.Index:
 				ap.ErrorCode = wire.UnknownTopicOrPartition
 			default:
-				if ap.ErrorCode = code; code == wire.None {
+				ap.ErrorCode = code
+				if code == wire.None {
 					ap.ErrorCode = t.parts[next].Code
 				}
 				next++
@@ -167,7 +168,10 @@ func (t *commitTask) free() {
 	clear(t.parts)
 	t.commit = group.CommitRequest{Topics: t.commit.Topics[:0]}
 	if max(cap(t.parts), cap(t.codes)) > maxKept {
-		t.parts, t.codes, t.ends, t.commit.Topics = nil, nil, nil, nil
+		t.parts = nil
+		t.codes = nil
+		t.ends = nil
+		t.commit.Topics = nil
 	}
 	commitTasks.put(t)
 }

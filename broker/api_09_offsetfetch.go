@@ -173,7 +173,9 @@ func (s *offsetFetch) respond(codes []wire.Code) {
 
 // fill adds the offsets of a group to the response, in the order of the request.
 func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
-	asked, refused, got := s.req.Groups[i].Topics, s.refused[i], s.got[i].Topics
+	asked := s.req.Groups[i].Topics
+	refused := s.refused[i]
+	got := s.got[i].Topics
 	for j := 0; len(got) > 0 || len(refused) > 0; j++ {
 		if len(refused) > 0 && refused[0].index == j {
 			code := refused[0].code
@@ -182,7 +184,10 @@ func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
 			t.Name, t.TopicID = asked[j].Name, asked[j].TopicID
 			for _, index := range asked[j].PartitionIndexes {
 				p := t.AddGroupPartition()
-				p.Index, p.CommittedOffset, p.Metadata, p.ErrorCode = index, -1, wire.Str(""), code
+				p.Index = index
+				p.CommittedOffset = -1
+				p.Metadata = wire.Str("")
+				p.ErrorCode = code
 			}
 			continue
 		}
@@ -202,7 +207,10 @@ func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
 		t.Name, t.TopicID = g.Name, g.ID
 		for k := range g.Partitions {
 			from, p := &g.Partitions[k], t.AddGroupPartition()
-			p.Index, p.CommittedOffset, p.CommittedLeaderEpoch, p.ErrorCode = from.Partition, from.Offset, from.LeaderEpoch, from.Code
+			p.Index = from.Partition
+			p.CommittedOffset = from.Offset
+			p.CommittedLeaderEpoch = from.LeaderEpoch
+			p.ErrorCode = from.Code
 			p.Metadata = wire.Str(from.Metadata)
 		}
 	}
@@ -217,8 +225,11 @@ func (s *offsetFetch) flatten(resp *wire.OffsetFetchResponse) {
 		t.Name = from.Name
 		for j := range from.Partitions {
 			q, p := &from.Partitions[j], t.AddPartition()
-			p.Index, p.CommittedOffset, p.CommittedLeaderEpoch, p.Metadata, p.ErrorCode =
-				q.Index, q.CommittedOffset, q.CommittedLeaderEpoch, q.Metadata, q.ErrorCode
+			p.Index = q.Index
+			p.CommittedOffset = q.CommittedOffset
+			p.CommittedLeaderEpoch = q.CommittedLeaderEpoch
+			p.Metadata = q.Metadata
+			p.ErrorCode = q.ErrorCode
 		}
 	}
 	if g.ErrorCode == wire.None || s.version >= 2 {
@@ -229,7 +240,11 @@ func (s *offsetFetch) flatten(resp *wire.OffsetFetchResponse) {
 		t.Name = from.Name
 		for _, index := range from.PartitionIndexes {
 			p := t.AddPartition()
-			p.Index, p.CommittedOffset, p.CommittedLeaderEpoch, p.Metadata, p.ErrorCode = index, -1, -1, wire.Str(""), g.ErrorCode
+			p.Index = index
+			p.CommittedOffset = -1
+			p.CommittedLeaderEpoch = -1
+			p.Metadata = wire.Str("")
+			p.ErrorCode = g.ErrorCode
 		}
 	}
 }

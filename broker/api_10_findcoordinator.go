@@ -79,7 +79,10 @@ func (n *Node) respondFindCoordinator(c *call, req *wire.FindCoordinatorRequest,
 	resp.Default()
 	if c.header.Version < 4 {
 		f := n.findCoordinator(c, req.KeyType, topic, req.Key, err)
-		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode = f.NodeID, f.Host, f.Port, f.ErrorCode
+		resp.NodeID = f.NodeID
+		resp.Host = f.Host
+		resp.Port = f.Port
+		resp.ErrorCode = f.ErrorCode
 		resp.ErrorMessage = f.ErrorMessage
 		switch {
 		case f.ErrorCode == wire.None:
@@ -148,7 +151,10 @@ func (n *Node) findCoordinator(c *call, keyType int8, topic, key string, err err
 	}
 	if b := im.Broker(leader); b != nil && !b.Fenced {
 		if host, port, ok := n.broker.advertiser.addressOf(b, c.conn); ok {
-			f.NodeID, f.Host, f.Port, f.ErrorCode = leader, host, port, wire.None
+			f.NodeID = leader
+			f.Host = host
+			f.Port = port
+			f.ErrorCode = wire.None
 		}
 	}
 	return f

@@ -76,14 +76,21 @@ func (t *joinTask) respond(code wire.Code) {
 		t.got = &group.JoinResponse{Code: code, Generation: -1, Member: t.req.MemberID}
 	}
 	got := t.got
-	resp.ErrorCode, resp.GenerationID, resp.Leader, resp.MemberID = got.Code, got.Generation, got.Leader, got.Member
-	resp.ProtocolType, resp.ProtocolName, resp.SkipAssignment = got.ProtocolType, got.ProtocolName, got.SkipAssignment
+	resp.ErrorCode = got.Code
+	resp.GenerationID = got.Generation
+	resp.Leader = got.Leader
+	resp.MemberID = got.Member
+	resp.ProtocolType = got.ProtocolType
+	resp.ProtocolName = got.ProtocolName
+	resp.SkipAssignment = got.SkipAssignment
 	if t.version < 7 && !resp.ProtocolName.Valid {
 		resp.ProtocolName = wire.Str("")
 	}
 	for i := range got.Members {
 		m, rm := &got.Members[i], resp.AddMember()
-		rm.MemberID, rm.GroupInstanceID, rm.Metadata = m.Member, m.Instance, m.Metadata
+		rm.MemberID = m.Member
+		rm.GroupInstanceID = m.Instance
+		rm.Metadata = m.Metadata
 	}
 	t.c.respond(func(dst []byte) []byte { return resp.Append(t.version, dst) })
 }

@@ -28,7 +28,9 @@ var heartbeatTasks statePool[heartbeatTask]
 
 // bind sets the funcs of a new heartbeatTask. They stay when it returns to the pool.
 func (t *heartbeatTask) bind() {
-	t.Decide, t.Respond, t.Quick = t.decide, t.respond, true
+	t.Decide = t.decide
+	t.Respond = t.respond
+	t.Quick = true
 }
 
 func (n *Node) handleHeartbeat(c *call) {
@@ -74,7 +76,9 @@ func (t *heartbeatTask) respond(code wire.Code) {
 }
 
 func (t *heartbeatTask) free() {
-	t.c, t.code, t.beat = nil, wire.None, group.HeartbeatRequest{}
+	t.c = nil
+	t.code = wire.None
+	t.beat = group.HeartbeatRequest{}
 	t.req.Default()
 	heartbeatTasks.put(t)
 }

@@ -39,7 +39,9 @@ func (n *Node) handleLeaveGroup(c *call) {
 		if version >= 3 {
 			for i := range got.Members {
 				m, rm := &got.Members[i], resp.AddMember()
-				rm.MemberID, rm.GroupInstanceID, rm.ErrorCode = m.Member, m.Instance, m.Code
+				rm.MemberID = m.Member
+				rm.GroupInstanceID = m.Instance
+				rm.ErrorCode = m.Code
 			}
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })

@@ -70,7 +70,10 @@ func (t *syncTask) respond(code wire.Code) {
 	if code != wire.None {
 		t.got = &group.SyncResponse{Code: code}
 	}
-	resp.ErrorCode, resp.ProtocolType, resp.ProtocolName, resp.Assignment = t.got.Code, t.got.ProtocolType, t.got.ProtocolName, t.got.Assignment
+	resp.ErrorCode = t.got.Code
+	resp.ProtocolType = t.got.ProtocolType
+	resp.ProtocolName = t.got.ProtocolName
+	resp.Assignment = t.got.Assignment
 	resp.Assignment = emptyNotNull(resp.Assignment)
 	t.c.respond(func(dst []byte) []byte { return resp.Append(t.version, dst) })
 }

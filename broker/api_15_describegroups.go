@@ -37,7 +37,8 @@ func (n *Node) handleDescribeGroups(c *call, req *wire.DescribeGroupsRequest) {
 			if !c.allowed(meta.OpDescribe, meta.ACLGroup, id) {
 				codes[i] = wire.GroupAuthorizationFailed
 			}
-			if g.ErrorCode = codes[i]; codes[i] != wire.None {
+			g.ErrorCode = codes[i]
+			if codes[i] != wire.None {
 				continue
 			}
 			if size += describeGroup(g, got[i], version); size > maxGroupResponse {
@@ -57,13 +58,18 @@ func (n *Node) handleDescribeGroups(c *call, req *wire.DescribeGroupsRequest) {
 
 // describeGroup adds a group to the response and returns its approximate size in bytes.
 func describeGroup(g *wire.DescribeGroupsResponseGroup, d *group.Description, version int16) (size int) {
-	g.GroupState, g.ProtocolType, g.ProtocolData = d.State.String(), d.ProtocolType, d.Protocol
+	g.GroupState = d.State.String()
+	g.ProtocolType = d.ProtocolType
+	g.ProtocolData = d.Protocol
 	if d.Code != wire.None && version >= 6 {
 		g.ErrorCode, g.ErrorMessage = d.Code, wire.Str(groupNotFound(d.Group))
 	}
 	for i := range d.Members {
 		m, gm := &d.Members[i], g.AddMember()
-		gm.MemberID, gm.GroupInstanceID, gm.ClientID, gm.ClientHost = m.Member, m.Instance, m.ClientID, m.ClientHost
+		gm.MemberID = m.Member
+		gm.GroupInstanceID = m.Instance
+		gm.ClientID = m.ClientID
+		gm.ClientHost = m.ClientHost
 		gm.MemberMetadata, gm.MemberAssignment = emptyNotNull(m.Metadata), emptyNotNull(m.Assignment)
 		size += len(m.Member) + len(m.ClientID) + len(m.ClientHost) + len(m.Metadata) + len(m.Assignment) + 32
 	}

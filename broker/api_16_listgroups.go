@@ -43,7 +43,8 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 	left.Store(int32(len(partitions)))
 	for i, p := range partitions {
 		n.broker.groups.SubmitTo(p, coord.NewTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
-			if codes[i] = code; left.Add(-1) == 0 {
+			codes[i] = code
+			if left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's
 				// goroutine.
 				n.workers.Check.Go(func() { respondListGroups(c, lists, codes) })
@@ -69,7 +70,10 @@ func respondListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 				continue
 			}
 			g := resp.AddGroup()
-			g.GroupID, g.ProtocolType, g.GroupState, g.GroupType = l.Group, l.ProtocolType, l.State.String(), l.Kind.String()
+			g.GroupID = l.Group
+			g.ProtocolType = l.ProtocolType
+			g.GroupState = l.State.String()
+			g.GroupType = l.Kind.String()
 		}
 	}
 	if resp.ErrorCode != wire.None {

@@ -29,7 +29,12 @@ func (h *controllerHalf) handleAPIVersions(c *call) { h.respondAPIVersions(c) }
 // respondVersionsBeforeSASL is login.Options.RespondVersions.
 func (n *common) respondVersionsBeforeSASL(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) bool {
 	c := calls.Get().(*call)
-	c.node, c.conn, c.client, c.reply, c.header, c.body = n, conn, conn.Context.(*client), reply, header, body
+	c.node = n
+	c.conn = conn
+	c.client = conn.Context.(*client)
+	c.reply = reply
+	c.header = header
+	c.body = body
 	return n.respondAPIVersions(c)
 }
 
@@ -42,7 +47,9 @@ func (n *common) respondAPIVersions(c *call) bool {
 	if version < own.min || version > own.max {
 		resp.ErrorCode = wire.UnsupportedVersion
 		k := resp.AddAPIKey()
-		k.Key, k.MinVersion, k.MaxVersion = own.key, own.advertMin, own.max
+		k.Key = own.key
+		k.MinVersion = own.advertMin
+		k.MaxVersion = own.max
 		// The header of this response is the same in all versions. The body has version 0.
 		c.respond(func(dst []byte) []byte { return resp.Append(0, dst) })
 		return false
@@ -80,11 +87,13 @@ func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int
 		return
 	}
 	for _, f := range meta.SupportedFeatures {
-		if f.Min == 0 && version < 4 || im.Level() < meta.FeatureNeedsLevel(f.Name) {
+		if (f.Min == 0 && version < 4) || im.Level() < meta.FeatureNeedsLevel(f.Name) {
 			continue
 		}
 		s := resp.AddSupportedFeature()
-		s.Name, s.MinVersion, s.MaxVersion = f.Name, f.Min, f.Max
+		s.Name = f.Name
+		s.MinVersion = f.Min
+		s.MaxVersion = f.Max
 	}
 	resp.FinalizedFeaturesEpoch = im.Index()
 	im.EachFeature(func(name string, level int16) bool {
@@ -92,7 +101,9 @@ func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int
 			return true
 		}
 		f := resp.AddFinalizedFeature()
-		f.Name, f.MinVersionLevel, f.MaxVersionLevel = name, level, level
+		f.Name = name
+		f.MinVersionLevel = level
+		f.MaxVersionLevel = level
 		return true
 	})
 }
@@ -101,7 +112,7 @@ func fillAPIVersions(resp *wire.ApiVersionsResponse, im *meta.Image, version int
 func softwareName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		plain := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+		plain := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 		if inner := i > 0 && i < len(s)-1; !plain && !(inner && (c == '-' || c == '.')) {
 			return false
 		}

@@ -101,7 +101,9 @@ func createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopic
 	resp.Default()
 	for i := range results {
 		r, t := &results[i], resp.AddTopic()
-		t.Name, t.ErrorCode, t.ErrorMessage = r.Name, r.Code, wire.StrOrNull(r.Message)
+		t.Name = r.Name
+		t.ErrorCode = r.Code
+		t.ErrorMessage = wire.StrOrNull(r.Message)
 		if r.Code != wire.None {
 			continue
 		}
@@ -109,7 +111,9 @@ func createTopicsResponse(c *call, results []meta.TopicResult) *wire.CreateTopic
 			t.TopicID, t.TopicConfigErrorCode = r.ID, wire.TopicAuthorizationFailed
 			continue
 		}
-		t.TopicID, t.NumPartitions, t.ReplicationFactor = r.ID, r.Partitions, r.ReplicationFactor
+		t.TopicID = r.ID
+		t.NumPartitions = r.Partitions
+		t.ReplicationFactor = r.ReplicationFactor
 	}
 	return resp
 }
@@ -132,7 +136,11 @@ func (h *controllerHalf) addTopicSettings(req *wire.CreateTopicsRequest, resp *w
 		}
 		for _, e := range h.config.EffectiveTopic(overrides) {
 			s := t.AddConfig()
-			s.Name, s.Value, s.ReadOnly, s.ConfigSource, s.IsSensitive = e.Name, entryValue(e), e.ReadOnly, int8(e.Source), e.Sensitive
+			s.Name = e.Name
+			s.Value = entryValue(e)
+			s.ReadOnly = e.ReadOnly
+			s.ConfigSource = int8(e.Source)
+			s.IsSensitive = e.Sensitive
 		}
 	}
 }

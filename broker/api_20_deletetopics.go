@@ -80,13 +80,14 @@ func (c *call) deletable(im *meta.Image, refs []meta.TopicRef) (may []meta.Topic
 			name = t.Name
 		}
 		valid := times[ref] == 1 && ref.Named == ref.ID.IsZero()
-		if !valid || t == nil && !ref.Named || c.allowed(meta.OpDelete, meta.ACLTopic, name) {
+		if !valid || (t == nil && !ref.Named) || c.allowed(meta.OpDelete, meta.ACLTopic, name) {
 			may = append(may, ref)
 			continue
 		}
 		r := meta.TopicResult{Name: ref.Name, Named: ref.Named, ID: ref.ID, Code: wire.TopicAuthorizationFailed}
 		if c.allowedSilently(meta.OpDescribe, meta.ACLTopic, name) {
-			if r.Name, r.Named = name, true; t == nil {
+			r.Name, r.Named = name, true
+			if t == nil {
 				r.Code = wire.UnknownTopicOrPartition
 			}
 		}

@@ -137,7 +137,9 @@ func (n *Node) deleteRecords(name string, index int32, offset int64) (start int6
 			}
 			leaderEpoch := p.LeaderEpoch()
 			if start, err = p.DeleteRecords(offset); isRemote(err) {
-				if offset, start, err = start, -1, n.broker.moveRemoteStart(p, leaderEpoch, start); err == nil {
+				offset = start
+				start = -1
+				if err = n.broker.moveRemoteStart(p, leaderEpoch, offset); err == nil {
 					continue
 				}
 			}

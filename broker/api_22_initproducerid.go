@@ -72,6 +72,8 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 func respondInitProducerID(c *call, r txn.ProducerResponse) {
 	resp := new(wire.InitProducerIDResponse)
 	resp.Default()
-	resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = r.Code, r.ProducerID, r.ProducerEpoch
+	resp.ErrorCode = r.Code
+	resp.ProducerID = r.ProducerID
+	resp.ProducerEpoch = r.ProducerEpoch
 	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 }

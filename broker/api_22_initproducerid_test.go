@@ -15,7 +15,9 @@ import (
 // of a new producer look like a duplicate.
 func TestRestoredCopyRepeatsNoProducerID(t *testing.T) {
 	t.Parallel()
-	clock, original, copied := new(settableClock), t.TempDir(), t.TempDir()
+	clock := new(settableClock)
+	original := t.TempDir()
+	copied := t.TempDir()
 	newProducer := func(n *Node) int64 {
 		got := ask[*kmsg.InitProducerIDResponse](dial(t, n), kmsg.NewPtrInitProducerIDRequest())
 		wantCode(t, got.ErrorCode, wire.None)

@@ -46,7 +46,9 @@ func (s *epochEnds) find(wait bool) {
 			rp := rt.AddPartition()
 			rp.Index = p.Index
 			if denied {
-				rp.LeaderEpoch, rp.EndOffset, rp.ErrorCode = -1, -1, wire.TopicAuthorizationFailed
+				rp.LeaderEpoch = -1
+				rp.EndOffset = -1
+				rp.ErrorCode = wire.TopicAuthorizationFailed
 				continue
 			}
 			epoch, end, err := s.one(t.Name, p, wait)
@@ -54,7 +56,9 @@ func (s *epochEnds) find(wait bool) {
 				s.n.workers.Cold.Go(func() { s.find(true) })
 				return
 			}
-			rp.LeaderEpoch, rp.EndOffset, rp.ErrorCode = epoch, end, readCodeOf(err)
+			rp.LeaderEpoch = epoch
+			rp.EndOffset = end
+			rp.ErrorCode = readCodeOf(err)
 		}
 	}
 	s.c.respond(func(dst []byte) []byte { return s.resp.Append(s.c.header.Version, dst) })

@@ -30,7 +30,9 @@ func (n *Node) handleEndTxn(c *call) {
 		}
 		resp := new(wire.EndTxnResponse)
 		resp.Default()
-		resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = got.Code, got.ProducerID, got.ProducerEpoch
+		resp.ErrorCode = got.Code
+		resp.ProducerID = got.ProducerID
+		resp.ProducerEpoch = got.ProducerEpoch
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	if !c.allowed(meta.OpWrite, meta.ACLTransactionalID, r.TransactionalID) {

@@ -32,7 +32,9 @@ type txnCommitTask struct {
 
 func (n *Node) handleTxnOffsetCommit(c *call) {
 	t := &txnCommitTask{n: n}
-	t.c, t.Decide, t.Respond = c, t.decide, t.respond
+	t.c = c
+	t.Decide = t.decide
+	t.Respond = t.respond
 	version := c.header.Version
 	if err := t.txn.Decode(version, c.body); err != nil {
 		c.fail(err)
@@ -70,7 +72,9 @@ func (t *txnCommitTask) convert() {
 	r.GroupID, r.Topics = from.GroupID, make([]wire.OffsetCommitRequestTopic, len(from.Topics))
 	for i := range from.Topics {
 		ft, rt := &from.Topics[i], &r.Topics[i]
-		rt.Name, rt.TopicID, rt.Partitions = ft.Name, ft.TopicID, make([]wire.OffsetCommitRequestPartition, len(ft.Partitions))
+		rt.Name = ft.Name
+		rt.TopicID = ft.TopicID
+		rt.Partitions = make([]wire.OffsetCommitRequestPartition, len(ft.Partitions))
 		for j := range ft.Partitions {
 			fp := &ft.Partitions[j]
 			rt.Partitions[j] = wire.OffsetCommitRequestPartition{Index: fp.PartitionIndex, CommittedOffset: fp.CommittedOffset,
@@ -121,7 +125,7 @@ func (t *txnCommitTask) verify() {
 	case version == 4:
 		rules = txnlink.Verifies
 	}
-	if !needed || rules != txnlink.Adds && !n.config.Bool("transaction.partition.verification.enable") {
+	if !needed || (rules != txnlink.Adds && !n.config.Bool("transaction.partition.verification.enable")) {
 		n.broker.groups.CommitTransactional(index, &t.Task, &t.producer)
 		return
 	}
@@ -139,7 +143,7 @@ func (t *txnCommitTask) verify() {
 func (t *txnCommitTask) respond(code wire.Code) {
 	c := t.c
 	version := c.header.Version
-	if code == wire.NotEnoughReplicas || code == wire.CoordinatorLoadInProgress && version < 2 {
+	if code == wire.NotEnoughReplicas || (code == wire.CoordinatorLoadInProgress && version < 2) {
 		code = wire.CoordinatorNotAvailable // the first one means that no transaction coordinator has responded
 	}
 	t.fill(code)

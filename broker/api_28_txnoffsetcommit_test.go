@@ -20,7 +20,10 @@ func (x *transactor) commitOffsets(version int16, groupID string, topic string, 
 	x.t.Helper()
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
 	r.SetVersion(version)
-	r.TransactionalID, r.Group, r.ProducerID, r.ProducerEpoch = x.id, groupID, x.producer, x.epoch
+	r.TransactionalID = x.id
+	r.Group = groupID
+	r.ProducerID = x.producer
+	r.ProducerEpoch = x.epoch
 	t := kmsg.NewTxnOffsetCommitRequestTopic()
 	t.Topic, t.TopicID = topic, id
 	for _, n := range partitions {
@@ -42,7 +45,11 @@ func (x *transactor) commitOffsets(version int16, groupID string, topic string, 
 func (x *transactor) addOffsets(groupID string) {
 	x.t.Helper()
 	r := kmsg.NewPtrAddOffsetsToTxnRequest()
-	r.Version, r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Group = 3, x.id, x.producer, x.epoch, groupID
+	r.Version = 3
+	r.TransactionalID = x.id
+	r.ProducerID = x.producer
+	r.ProducerEpoch = x.epoch
+	r.Group = groupID
 	if got := ask[*kmsg.AddOffsetsToTxnResponse](x.rawClient, r); got.ErrorCode != 0 {
 		x.t.Fatalf("%+v", got)
 	}
@@ -149,7 +156,9 @@ func TestAProducerThatEndsBeforeItsTransaction(t *testing.T) {
 	find.Version, find.CoordinatorKeys = 6, []string{"g"}
 	ask[*kmsg.FindCoordinatorResponse](first.rawClient, find)
 	soon := kmsg.NewPtrInitProducerIDRequest()
-	soon.Version, soon.TransactionalID, soon.TransactionTimeoutMillis = 5, &first.id, 300
+	soon.Version = 5
+	soon.TransactionalID = &first.id
+	soon.TransactionTimeoutMillis = 300
 	first.epoch = ask[*kmsg.InitProducerIDResponse](first.rawClient, soon).ProducerEpoch
 	if codes := first.commitOffsets(6, "g", "orders", id, nil, 0); codes[0] != wire.None {
 		t.Fatal(codes)

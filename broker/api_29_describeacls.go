@@ -49,10 +49,15 @@ func (n *Node) handleDescribeACLs(c *call, req *wire.DescribeAclsRequest) {
 			}
 			if last == nil || last.ResourceType != int8(a.Resource) || last.PatternType != int8(a.Pattern) || last.ResourceName != a.Name {
 				last = resp.AddResource()
-				last.ResourceType, last.PatternType, last.ResourceName = int8(a.Resource), int8(a.Pattern), a.Name
+				last.ResourceType = int8(a.Resource)
+				last.PatternType = int8(a.Pattern)
+				last.ResourceName = a.Name
 			}
 			x := last.AddACL()
-			x.Principal, x.Host, x.Operation, x.PermissionType = a.Principal, a.Host, int8(a.Operation), int8(a.Permission)
+			x.Principal = a.Principal
+			x.Host = a.Host
+			x.Operation = int8(a.Operation)
+			x.PermissionType = int8(a.Permission)
 			return true
 		})
 		if count > maxACLsInResponse {

@@ -23,8 +23,13 @@ func (h *controllerHalf) handleDeleteACLs(c *call, req *wire.DeleteAclsRequest) 
 			default:
 				for _, a := range results[i].ACLs {
 					m := r.AddMatchingACL()
-					m.ResourceType, m.PatternType, m.ResourceName = int8(a.Resource), int8(a.Pattern), a.Name
-					m.Principal, m.Host, m.Operation, m.PermissionType = a.Principal, a.Host, int8(a.Operation), int8(a.Permission)
+					m.ResourceType = int8(a.Resource)
+					m.PatternType = int8(a.Pattern)
+					m.ResourceName = a.Name
+					m.Principal = a.Principal
+					m.Host = a.Host
+					m.Operation = int8(a.Operation)
+					m.PermissionType = int8(a.Permission)
 				}
 			}
 		}

@@ -106,8 +106,12 @@ func (d *configsBuilder) describe(resource *wire.DescribeConfigsRequestResource)
 
 func (d *configsBuilder) add(result *wire.DescribeConfigsResponseResult, e *config.Entry) {
 	s := result.AddConfig()
-	s.Name, s.Value, s.ReadOnly = e.Name, entryValue(*e), e.ReadOnly
-	s.ConfigSource, s.IsSensitive, s.ConfigType = int8(e.Source), e.Sensitive, int8(e.Type)
+	s.Name = e.Name
+	s.Value = entryValue(*e)
+	s.ReadOnly = e.ReadOnly
+	s.ConfigSource = int8(e.Source)
+	s.IsSensitive = e.Sensitive
+	s.ConfigType = int8(e.Type)
 	d.size += 16 + len(e.Name) + len(e.Value)
 	if d.docs {
 		s.Documentation = wire.Str(e.Doc)

@@ -62,7 +62,9 @@ func (h *controllerHalf) handleCreatePartitions(c *call, req *wire.CreatePartiti
 			if err != nil && r.Code == wire.None {
 				r.Code, r.Message = member.Code(err), err.Error()
 			}
-			x.Name, x.ErrorCode, x.ErrorMessage = r.Name, r.Code, wire.StrOrNull(r.Message)
+			x.Name = r.Name
+			x.ErrorCode = r.Code
+			x.ErrorMessage = wire.StrOrNull(r.Message)
 		}
 		return resp
 	})

@@ -73,7 +73,9 @@ func addElectionResults(resp *wire.ElectLeadersResponse, topics []meta.TopicPart
 		t.Topic = topic
 		for _, r := range results[:count] {
 			p := t.AddPartition()
-			p.PartitionID, p.ErrorCode, p.ErrorMessage = r.Partition, r.Code, wire.StrOrNull(r.Message)
+			p.PartitionID = r.Partition
+			p.ErrorCode = r.Code
+			p.ErrorMessage = wire.StrOrNull(r.Message)
 		}
 		results = results[count:]
 	}

@@ -52,7 +52,9 @@ func (h *controllerHalf) handleAlterPartitionReassignments(c *call, req *wire.Al
 			topic.Name = req.Topics[i].Name
 			for _, p := range req.Topics[i].Partitions {
 				r, a := &results[next], topic.AddPartition()
-				a.PartitionIndex, a.ErrorCode, a.ErrorMessage = p.PartitionIndex, r.Code, wire.StrOrNull(r.Message)
+				a.PartitionIndex = p.PartitionIndex
+				a.ErrorCode = r.Code
+				a.ErrorMessage = wire.StrOrNull(r.Message)
 				next++
 			}
 		}

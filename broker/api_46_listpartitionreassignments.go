@@ -39,7 +39,10 @@ func (n *Node) handleListPartitionReassignments(c *call, req *wire.ListPartition
 				topic.Name = r.Topic
 			}
 			p := topic.AddPartition()
-			p.PartitionIndex, p.Replicas, p.AddingReplicas, p.RemovingReplicas = r.Partition, r.Replicas, r.Adding, r.Removing
+			p.PartitionIndex = r.Partition
+			p.Replicas = r.Replicas
+			p.AddingReplicas = r.Adding
+			p.RemovingReplicas = r.Removing
 		}
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})

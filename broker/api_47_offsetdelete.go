@@ -83,13 +83,15 @@ func (s *offsetDelete) respond(code wire.Code) {
 	if code == wire.None {
 		code = s.got.Code
 	}
-	if resp.ErrorCode = code; code == wire.None {
+	resp.ErrorCode = code
+	if code == wire.None {
 		for i := range s.req.Topics {
 			rt, at := &s.req.Topics[i], resp.AddTopic()
 			at.Name = rt.Name
 			for j := range rt.Partitions {
 				p := at.AddPartition()
-				if p.Index, p.ErrorCode = rt.Partitions[j].Index, wire.UnknownTopicOrPartition; s.exist[i][j] {
+				p.Index, p.ErrorCode = rt.Partitions[j].Index, wire.UnknownTopicOrPartition
+				if s.exist[i][j] {
 					p.ErrorCode = s.got.Topics[s.place[i]]
 				} else if s.denied[i] {
 					p.ErrorCode = wire.TopicAuthorizationFailed

@@ -115,7 +115,7 @@ func (f *quotaFilter) matches(e *meta.QuotaEntity) bool {
 	e.EachPart(func(string, meta.QuotaName) { parts++ })
 	f.exact.EachPart(func(kind string, name meta.QuotaName) {
 		part := *e.Part(kind)
-		ok = ok && (part == name || kind == meta.QuotaIP && part.Kind == name.Kind && meta.SameHost(part.Name, name.Name))
+		ok = ok && (part == name || (kind == meta.QuotaIP && part.Kind == name.Kind && meta.SameHost(part.Name, name.Name)))
 	})
 	for _, kind := range f.specified {
 		ok = ok && e.Part(kind).Kind != meta.QuotaAbsent

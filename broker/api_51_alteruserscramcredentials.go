@@ -45,7 +45,9 @@ func (h *controllerHalf) handleAlterUserScramCredentials(c *call, req *wire.Alte
 		resp.Default()
 		for _, r := range results {
 			x := resp.AddResult()
-			x.User, x.ErrorCode, x.ErrorMessage = r.User, r.Code, wire.StrOrNull(r.Message)
+			x.User = r.User
+			x.ErrorCode = r.Code
+			x.ErrorMessage = wire.StrOrNull(r.Message)
 		}
 		return resp
 	})

@@ -49,14 +49,18 @@ func (h *controllerHalf) handleDescribeQuorum(c *call, req *wire.DescribeQuorumR
 		topic := resp.AddTopic()
 		topic.TopicName = quorum.Topic
 		p := topic.AddPartition()
-		p.LeaderID, p.LeaderEpoch, p.HighWatermark = s.Leader, s.Epoch, s.LogEnd
+		p.LeaderID = s.Leader
+		p.LeaderEpoch = s.Epoch
+		p.HighWatermark = s.LogEnd
 		for _, r := range list {
 			add := p.AddReplica
 			if !r.Votes {
 				add = p.AddObservers
 			}
 			v := add()
-			v.ReplicaID, v.ReplicaDirectoryID, v.LogEndOffset = r.Node, r.Directory, r.LogEnd
+			v.ReplicaID = r.Node
+			v.ReplicaDirectoryID = r.Directory
+			v.LogEndOffset = r.LogEnd
 			v.LastFetchTimestamp, v.LastCaughtUpTimestamp = r.Heard, r.CaughtUp
 		}
 		h.describeVoters(resp)
@@ -79,7 +83,9 @@ func (h *controllerHalf) describeVoters(resp *wire.DescribeQuorumResponse) {
 		node.NodeID = m.ID
 		if m.Port != 0 {
 			l := node.AddListener()
-			l.Name, l.Host, l.Port = h.config.ControllerListener().Name, m.Host, uint16(m.Port)
+			l.Name = h.config.ControllerListener().Name
+			l.Host = m.Host
+			l.Port = uint16(m.Port)
 		}
 	}
 }

@@ -50,22 +50,30 @@ func (n *Node) describeCluster(c *call, req *wire.DescribeClusterRequest, resp *
 	}
 	im.EachBroker(func(br *meta.Broker) bool {
 		host, port, ok := n.broker.advertiser.addressOf(br, c.conn)
-		if !ok || br.Fenced && !req.IncludeFencedBrokers {
+		if !ok || (br.Fenced && !req.IncludeFencedBrokers) {
 			return true
 		}
 		b := resp.AddBroker()
-		b.BrokerID, b.Host, b.Port, b.Rack, b.IsFenced = br.ID, host, port, wire.StrOrNull(br.Rack), br.Fenced
+		b.BrokerID = br.ID
+		b.Host = host
+		b.Port = port
+		b.Rack = wire.StrOrNull(br.Rack)
+		b.IsFenced = br.Fenced
 		return true
 	})
 }
 
 func (n *Node) describeControllers(resp *wire.DescribeClusterResponse) {
 	im := n.image()
-	resp.ClusterID, resp.ControllerID, resp.EndpointType = im.ClusterID(), n.quorum.Leader(), controllerEndpoints
+	resp.ClusterID = im.ClusterID()
+	resp.ControllerID = n.quorum.Leader()
+	resp.EndpointType = controllerEndpoints
 	im.EachNode(func(m *meta.Node) bool {
 		if m.Votes || im.Controller(m.ID) != nil {
 			b := resp.AddBroker()
-			b.BrokerID, b.Host, b.Port = m.ID, m.Host, int32(m.Port)
+			b.BrokerID = m.ID
+			b.Host = m.Host
+			b.Port = int32(m.Port)
 		}
 		return true
 	})

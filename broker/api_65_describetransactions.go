@@ -78,10 +78,13 @@ func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransaction
 // describeTransaction fills in a part of the response, and returns its approximate size in bytes.
 func describeTransaction(to *wire.DescribeTransactionsResponseState, d *txn.Description) (size int) {
 	size = 48 + len(d.TransactionalID)
-	if to.ErrorCode, to.TransactionalID = d.Code, d.TransactionalID; d.Code != wire.None {
+	to.ErrorCode, to.TransactionalID = d.Code, d.TransactionalID
+	if d.Code != wire.None {
 		return size
 	}
-	to.TransactionState, to.TransactionTimeoutMs, to.TransactionStartTimeMs = d.State.String(), d.TimeoutMs, d.StartedAt
+	to.TransactionState = d.State.String()
+	to.TransactionTimeoutMs = d.TimeoutMs
+	to.TransactionStartTimeMs = d.StartedAt
 	to.ProducerID, to.ProducerEpoch = d.ProducerID, d.ProducerEpoch
 	for _, topic := range d.Topics {
 		t := to.AddTopic()

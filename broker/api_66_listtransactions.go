@@ -44,7 +44,9 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 					continue
 				}
 				s := resp.AddState()
-				s.TransactionalID, s.ProducerID, s.TransactionState = l.TransactionalID, l.ProducerID, l.State.String()
+				s.TransactionalID = l.TransactionalID
+				s.ProducerID = l.ProducerID
+				s.TransactionState = l.State.String()
 			}
 		}
 		if resp.ErrorCode != wire.None {
@@ -64,7 +66,8 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 	}
 	for i, p := range partitions {
 		n.broker.transactions.SubmitTo(p, coord.TxnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
-			if codes[i] = code; code != wire.None {
+			codes[i] = code
+			if code != wire.None {
 				lists[i] = nil
 			}
 			one()

@@ -82,6 +82,9 @@ func (t *consumerHeartbeatTask) respond(code wire.Code) {
 }
 
 func (t *consumerHeartbeatTask) free() {
-	t.c, t.client, t.req, t.resp = nil, group.Client{}, wire.ConsumerGroupHeartbeatRequest{}, wire.ConsumerGroupHeartbeatResponse{}
+	t.c = nil
+	t.client = group.Client{}
+	t.req = wire.ConsumerGroupHeartbeatRequest{}
+	t.resp = wire.ConsumerGroupHeartbeatResponse{}
 	consumerHeartbeatTasks.put(t)
 }

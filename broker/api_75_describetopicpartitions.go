@@ -48,7 +48,7 @@ func (d *topicsPage) describe(req *wire.DescribeTopicPartitionsRequest) {
 	if at := req.Cursor; at != nil {
 		from, first = at.TopicName, at.PartitionIndex
 		named := func(t wire.DescribeTopicPartitionsRequestTopic) bool { return t.Name == from }
-		if first < 0 || len(req.Topics) > 0 && !slices.ContainsFunc(req.Topics, named) {
+		if first < 0 || (len(req.Topics) > 0 && !slices.ContainsFunc(req.Topics, named)) {
 			d.refuse(req)
 			return
 		}
@@ -102,9 +102,12 @@ func (d *topicsPage) topic(name string, t *meta.Topic, begin int32) bool {
 		return false
 	}
 	a := d.resp.AddTopic()
-	a.Name, a.IsInternal, a.TopicAuthorizedOperations = wire.Str(name), meta.Internal(name), d.metadata.call.operations(meta.ACLTopic, name)
+	a.Name = wire.Str(name)
+	a.IsInternal = meta.Internal(name)
+	a.TopicAuthorizedOperations = d.metadata.call.operations(meta.ACLTopic, name)
 	if t == nil {
-		if a.ErrorCode = wire.UnknownTopicOrPartition; meta.CheckName(name) != "" {
+		a.ErrorCode = wire.UnknownTopicOrPartition
+		if meta.CheckName(name) != "" {
 			a.ErrorCode = wire.InvalidTopicException
 		}
 		return true
@@ -126,7 +129,12 @@ func (d *topicsPage) partition(a *wire.DescribeTopicPartitionsResponsePartition,
 	var m wire.MetadataResponsePartition
 	d.metadata.partition(&m, t, index)
 	p := &t.Partitions[index]
-	a.ErrorCode, a.Index, a.LeaderID, a.LeaderEpoch = m.ErrorCode, m.Index, m.LeaderID, m.LeaderEpoch
-	a.ReplicaNodes, a.ISRNodes, a.OfflineReplicas = m.ReplicaNodes, m.ISRNodes, m.OfflineReplicas
+	a.ErrorCode = m.ErrorCode
+	a.Index = m.Index
+	a.LeaderID = m.LeaderID
+	a.LeaderEpoch = m.LeaderEpoch
+	a.ReplicaNodes = m.ReplicaNodes
+	a.ISRNodes = m.ISRNodes
+	a.OfflineReplicas = m.OfflineReplicas
 	a.EligibleLeaderReplicas, a.LastKnownELR = append([]int32{}, p.ELR...), append([]int32{}, p.LastKnownELR...)
 }

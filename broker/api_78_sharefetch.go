@@ -153,7 +153,9 @@ func (c *call) respondShareFetch(resp *wire.ShareFetchResponse, code wire.Code, 
 			t.TopicID = p.Topic
 		}
 		rp := t.AddPartition()
-		rp.Index, rp.ErrorCode, rp.RecordsSize = p.Index, codeOf(p.Err), int32(p.Slice.Length)
+		rp.Index = p.Index
+		rp.ErrorCode = codeOf(p.Err)
+		rp.RecordsSize = int32(p.Slice.Length)
 		if errors.Is(p.Err, replica.ErrDamaged) {
 			rp.ErrorCode = wire.CorruptMessage // as in Fetch
 		}

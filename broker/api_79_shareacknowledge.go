@@ -53,7 +53,9 @@ func (c *call) respondShareAcknowledge(resp *wire.ShareAcknowledgeResponse, code
 			t.TopicID = p.Topic
 		}
 		rp := t.AddPartition()
-		rp.Index, rp.ErrorCode, rp.ErrorMessage = p.Index, codeOf(p.AckErr), ackMessage(p.AckErr)
+		rp.Index = p.Index
+		rp.ErrorCode = codeOf(p.AckErr)
+		rp.ErrorMessage = ackMessage(p.AckErr)
 		rp.CurrentLeader = shareLeaderOf(c, p, &resp.NodeEndpoints)
 	}
 	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })

@@ -122,7 +122,9 @@ func (t *streamsHeartbeatTask) send() {
 }
 
 func (t *streamsHeartbeatTask) free() {
-	t.c, t.client, t.missing = nil, group.Client{}, nil
+	t.c = nil
+	t.client = group.Client{}
+	t.missing = nil
 	t.req, t.resp = wire.StreamsGroupHeartbeatRequest{}, wire.StreamsGroupHeartbeatResponse{}
 	streamsHeartbeatTasks.put(t)
 }

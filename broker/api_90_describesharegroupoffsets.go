@@ -96,7 +96,9 @@ func (c *call) namedShareOffsets(asked *wire.DescribeShareGroupOffsetsRequestGro
 // addShareOffsets adds partitions without offsets.
 func addShareOffsets(g *shareOffsetsOfGroup, topic string, id wire.UUID, partitions []int32, code wire.Code) {
 	t := g.AddTopic()
-	t.Name, t.TopicID, t.Partitions = topic, id, make([]shareOffset, len(partitions))
+	t.Name = topic
+	t.TopicID = id
+	t.Partitions = make([]shareOffset, len(partitions))
 	for i, index := range partitions {
 		t.Partitions[i] = shareOffset{Index: index, StartOffset: share.NoOffset, Lag: -1, ErrorCode: code, ErrorMessage: messageOfCode(code)}
 	}
@@ -131,7 +133,9 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 		n.broker.lags.ends.Find(ends)
 		for _, w := range all {
 			if w.Code == wire.None {
-				w.to.StartOffset, w.to.LeaderEpoch, w.to.Lag = w.Result.Start, w.Result.LeaderEpoch, w.Result.Lag(ends[w.name].Offset)
+				w.to.StartOffset = w.Result.Start
+				w.to.LeaderEpoch = w.Result.LeaderEpoch
+				w.to.Lag = w.Result.Lag(ends[w.name].Offset)
 			} else if w.Retriable() {
 				w.to.ErrorCode, w.to.ErrorMessage = wire.CoordinatorNotAvailable, messageOfCode(wire.CoordinatorNotAvailable)
 			}

@@ -46,12 +46,14 @@ func (n *Node) handleAlterShareGroupOffsets(c *call, req *wire.AlterShareGroupOf
 	for _, named := range req.Topics {
 		rt := resp.AddTopic()
 		t, code := c.shareTopic(named.Name)
-		if rt.Name = named.Name; t != nil {
+		rt.Name = named.Name
+		if t != nil {
 			rt.TopicID = t.ID
 		}
 		for _, p := range named.Partitions {
 			rp := rt.AddPartition()
-			if rp.Index, rp.ErrorCode = p.Index, code; code != wire.None {
+			rp.Index, rp.ErrorCode = p.Index, code
+			if code != wire.None {
 				continue
 			}
 			if t.Partition(p.Index) == nil {

@@ -34,7 +34,10 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call, req *wire.DeleteShareGroup
 	for _, named := range req.Topics {
 		rt := resp.AddTopic()
 		t, code := c.shareTopic(named.Name)
-		if rt.Name, rt.ErrorCode, rt.ErrorMessage = named.Name, code, messageOfCode(code); t != nil {
+		rt.Name = named.Name
+		rt.ErrorCode = code
+		rt.ErrorMessage = messageOfCode(code)
+		if t != nil {
 			rt.TopicID, ids = t.ID, append(ids, t.ID)
 		}
 	}
@@ -57,7 +60,9 @@ func reportDeletedTopics(resp *wire.DeleteShareGroupOffsetsResponse, change *gro
 		if code, ok := codes[t.TopicID]; ok {
 			t.ErrorCode, t.ErrorMessage = code, messageOfCode(code)
 		} else if t.ErrorCode == wire.None {
-			t.TopicID, t.ErrorCode, t.ErrorMessage = wire.UUID{}, wire.UnknownTopicOrPartition, wire.Str("There is no offset information to delete.")
+			t.TopicID = wire.UUID{}
+			t.ErrorCode = wire.UnknownTopicOrPartition
+			t.ErrorMessage = wire.Str("There is no offset information to delete.")
 		}
 	}
 }

@@ -148,7 +148,9 @@ func createRequest(version int16, topics ...kmsg.CreateTopicsRequestTopic) *kmsg
 
 func newTopic(name string, partitions int32, factor int16, settings ...string) kmsg.CreateTopicsRequestTopic {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, factor
+	topic.Topic = name
+	topic.NumPartitions = partitions
+	topic.ReplicationFactor = factor
 	for _, s := range settings {
 		c := kmsg.NewCreateTopicsRequestTopicConfig()
 		name, value, ok := strings.Cut(s, "=")
@@ -801,7 +803,10 @@ func TestInitProducerIDRefusals(t *testing.T) {
 		} {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.SetVersion(v)
-			req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.TransactionTimeoutMillis = c.txn, c.id, c.epoch, 1000
+			req.TransactionalID = c.txn
+			req.ProducerID = c.id
+			req.ProducerEpoch = c.epoch
+			req.TransactionTimeoutMillis = 1000
 			want := c.code
 			if v < 3 && c.txn == nil { // these versions have no such fields
 				want = 0
@@ -821,7 +826,9 @@ func describeRequest(v int16, kind kmsg.ConfigResourceType, name string, keys ..
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.SetVersion(v)
 	r := kmsg.NewDescribeConfigsRequestResource()
-	r.ResourceType, r.ResourceName, r.ConfigNames = kind, name, keys
+	r.ResourceType = kind
+	r.ResourceName = name
+	r.ConfigNames = keys
 	req.Resources = append(req.Resources, r)
 	return req
 }

@@ -37,9 +37,13 @@ func incremental(kind kmsg.ConfigResourceType, name string, changes ...string) k
 		case strings.HasPrefix(key, "-"):
 			c.Op, c.Name = kmsg.IncrementalAlterConfigOpDelete, key[1:]
 		case strings.HasSuffix(key, "+"):
-			c.Op, c.Name, c.Value = kmsg.IncrementalAlterConfigOpAppend, key[:len(key)-1], &value
+			c.Op = kmsg.IncrementalAlterConfigOpAppend
+			c.Name = key[:len(key)-1]
+			c.Value = &value
 		case strings.HasSuffix(key, "-"):
-			c.Op, c.Name, c.Value = kmsg.IncrementalAlterConfigOpSubtract, key[:len(key)-1], &value
+			c.Op = kmsg.IncrementalAlterConfigOpSubtract
+			c.Name = key[:len(key)-1]
+			c.Value = &value
 		default:
 			c.Name, c.Value = key, &value
 		}
@@ -224,7 +228,8 @@ func TestAlterConfigs(t *testing.T) {
 		for _, s := range set {
 			c := kmsg.NewAlterConfigsRequestResourceConfig()
 			key, value, _ := strings.Cut(s, "=")
-			if c.Name = key; value != "null" {
+			c.Name = key
+			if value != "null" {
 				c.Value = &value
 			}
 			r.Configs = append(r.Configs, c)
@@ -296,7 +301,7 @@ func TestDynamicBrokerSettings(t *testing.T) {
 	check("50000@2", "60000@3", "50000@2")
 	created := a.create(newTopic("new", 1, 1, "segment.ms= 9 "))[0]
 	for _, c := range created.Configs {
-		if c.Name == "retention.ms" && (*c.Value != "50000" || c.Source != 2) || c.Name == "segment.ms" && (*c.Value != " 9 " || c.Source != 1) {
+		if (c.Name == "retention.ms" && (*c.Value != "50000" || c.Source != 2)) || (c.Name == "segment.ms" && (*c.Value != " 9 " || c.Source != 1)) {
 			t.Errorf("created with %s=%s@%d", c.Name, *c.Value, c.Source)
 		}
 	}

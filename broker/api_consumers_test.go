@@ -18,13 +18,18 @@ type consumerAnswer = *kmsg.ConsumerGroupHeartbeatResponse
 
 func consumerBeat(group, member string, epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.MemberEpoch = 1, group, member, epoch
+	r.Version = 1
+	r.Group = group
+	r.MemberID = member
+	r.MemberEpoch = epoch
 	return r
 }
 
 func consumerJoin(group, member string, topics ...string) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := consumerBeat(group, member, 0)
-	r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.Topics = 30_000, topics, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	r.RebalanceTimeoutMillis = 30_000
+	r.SubscribedTopicNames = topics
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	return r
 }
 
@@ -42,7 +47,8 @@ func awaitTopics(t *testing.T, n *Node, c *rawClient, join *kmsg.ConsumerGroupHe
 		for _, topic := range got.Assignment.Topics {
 			names = append(names, n.image().TopicByID(topic.TopicID).Name)
 		}
-		if slices.Sort(names); !slices.Equal(names, want) {
+		slices.Sort(names)
+		if !slices.Equal(names, want) {
 			return fmt.Errorf("the member has %v", names)
 		}
 		return nil

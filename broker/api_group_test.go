@@ -194,7 +194,7 @@ func TestCommitAndFetchOffsets(t *testing.T) {
 		missing.Partitions = append(missing.Partitions, kmsg.NewOffsetCommitRequestTopicPartition())
 		req.Topics = append(req.Topics, missing)
 		got := ask[*kmsg.OffsetCommitResponse](c, req)
-		if len(got.Topics) != 2 || len(got.Topics[0].Partitions) != 3 || version >= 10 && (got.Topics[0].TopicID != id || got.Topics[1].TopicID != unknown) {
+		if len(got.Topics) != 2 || len(got.Topics[0].Partitions) != 3 || (version >= 10 && (got.Topics[0].TopicID != id || got.Topics[1].TopicID != unknown)) {
 			t.Fatalf("version %d: %+v", version, got)
 		}
 		for i, want := range []wire.Code{wire.None, wire.UnknownTopicOrPartition, wire.None} {
@@ -216,11 +216,13 @@ func TestCommitAndFetchOffsets(t *testing.T) {
 		group := fmt.Sprint("g", max(version, 2))
 		check := func(what string, topics []kmsg.OffsetFetchResponseGroupTopic, found ...bool) {
 			t.Helper()
-			if len(topics) != 1 || version >= 10 && topics[0].TopicID != id || version < 10 && topics[0].Topic != "orders" || len(topics[0].Partitions) != len(found) {
+			if len(topics) != 1 || (version >= 10 && topics[0].TopicID != id) || (version < 10 && topics[0].Topic != "orders") || len(topics[0].Partitions) != len(found) {
 				t.Fatalf("version %d, %s: %+v", version, what, topics)
 			}
 			for i, p := range topics[0].Partitions {
-				offset, note, e := int64(-1), "", int32(-1)
+				offset := int64(-1)
+				note := ""
+				e := int32(-1)
 				if found[i] {
 					offset, note = 7, "note"
 					if version >= 5 {
@@ -289,7 +291,9 @@ func TestGroupErrors(t *testing.T) {
 	wantCode(t, ask[*kmsg.HeartbeatResponse](c, heartbeatRequest("busy", member, generation)).ErrorCode, wire.None)
 
 	leave := kmsg.NewPtrLeaveGroupRequest()
-	leave.Version, leave.Group, leave.MemberID = 1, "busy", "who"
+	leave.Version = 1
+	leave.Group = "busy"
+	leave.MemberID = "who"
 	wantCode(t, ask[*kmsg.LeaveGroupResponse](c, leave).ErrorCode, wire.UnknownMemberID)
 	leave.Version, leave.Members = 5, []kmsg.LeaveGroupRequestMember{{MemberID: "who"}}
 	left := ask[*kmsg.LeaveGroupResponse](c, leave)
@@ -307,12 +311,16 @@ func TestGroupErrors(t *testing.T) {
 	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode, wire.IllegalGeneration)
 	req = commitRequest(8, "busy", "orders", 0)
 	long := strings.Repeat("x", 4097)
-	req.MemberID, req.Generation, req.Topics[0].Partitions[0].Metadata = member, generation, &long
+	req.MemberID = member
+	req.Generation = generation
+	req.Topics[0].Partitions[0].Metadata = &long
 	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, req).Topics[0].Partitions[0].ErrorCode, wire.OffsetMetadataTooLarge)
 
 	for version := range int16(7) {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
-		describe.Version, describe.Groups, describe.IncludeAuthorizedOperations = version, []string{"none", "busy", "none"}, true
+		describe.Version = version
+		describe.Groups = []string{"none", "busy", "none"}
+		describe.IncludeAuthorizedOperations = true
 		got := ask[*kmsg.DescribeGroupsResponse](c, describe)
 		if len(got.Groups) != 2 || got.Groups[0].State != "Dead" || got.Groups[1].State != "Stable" || len(got.Groups[1].Members) != 1 {
 			t.Fatalf("version %d: %+v", version, got)
@@ -327,7 +335,7 @@ func TestGroupErrors(t *testing.T) {
 			wantCode(t, none.ErrorCode, wire.None)
 		}
 		if m := busy.Members[0]; m.MemberID != member || m.ClientID != "raw" || m.ClientHost != "/127.0.0.1" || string(m.MemberAssignment) != "assignment of "+member ||
-			busy.Protocol != "range" || busy.ProtocolType != "consumer" || version >= 3 && busy.AuthorizedOperations != 3400 {
+			busy.Protocol != "range" || busy.ProtocolType != "consumer" || (version >= 3 && busy.AuthorizedOperations != 3400) {
 			t.Errorf("version %d: %+v", version, busy)
 		}
 	}
@@ -338,7 +346,8 @@ func TestGroupErrors(t *testing.T) {
 		text string
 	}{{wire.GroupIDNotFound, "Group busy is not a consumer group."}, {wire.GroupIDNotFound, "Group none not found."}, {wire.InvalidGroupID, ""}} {
 		g := ask[*kmsg.ConsumerGroupDescribeResponse](c, cgd).Groups[i]
-		if wantCode(t, g.ErrorCode, want.code); want.text != "" && (g.ErrorMessage == nil || *g.ErrorMessage != want.text) {
+		wantCode(t, g.ErrorCode, want.code)
+		if want.text != "" && (g.ErrorMessage == nil || *g.ErrorMessage != want.text) {
 			t.Errorf("message %v", g.ErrorMessage)
 		}
 	}
@@ -371,7 +380,9 @@ func TestAJoinThatWaits(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	createTopic(t, n, "orders", 3)
-	first, second, third := coordinated(t, n), dial(t, n), dial(t, n)
+	first := coordinated(t, n)
+	second := dial(t, n)
+	third := dial(t, n)
 	member, generation := becomeMember(t, first, "g")
 	join := func(c *rawClient) int32 {
 		id := ask[*kmsg.JoinGroupResponse](c, joinRequest("g", "")).MemberID
@@ -392,7 +403,8 @@ func TestAJoinThatWaits(t *testing.T) {
 	}
 	joined := kmsg.NewPtrJoinGroupResponse()
 	second.receive(joined, 5, waits)
-	if wantCode(t, joined.ErrorCode, wire.None); joined.Generation != rejoined.Generation {
+	wantCode(t, joined.ErrorCode, wire.None)
+	if joined.Generation != rejoined.Generation {
 		t.Errorf("generation %d and %d", joined.Generation, rejoined.Generation)
 	}
 	second.receive(kmsg.NewPtrListGroupsResponse(), 0, behind)
@@ -437,7 +449,9 @@ func TestListGroupsFilters(t *testing.T) {
 		{nil, []string{"consumer"}, ""},
 	} {
 		r := kmsg.NewPtrListGroupsRequest()
-		r.Version, r.StatesFilter, r.TypesFilter = 5, x.states, x.types
+		r.Version = 5
+		r.StatesFilter = x.states
+		r.TypesFilter = x.types
 		var names []string
 		for _, g := range ask[*kmsg.ListGroupsResponse](c, r).Groups {
 			if g.GroupType != "classic" || (g.Group == "busy") != (g.GroupState == "Stable") {

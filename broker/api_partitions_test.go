@@ -34,7 +34,9 @@ func (a *adminNode) createPartitions(v int16, validate bool, topics ...kmsg.Crea
 	a.t.Helper()
 	req := kmsg.NewPtrCreatePartitionsRequest()
 	req.SetVersion(v)
-	req.TimeoutMillis, req.ValidateOnly, req.Topics = 60_000, validate, topics
+	req.TimeoutMillis = 60_000
+	req.ValidateOnly = validate
+	req.Topics = topics
 	return askAdmin[*kmsg.CreatePartitionsResponse](a, req).Topics
 }
 
@@ -267,7 +269,7 @@ func TestDescribeLogDirs(t *testing.T) {
 		if len(sizes) != 3 || sizes["empty-0"] != 0 || sizes["full-0"] != 0 || sizes["full-1"] < 3000 || sizes["full-1"] > 4000 {
 			t.Errorf("v%d: sizes %v", v, sizes)
 		}
-		if v >= 4 && (d.TotalBytes <= 0 || d.UsableBytes <= 0 || d.UsableBytes > d.TotalBytes) || v < 4 && (d.TotalBytes != -1 || d.UsableBytes != -1) {
+		if (v >= 4 && (d.TotalBytes <= 0 || d.UsableBytes <= 0 || d.UsableBytes > d.TotalBytes)) || (v < 4 && (d.TotalBytes != -1 || d.UsableBytes != -1)) {
 			t.Errorf("v%d: %d of %d bytes usable", v, d.UsableBytes, d.TotalBytes)
 		}
 	}

@@ -126,7 +126,7 @@ func TestPartitionReassignments(t *testing.T) {
 		req.AllowReplicationFactorChange = sizeToo
 		req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: partition, Replicas: replicas}}}}
 		r := askAdmin[*kmsg.AlterPartitionAssignmentsResponse](a, req)
-		if r.ErrorCode != 0 || r.ErrorMessage != nil || len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 || v > 0 && r.AllowReplicationFactorChange != sizeToo {
+		if r.ErrorCode != 0 || r.ErrorMessage != nil || len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 || (v > 0 && r.AllowReplicationFactorChange != sizeToo) {
 			t.Fatalf("v%d: %+v", v, r)
 		}
 		p := r.Topics[0].Partitions[0]

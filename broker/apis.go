@@ -151,7 +151,10 @@ func init() {
 			if w.Key != a.key {
 				continue
 			}
-			a.name, a.advertMin, a.min, a.max = w.Name, w.Min, w.Served, w.Max
+			a.name = w.Name
+			a.advertMin = w.Min
+			a.min = w.Served
+			a.max = w.Max
 		}
 		if a.key != wire.KeyProduce && a.key != wire.KeyFetch {
 			a.maxBody = coldBody

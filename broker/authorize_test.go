@@ -92,7 +92,11 @@ type guarded struct {
 	needs   []right // in the order in which they are checked
 }
 
-const testTopic, testGroup, testTxn = "guarded", "guards", "transfers"
+const (
+	testTopic = "guarded"
+	testGroup = "guards"
+	testTxn   = "transfers"
+)
 
 func onTopic(op meta.ACLOperation) right {
 	return right{op, meta.ACLTopic, testTopic, wire.TopicAuthorizationFailed}
@@ -177,13 +181,17 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		}), []right{{meta.OpDescribe, meta.ACLTopic, "missing", wire.TopicAuthorizationFailed}, {meta.OpCreate, meta.ACLTopic, "missing", wire.TopicAuthorizationFailed}}}},
 		8: {{"", request(kmsg.NewPtrOffsetCommitRequest(), 8, func(r *kmsg.OffsetCommitRequest) {
 			rt, rp := kmsg.NewOffsetCommitRequestTopic(), kmsg.NewOffsetCommitRequestTopicPartition()
-			r.Group, r.Generation, rt.Topic = testGroup, -1, testTopic
+			r.Group = testGroup
+			r.Generation = -1
+			rt.Topic = testTopic
 			rt.Partitions = append(rt.Partitions, rp)
 			r.Topics = append(r.Topics, rt)
 		}), []right{onGroup(meta.OpRead), onTopic(meta.OpRead)}}},
 		9: {{"", request(kmsg.NewPtrOffsetFetchRequest(), 8, func(r *kmsg.OffsetFetchRequest) {
 			rg, rt := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
-			rg.Group, rt.Topic, rt.Partitions = testGroup, testTopic, []int32{0}
+			rg.Group = testGroup
+			rt.Topic = testTopic
+			rt.Partitions = []int32{0}
 			rg.Topics = append(rg.Topics, rt)
 			r.Groups = append(r.Groups, rg)
 		}), []right{onGroup(meta.OpDescribe), onTopic(meta.OpDescribe)}}},
@@ -232,11 +240,16 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 			r.Markers = []kmsg.WriteTxnMarkersRequestMarker{{ProducerID: 1, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "missing", Partitions: []int32{0}}}}}
 		}), []right{onCluster(meta.OpAlter)}}},
 		28: {{"", request(kmsg.NewPtrTxnOffsetCommitRequest(), 3, func(r *kmsg.TxnOffsetCommitRequest) {
-			r.TransactionalID, r.Group, r.Generation = testTxn, testGroup, -1
+			r.TransactionalID = testTxn
+			r.Group = testGroup
+			r.Generation = -1
 			r.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: testTopic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{}}}}
 		}), []right{onTxn(meta.OpWrite), onGroup(meta.OpRead), onTopic(meta.OpRead)}}},
 		29: {{"", request(kmsg.NewPtrDescribeACLsRequest(), 3, func(r *kmsg.DescribeACLsRequest) {
-			r.ResourceType, r.ResourcePatternType, r.Operation, r.PermissionType = 1, 1, 1, 1
+			r.ResourceType = 1
+			r.ResourcePatternType = 1
+			r.Operation = 1
+			r.PermissionType = 1
 		}), []right{onCluster(meta.OpDescribe)}}},
 		30: {{"", request(kmsg.NewPtrCreateACLsRequest(), 3, func(r *kmsg.CreateACLsRequest) {
 			r.Creations = append(r.Creations, kmsg.CreateACLsRequestCreation{ResourceType: 2, ResourceName: "x", ResourcePatternType: 3, Principal: "User:x", Host: "*", Operation: 3, PermissionType: 3})
@@ -316,13 +329,20 @@ func guardedRequests(t *testing.T) map[int16][]guarded {
 		65: {{"", request(kmsg.NewPtrDescribeTransactionsRequest(), 0, func(r *kmsg.DescribeTransactionsRequest) { r.TransactionalIDs = []string{testTxn} }), []right{onTxn(meta.OpDescribe)}}},
 		66: {{"", request(kmsg.NewPtrListTransactionsRequest(), 0, func(*kmsg.ListTransactionsRequest) {}), []right{{meta.OpDescribe, meta.ACLTransactionalID, testTxn, wire.None}}}},
 		68: {{"", request(kmsg.NewPtrConsumerGroupHeartbeatRequest(), 1, func(r *kmsg.ConsumerGroupHeartbeatRequest) {
-			r.Group, r.MemberID, r.MemberEpoch, r.SubscribedTopicNames = testGroup, "nobody", 1, []string{testTopic}
+			r.Group = testGroup
+			r.MemberID = "nobody"
+			r.MemberEpoch = 1
+			r.SubscribedTopicNames = []string{testTopic}
 		}), []right{onGroup(meta.OpRead), onTopic(meta.OpDescribe)}}},
 		69: {{"", request(kmsg.NewPtrConsumerGroupDescribeRequest(), 0, func(r *kmsg.ConsumerGroupDescribeRequest) { r.Groups = []string{testGroup} }), []right{onGroup(meta.OpDescribe)}}},
 		88: {{"", request(kmsg.NewPtrStreamsGroupHeartbeatRequest(), 0, func(r *kmsg.StreamsGroupHeartbeatRequest) {
-			r.Group, r.MemberID, r.MemberEpoch = testGroup, "nobody", 1
+			r.Group = testGroup
+			r.MemberID = "nobody"
+			r.MemberEpoch = 1
 		}), []right{onGroup(meta.OpRead)}}, {"with a topology", request(kmsg.NewPtrStreamsGroupHeartbeatRequest(), 0, func(r *kmsg.StreamsGroupHeartbeatRequest) {
-			r.Group, r.MemberID, r.MemberEpoch = testGroup, "nobody", 1
+			r.Group = testGroup
+			r.MemberID = "nobody"
+			r.MemberEpoch = 1
 			r.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 				Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{testTopic}}}}
 		}), []right{onGroup(meta.OpRead), onTopic(meta.OpDescribe)}}},

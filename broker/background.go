@@ -62,7 +62,8 @@ func (h *brokerHalf) runBackgroundTasks() {
 			ticks.Wait()
 			close(asked)
 		}
-		if h.recorder.Tick(); !clients {
+		h.recorder.Tick()
+		if !clients {
 			h.recorder.ClientsGone()
 		}
 		if now := recorder.Now(); now >= nextSample.Load() {

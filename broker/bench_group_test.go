@@ -29,7 +29,10 @@ func groupMembers(b *testing.B, n *Node, count int) (members []*benchMember) {
 		commit := commitRequest(8, group, "bench", 0, 1, 2)
 		commit.MemberID, commit.Generation = join.MemberID, generation
 		heartbeat := kmsg.NewPtrHeartbeatRequest()
-		heartbeat.Version, heartbeat.Group, heartbeat.MemberID, heartbeat.Generation = 4, group, join.MemberID, generation
+		heartbeat.Version = 4
+		heartbeat.Group = group
+		heartbeat.MemberID = join.MemberID
+		heartbeat.Generation = generation
 		members = append(members, &benchMember{c.conn, c.frame(commit), c.frame(heartbeat)})
 	}
 	return members

@@ -162,7 +162,8 @@ func (n *Node) open() (err error) {
 		if err == nil {
 			return
 		}
-		if <-prepared; notPrepared == nil {
+		<-prepared
+		if notPrepared == nil {
 			_ = n.broker.server.Close() // the first error is reported
 		}
 	}()

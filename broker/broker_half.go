@@ -103,7 +103,9 @@ func newBrokerHalf(n *common) *brokerHalf {
 	h.limits.txnPatience = h.config.Duration("add.partitions.to.txn.retry.backoff.ms")
 	h.limits.txnRetryFor = h.config.Duration("add.partitions.to.txn.retry.backoff.max.ms")
 	h.sessions = fetchsession.NewCache(h.config.Int("max.incremental.fetch.session.cache.slots"))
-	h.background.stop, h.background.done, h.background.now = make(chan struct{}), make(chan struct{}), make(chan chan struct{})
+	h.background.stop = make(chan struct{})
+	h.background.done = make(chan struct{})
+	h.background.now = make(chan chan struct{})
 	h.background.connected = make(chan struct{}, 1)
 	return h
 }
@@ -237,7 +239,8 @@ func (h *brokerHalf) drain(timeout time.Duration) error {
 	h.schemas.drain()
 	h.shares.leader.HandOver() // first, because the share coordinator may need this replica
 	moved := h.registration.Leave(timeout / 2)
-	if h.member.Resign(); moved {
+	h.member.Resign()
+	if moved {
 		h.redirectClients(min(timeout/2, cmp.Or(h.options.redirectFor, redirectFor)))
 	}
 	h.stop()

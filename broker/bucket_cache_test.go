@@ -33,7 +33,8 @@ func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 				r := fetchRequest(12, "t", wire.UUID{}, 0, 0)
 				r.Topics[0].Partitions, served = nil, map[int32]bool{}
 				for i, at := range positions {
-					if p := fetchPartition(int32(i), at); at < int64(c.parts*batchesEach) && !except[int32(i)] {
+					p := fetchPartition(int32(i), at)
+					if at < int64(c.parts*batchesEach) && !except[int32(i)] {
 						p.PartitionMaxBytes = wideBatch
 						r.Topics[0].Partitions = append(r.Topics[0].Partitions, p)
 					}

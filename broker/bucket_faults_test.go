@@ -50,7 +50,7 @@ func TestANodeWorksWhileItsBucketDoesNot(t *testing.T) {
 				b.addSegments("t", 1, 10)
 				b.until("the upload is stuck", func() bool {
 					s := b.broker.tier.Status()
-					return len(s.Backlogs) == 1 && (s.Failure != "" || b.server != nil && b.server.Hanging() > 0)
+					return len(s.Backlogs) == 1 && (s.Failure != "" || (b.server != nil && b.server.Hanging() > 0))
 				})
 				b.untilPlaces("t", fmt.Sprint(0, 10, 10, end))
 				b.c.wantWide("t", 10, end)
@@ -296,7 +296,8 @@ func TestCacheFilesEndWithTheirRecordsAndWithTheirNode(t *testing.T) {
 		return len(b.cacheFiles()) == 1
 	})
 	left := b.cacheFiles()[0]
-	if stopNode(t, b.Node); len(b.cacheFiles()) > 0 {
+	stopNode(t, b.Node)
+	if len(b.cacheFiles()) > 0 {
 		t.Errorf("a stop leaves %v", b.cacheFiles())
 	}
 	if err := os.WriteFile(left, []byte("as kill -9 leaves it"), 0o600); err != nil {
@@ -410,7 +411,7 @@ func TestTheUploadsStopAtASegmentThatTheDiskHasLost(t *testing.T) {
 	p := b.partition("t", 0)
 	b.until("the end of the uploads", func() bool {
 		backlogs := b.broker.tier.Status().Backlogs
-		return p.RemoteList().End() > 2 || len(backlogs) == 1 && strings.Contains(backlogs[0].Problem, "offsets 2 to 3")
+		return p.RemoteList().End() > 2 || (len(backlogs) == 1 && strings.Contains(backlogs[0].Problem, "offsets 2 to 3"))
 	})
 	if end := p.RemoteList().End(); end != 2 || !p.Log().Damaged() {
 		t.Errorf("the list ends at %d, and damaged is %t", end, p.Log().Damaged())

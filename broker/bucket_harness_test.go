@@ -81,7 +81,9 @@ func (b *bucketNode) begin(o Options, settings []string) *bucketNode {
 	if o.partBytes == 0 {
 		o.partBytes = 4 << 10
 	}
-	o.Log, o.Now, o.skipped = slog.New(slog.NewTextHandler(&b.logged, nil)), b.clock.now, b.skipped
+	o.Log = slog.New(slog.NewTextHandler(&b.logged, nil))
+	o.Now = b.clock.now
+	o.skipped = b.skipped
 	b.options, b.settings = o, slices.Concat(b.settings, fewShards, []string{"remote.fetch.max.wait.ms=60000"}, settings)
 	b.start()
 	return b

@@ -288,7 +288,8 @@ func TestRequestsWaitForTheBucketAsLongAsTheSettingsSay(t *testing.T) {
 	b.alter("", "remote.fetch.max.wait.ms=100", "remote.list.offsets.request.timeout.ms=100")
 	began := time.Now()
 	p := b.c.fetch(oneBatch("t", 0, 0))
-	if wantValues(t, p); p.LogStartOffset != 0 || p.HighWatermark != 3 || time.Since(began) < 90*time.Millisecond {
+	wantValues(t, p)
+	if p.LogStartOffset != 0 || p.HighWatermark != 3 || time.Since(began) < 90*time.Millisecond {
 		t.Errorf("after %v: %+v", time.Since(began), p)
 	}
 	for _, version := range []int16{9, 11} {

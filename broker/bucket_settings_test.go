@@ -190,12 +190,14 @@ func TestTransfersKeepToTheirRates(t *testing.T) {
 	b.create("t", 1, onlyInBucket...)
 	fill(b.c, "t", 0, wideValues(0, 28)...)
 	began := time.Now()
-	if b.offload("t"); time.Since(began) < 290*time.Millisecond {
+	b.offload("t")
+	if time.Since(began) < 290*time.Millisecond {
 		t.Errorf("four parts were uploaded in %v", time.Since(began))
 	}
 	b.alter("", fmt.Sprint("remote.log.manager.fetch.max.bytes.per.second=", rate), "remote.log.manager.copy.max.bytes.per.second=1000000000")
 	began = time.Now()
-	if b.c.wantWide("t", 0, 28); time.Since(began) < 240*time.Millisecond {
+	b.c.wantWide("t", 0, 28)
+	if time.Since(began) < 240*time.Millisecond {
 		t.Errorf("four parts were downloaded in %v", time.Since(began))
 	}
 

@@ -47,7 +47,7 @@ func contentOf(t *testing.T, p *replica.Partition) (records int, latest map[stri
 		b := make([]byte, r.Slice.Length)
 		_, err := r.Slice.ReadAt(b, 0)
 		r.Slice.Release()
-		if err != nil && err != io.EOF || len(b) == 0 {
+		if (err != nil && err != io.EOF) || len(b) == 0 {
 			t.Fatalf("%d bytes at %d, %v", len(b), o.Offset, err)
 		}
 		for len(b) > 0 {

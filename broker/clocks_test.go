@@ -37,7 +37,9 @@ func stateOfGroup(c *rawClient, group string) string {
 func beginShort(t *testing.T, n *Node, id string) *transactor {
 	x := newTransactor(t, n, id)
 	r := kmsg.NewPtrInitProducerIDRequest()
-	r.Version, r.TransactionalID, r.TransactionTimeoutMillis = 5, &x.id, 500
+	r.Version = 5
+	r.TransactionalID = &x.id
+	r.TransactionTimeoutMillis = 500
 	got := ask[*kmsg.InitProducerIDResponse](x.rawClient, r)
 	wantCode(t, got.ErrorCode, wire.None)
 	x.producer, x.epoch = got.ProducerID, got.ProducerEpoch

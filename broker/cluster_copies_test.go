@@ -59,7 +59,9 @@ func contentsOf(t *testing.T, p *replica.Partition) []byte {
 			if err != nil {
 				break
 			}
-			all, at, b = append(all, batch...), batch.NextOffset(), rest
+			all = append(all, batch...)
+			at = batch.NextOffset()
+			b = rest
 		}
 	}
 	return all

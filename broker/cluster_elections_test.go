@@ -47,7 +47,8 @@ func set(t *testing.T, n *Node, kind kmsg.ConfigResourceType, resource, key stri
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
 	r.ResourceType, r.ResourceName = kind, resource
 	c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-	if c.Name, c.Value = key, value; value == nil {
+	c.Name, c.Value = key, value
+	if value == nil {
 		c.Op = kmsg.IncrementalAlterConfigOpDelete
 	}
 	r.Configs = append(r.Configs, c)

@@ -17,7 +17,9 @@ func TestMetadataWaitsForAFailover(t *testing.T) {
 	c := newThree(t)
 	c.start(0, 1, 2)
 	dead := c.leader()
-	id, other, started := int32(dead+1), c.nodes[c.other(dead)], time.Now()
+	id := int32(dead + 1)
+	other := c.nodes[c.other(dead)]
+	started := time.Now()
 	untilImage(t, other, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
 	wait.For(t, "lasting connections", func() bool { return time.Since(started) > 200*time.Millisecond })
 	conn, request := dial(t, other), kmsg.NewPtrMetadataRequest()

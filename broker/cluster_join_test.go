@@ -181,7 +181,10 @@ func TestNodesComeAndGo(t *testing.T) {
 		t.Fatal(err)
 	}
 	add := kmsg.NewPtrAddRaftVoterRequest()
-	add.Version, add.VoterID, add.VoterDirectoryID, add.TimeoutMillis = 1, 3, lost, 10_000
+	add.Version = 1
+	add.VoterID = 3
+	add.VoterDirectoryID = lost
+	add.TimeoutMillis = 10_000
 	if r := ask[*kmsg.AddRaftVoterResponse](dial(t, nodes[1]), add); r.ErrorCode != 42 {
 		t.Errorf("a directory that is gone votes: %d", r.ErrorCode)
 	}

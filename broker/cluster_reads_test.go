@@ -58,7 +58,8 @@ func TestFollowersServeTheirRack(t *testing.T) {
 	}
 	for _, rack := range []string{"", rackOf(leader), "r9"} {
 		p := atLeader.fetch(from(rack, 0))
-		if wantValues(t, p, "a", "b"); p.PreferredReadReplica != -1 {
+		wantValues(t, p, "a", "b")
+		if p.PreferredReadReplica != -1 {
 			t.Errorf("rack %q is sent to %d", rack, p.PreferredReadReplica)
 		}
 	}
@@ -130,7 +131,8 @@ func TestAConsumerReadsBesideIt(t *testing.T) {
 					t.Fatalf("%s does not come", value(next))
 				}
 				f.EachRecord(func(x *kgo.Record) {
-					if got = true; string(x.Value) != value(next) || x.Offset != int64(next) {
+					got = true
+					if string(x.Value) != value(next) || x.Offset != int64(next) {
 						t.Fatalf("%s at %d, expected %s", x.Value, x.Offset, value(next))
 					}
 				})
@@ -185,7 +187,8 @@ func TestLeaderEpochsAndHintsOfThree(t *testing.T) {
 			q.Topics[0].Partitions[0].CurrentLeaderEpoch = stated
 			r := ask[*kmsg.FetchResponse](at, q)
 			p := r.Topics[0].Partitions[0]
-			if wantCode(t, p.ErrorCode, want); want != wire.FencedLeaderEpoch {
+			wantCode(t, p.ErrorCode, want)
+			if want != wire.FencedLeaderEpoch {
 				continue
 			}
 			if len(r.Brokers) != 1 {
@@ -196,7 +199,8 @@ func TestLeaderEpochsAndHintsOfThree(t *testing.T) {
 	}
 	r := ask[*kmsg.ProduceResponse](dial(t, follower), produceRequest(10, -1, "t", id, 0, batchOf(t, record.None, "b")))
 	p := r.Topics[0].Partitions[0]
-	if wantCode(t, p.ErrorCode, wire.NotLeaderOrFollower); len(r.Brokers) != 1 {
+	wantCode(t, p.ErrorCode, wire.NotLeaderOrFollower)
+	if len(r.Brokers) != 1 {
 		t.Fatalf("produce names %+v", r.Brokers)
 	}
 	hinted("produce", kmsg.FetchResponseTopicPartitionCurrentLeader{LeaderID: p.CurrentLeader.LeaderID, LeaderEpoch: p.CurrentLeader.LeaderEpoch}, r.Brokers[0].Host, r.Brokers[0].Port)

@@ -159,7 +159,9 @@ func newTopicRequest(name string, partitions int32, factor int16) *kmsg.CreateTo
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.Version, r.TimeoutMillis = 7, 60_000
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, factor
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = factor
 	r.Topics = append(r.Topics, t)
 	return r
 }

@@ -15,7 +15,8 @@ import (
 func TestTheControllerHalfStartsAlone(t *testing.T) {
 	t.Parallel()
 	must := func(err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,7 +57,8 @@ func TestTheControllerHalfStartsAlone(t *testing.T) {
 	alter := kmsg.NewPtrAlterConfigsRequest()
 	alter.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker,
 		Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "unclean.leader.election.enable", Value: kmsg.StringPtr("true")}}}}
-	if altered := ask[*kmsg.AlterConfigsResponse](c, alter); !h.config.Bool("unclean.leader.election.enable") {
+	altered := ask[*kmsg.AlterConfigsResponse](c, alter)
+	if !h.config.Bool("unclean.leader.election.enable") {
 		t.Errorf("the setting is not in force on the controller: %+v", altered)
 	}
 

@@ -90,7 +90,8 @@ func TestCordonTakesPathsAsPeopleWriteThem(t *testing.T) {
 	n := d.start(t, toA, d.b+"/")
 	c := dial(t, n)
 	mustCordon(t, c, 1, " * ")
-	if wantCordoned(t, c, "to-a", "b disk"); n.image().Level() != meta.GroupLevel {
+	wantCordoned(t, c, "to-a", "b disk")
+	if n.image().Level() != meta.GroupLevel {
 		t.Errorf("* has raised a single node to level %d", n.image().Level())
 	}
 	for _, value := range []string{d.b, d.b + "/", "  " + d.b + " ", d.a + "/../b disk//", toB, toB + "/," + d.b} {
@@ -180,7 +181,8 @@ func TestCordonInTheFile(t *testing.T) {
 	stopNode(t, n)
 
 	n = tryStart(t, Options{}, dirs, "cordoned.log.dirs="+d.b+"/")
-	if createTopic(t, n, "u", 4); len(in(n, "u", d.a)) != 4 {
+	createTopic(t, n, "u", 4)
+	if len(in(n, "u", d.a)) != 4 {
 		t.Errorf("in the cordoned directory: %v", in(n, "u", d.b))
 	}
 }
@@ -210,7 +212,8 @@ func TestCordonsInACluster(t *testing.T) {
 	own := dial(t, c.nodes[follower])
 	for range 3 {
 		for _, value := range []string{dirs[follower][1], both} {
-			if mustCordon(t, own, follower+1, value); c.nodes[leader].image().Cordoned(int32(follower+1)) != (value == both) {
+			mustCordon(t, own, follower+1, value)
+			if c.nodes[leader].image().Cordoned(int32(follower+1)) != (value == both) {
 				t.Fatalf("after the response to %s: %s", value, c.nodes[leader].image().Broker(int32(follower+1)))
 			}
 		}

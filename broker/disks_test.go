@@ -237,7 +237,9 @@ func TestFoldersMovedByHand(t *testing.T) {
 func TestLeadershipLeavesAFailedDirectory(t *testing.T) {
 	t.Parallel()
 	c, d := newThree(t), newTwoDisks(t)
-	c.dirs[0], c.fs[0], c.more[0] = "", d.fs, []string{"log.dirs=" + d.a + "," + d.b}
+	c.dirs[0] = ""
+	c.fs[0] = d.fs
+	c.more[0] = []string{"log.dirs=" + d.a + "," + d.b}
 	c.start(0, 1, 2)
 	for _, topic := range []string{"t", "u", "v", "w"} {
 		mustCreateCopies(t, c.nodes[1], copies(topic, 1))

@@ -155,7 +155,7 @@ func (n *Node) frame(conn *netio.Conn, reply *netio.Reply, from *origin) {
 // newCall returns the call for a request. It closes the connection and returns nil if the request
 // is not served. a is nil for an unknown API key.
 func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *wire.Header, body []byte, from *origin) *call {
-	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || a.level > 0 && n.image().Level() < a.level {
+	if a == nil || (!a.anyVersion && (header.Version < a.min || header.Version > a.max)) || (a.level > 0 && n.image().Level() < a.level) {
 		n.metrics.unknown.Add(1)
 		reply.Abort(fmt.Errorf("%w: key %d version %d", errUnsupported, header.Key, header.Version))
 		return nil
@@ -166,7 +166,11 @@ func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *w
 		return nil
 	}
 	c := calls.Get().(*call)
-	c.node, c.conn, c.reply, c.header, c.body = n, conn, reply, *header, body
+	c.node = n
+	c.conn = conn
+	c.reply = reply
+	c.header = *header
+	c.body = body
 	c.client, _ = conn.Context.(*client)
 	switch {
 	case from != nil:

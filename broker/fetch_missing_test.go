@@ -93,7 +93,9 @@ func TestASessionTellsADeletedTopicFromOneThatWasCreatedAgain(t *testing.T) {
 		t.Helper()
 		epoch++
 		req := fetchRequest(17, "", wire.UUID{}, 0, 0)
-		req.Topics, req.SessionID, req.SessionEpoch = nil, session, epoch
+		req.Topics = nil
+		req.SessionID = session
+		req.SessionEpoch = epoch
 		got := codesOf(ask[*kmsg.FetchResponse](c, req))
 		if len(got) != len(want) {
 			t.Fatalf("codes %v, not %v", got, want)

@@ -14,7 +14,11 @@ import (
 // Kafka's settings for flushes, of a topic or of the broker, apply beside millrace.durability=os.
 func TestFlushSettingsApplyBesideDurabilityOS(t *testing.T) {
 	t.Parallel()
-	const never, beforeTheAnswer, later = "never", "before the answer", "later"
+	const (
+		never           = "never"
+		beforeTheAnswer = "before the answer"
+		later           = "later"
+	)
 	for _, test := range []struct {
 		broker, topic string
 		flushed       string // when the second record is

@@ -24,7 +24,9 @@ func TestDiskFullDuringCommits(t *testing.T) {
 	member, generation := becomeMember(t, c, "g")
 	commit := func(offset int64) wire.Code {
 		r := commitRequest(8, "g", "orders", 0)
-		r.MemberID, r.Generation, r.Topics[0].Partitions[0].Offset = member, generation, offset
+		r.MemberID = member
+		r.Generation = generation
+		r.Topics[0].Partitions[0].Offset = offset
 		return wire.Code(ask[*kmsg.OffsetCommitResponse](c, r).Topics[0].Partitions[0].ErrorCode)
 	}
 	committed := func() (offset int64) {
@@ -48,7 +50,8 @@ func TestDiskFullDuringCommits(t *testing.T) {
 		if code == wire.CoordinatorNotAvailable {
 			break
 		}
-		if wantCode(t, int16(code), wire.None); t.Failed() || offset > 1_000_000 {
+		wantCode(t, int16(code), wire.None)
+		if t.Failed() || offset > 1_000_000 {
 			t.FailNow()
 		}
 		stored = offset
@@ -157,7 +160,8 @@ func TestDeletedOffsetsTopic(t *testing.T) {
 	wantCode(t, ask[*kmsg.HeartbeatResponse](c, heartbeatRequest("g", "m", 1)).ErrorCode, wire.NotCoordinator)
 	c = coordinated(t, n)
 	got := ask[*kmsg.OffsetFetchResponse](c, fetchOffsets(8, "g", "orders", [16]byte{}, 0)).Groups[0]
-	if wantCode(t, got.ErrorCode, wire.None); got.Topics[0].Partitions[0].Offset != -1 {
+	wantCode(t, got.ErrorCode, wire.None)
+	if got.Topics[0].Partitions[0].Offset != -1 {
 		t.Errorf("%+v", got)
 	}
 	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, "g", "orders", 0)).Topics[0].Partitions[0].ErrorCode, wire.None)

@@ -61,7 +61,9 @@ func (p *groupProtocols) configure(c *config.Config, o *group.Options) {
 		// As in Kafka, only the feature turns share groups off.
 		p.offered[kind] = group.Kind(kind) == group.Share || slices.Contains(names, group.Kind(kind).String())
 	}
-	p.assignors, p.members, p.offsets = o.Assignors, o.Members, o.Offsets
+	p.assignors = o.Assignors
+	p.members = o.Members
+	p.offsets = o.Offsets
 }
 
 // checkOffered returns UNSUPPORTED_VERSION with its reason if clients cannot use a kind of group.

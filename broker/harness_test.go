@@ -207,7 +207,7 @@ func (c *rawClient) mustClose() {
 	c.conn.SetReadDeadline(time.Now().Add(patience))
 	var b [1]byte
 	n, err := c.conn.Read(b[:])
-	if ne, ok := err.(net.Error); n > 0 || err == nil || ok && ne.Timeout() {
+	if ne, ok := err.(net.Error); n > 0 || err == nil || (ok && ne.Timeout()) {
 		c.t.Fatalf("the connection stays open: read %d bytes, %v", n, err)
 	}
 }
@@ -243,7 +243,9 @@ func batchWith(t testing.TB, o record.BuildOptions, values []string) []byte {
 
 func produceRequest(version, acks int16, topic string, id wire.UUID, partition int32, records []byte) *kmsg.ProduceRequest {
 	r := kmsg.NewPtrProduceRequest()
-	r.Version, r.Acks, r.TimeoutMillis = version, acks, 60_000
+	r.Version = version
+	r.Acks = acks
+	r.TimeoutMillis = 60_000
 	rt := kmsg.NewProduceRequestTopic()
 	rt.Topic, rt.TopicID = topic, id
 	rp := kmsg.NewProduceRequestTopicPartition()
@@ -255,7 +257,11 @@ func produceRequest(version, acks int16, topic string, id wire.UUID, partition i
 
 func fetchRequest(version int16, topic string, id wire.UUID, partition int32, offset int64) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
-	r.Version, r.ReplicaID, r.MaxWaitMillis, r.MinBytes, r.MaxBytes = version, -1, 0, 1, 50<<20
+	r.Version = version
+	r.ReplicaID = -1
+	r.MaxWaitMillis = 0
+	r.MinBytes = 1
+	r.MaxBytes = 50 << 20
 	r.SessionID, r.SessionEpoch = 0, -1
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic, rt.TopicID = topic, id
@@ -266,7 +272,9 @@ func fetchRequest(version int16, topic string, id wire.UUID, partition int32, of
 
 func fetchPartition(partition int32, offset int64) kmsg.FetchRequestTopicPartition {
 	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, offset, 1<<20
+	rp.Partition = partition
+	rp.FetchOffset = offset
+	rp.PartitionMaxBytes = 1 << 20
 	return rp
 }
 

@@ -117,7 +117,9 @@ func requestsOfEveryAPI(id wire.UUID, records []byte) []kmsg.Request {
 			case 19:
 				r := kmsg.NewPtrCreateTopicsRequest()
 				rt := kmsg.NewCreateTopicsRequestTopic()
-				rt.Topic, rt.NumPartitions, rt.ReplicationFactor = "t", 1, 1
+				rt.Topic = "t"
+				rt.NumPartitions = 1
+				rt.ReplicationFactor = 1
 				rt.Configs = append(rt.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms", Value: kmsg.StringPtr("1")})
 				r.Topics, r.ValidateOnly = append(r.Topics, rt), true
 				req = r
@@ -128,7 +130,9 @@ func requestsOfEveryAPI(id wire.UUID, records []byte) []kmsg.Request {
 			case 32:
 				r := kmsg.NewPtrDescribeConfigsRequest()
 				rr := kmsg.NewDescribeConfigsRequestResource()
-				rr.ResourceType, rr.ResourceName, rr.ConfigNames = kmsg.ConfigResourceTypeTopic, "t", []string{"a", "b"}
+				rr.ResourceType = kmsg.ConfigResourceTypeTopic
+				rr.ResourceName = "t"
+				rr.ConfigNames = []string{"a", "b"}
 				r.Resources = append(r.Resources, rr)
 				req = r
 			default:

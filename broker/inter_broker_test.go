@@ -64,7 +64,8 @@ func TestBrokersReplicateOverTheProtectedListener(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, 3)
-			if f.container = one.container; one.founder == "controller" {
+			f.container = one.container
+			if one.founder == "controller" {
 				f.start(1, one.founder, "inter.broker.listener.name=INNER")
 			} else {
 				f.start(1, one.founder, one.settings...)

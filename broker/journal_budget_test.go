@@ -31,7 +31,8 @@ func TestADelayedDiskShrinksTheBudgetOfTheJournal(t *testing.T) {
 	delay.Store(int64(100 * time.Millisecond))
 	wait.For(t, "the least budget", func() bool {
 		for range 30 { // without pauses, so that the disk is the limit between two ticks
-			if fill(c, "t", 0, "a"); n.View().Node().Journal.Budget == writepath.LeastBudget {
+			fill(c, "t", 0, "a")
+			if n.View().Node().Journal.Budget == writepath.LeastBudget {
 				return true
 			}
 		}

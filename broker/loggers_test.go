@@ -24,7 +24,9 @@ func loggersOf(t *testing.T, n *Node) (all string) {
 
 func changeConfigs(c *rawClient, version int16, validateOnly bool, rs ...kmsg.IncrementalAlterConfigsRequestResource) (codes []wire.Code) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.Version, req.ValidateOnly, req.Resources = version, validateOnly, rs
+	req.Version = version
+	req.ValidateOnly = validateOnly
+	req.Resources = rs
 	for _, r := range ask[*kmsg.IncrementalAlterConfigsResponse](c, req).Resources {
 		codes = append(codes, wire.Code(r.ErrorCode))
 	}

@@ -46,7 +46,9 @@ func TestCopyOfALostReplicaEndsWithItsTopic(t *testing.T) {
 		t.Fatal("the copy is gone")
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.Version, req.TopicNames, req.TimeoutMillis = 5, []string{"t"}, 10_000
+	req.Version = 5
+	req.TopicNames = []string{"t"}
+	req.TimeoutMillis = 10_000
 	wantCode(t, ask[*kmsg.DeleteTopicsResponse](dial(t, n), req).Topics[0].ErrorCode, wire.None)
 	wait.For(t, "the copy is deleted", func() bool { return foldersLike(d.a, "*-future") == nil })
 }

@@ -128,7 +128,8 @@ func reportClients(ctx context.Context, server *netio.Server, node int32) []obse
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if u := cl.traced.use; len(clients) < mostClients {
+		u := cl.traced.use
+		if len(clients) < mostClients {
 			addresses = append(addresses, conn.RemoteAddr())
 			clients = append(clients, observe.Client{
 				Node: node, Connection: conn.ID(), ID: cl.traced.clientID, Principal: cl.principal(),

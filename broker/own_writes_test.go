@@ -141,7 +141,8 @@ func TestARequestSeesWhatWasAcknowledgedBeforeIt(t *testing.T) {
 	t.Run("the end for the lag of a group", func(t *testing.T) {
 		t.Parallel()
 		ends := map[logends.Partition]logends.End{{Topic: "held"}: {}}
-		if holdWrite(t, "a", nil).Node.broker.lags.ends.Find(ends); ends[logends.Partition{Topic: "held", Index: 0}].Offset != 2 {
+		holdWrite(t, "a", nil).Node.broker.lags.ends.Find(ends)
+		if ends[logends.Partition{Topic: "held", Index: 0}].Offset != 2 {
 			t.Errorf("%v, want the end 2", ends)
 		}
 	})

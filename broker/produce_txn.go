@@ -54,7 +54,9 @@ func (s *produce) deniedTxn() error {
 // addTransactional notes a batch of a transaction. All of them must have the same producer.
 func (s *produce) addTransactional(b record.Batch) {
 	if !s.txn.begun {
-		s.txn.begun, s.txn.producerID, s.txn.producerEpoch = true, b.ProducerID(), b.ProducerEpoch()
+		s.txn.begun = true
+		s.txn.producerID = b.ProducerID()
+		s.txn.producerEpoch = b.ProducerEpoch()
 		if !s.req.TransactionalID.Valid {
 			s.txn.refused = wire.TransactionalIDAuthorizationFailed
 		}

@@ -55,7 +55,10 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 
 // timed calls the handler and charges its time on the event loop to the client.
 func (n *Node) timed(c *call, a *api, b *quota.Bucket) {
-	conn, cl, reply := c.conn, c.client, c.reply // The call may be in use again when the handler returns.
+	// The call may be in use again when the handler returns.
+	conn := c.conn
+	cl := c.client
+	reply := c.reply
 	spent := quotas.HandlerTime{Bucket: b, Began: time.Now(), BeganAt: n.microsOn(conn)}
 	c.spent = spent
 	a.handle(n, c)
@@ -79,7 +82,9 @@ func (c *call) throttle(wait int64) {
 	c.throttled = max(c.throttled, quotas.Millis(wait))
 	c.reply.Trace.Throttles[recorder.ControllerMutationRate] = c.throttled
 	if !c.client.node {
-		n, conn, cl := c.node, c.conn, c.client
+		n := c.node
+		conn := c.conn
+		cl := c.client
 		conn.Post(func() { n.quotas.Mute(conn, &cl.budgets, wait) })
 	}
 }

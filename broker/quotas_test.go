@@ -35,7 +35,9 @@ func TestProducerOverItsQuotaIsNotReadForAWhile(t *testing.T) {
 	createTopic(t, n, "orders", 1)
 	setQuota(t, n, "client-id", "noisy", meta.ProducerByteRate, 1000)
 	setQuota(t, n, "client-id", "noisier", meta.ProducerByteRate, 1000)
-	noisy, noisier, quiet := dial(t, n), dial(t, n), dial(t, n)
+	noisy := dial(t, n)
+	noisier := dial(t, n)
+	quiet := dial(t, n)
 	noisy.id, noisier.id = "noisy", "noisier"
 	write := func(c *rawClient, size int) int32 {
 		r := ask[*kmsg.ProduceResponse](c, produceRequest(9, -1, "orders", wire.UUID{}, 0, batchOf(t, record.None, string(make([]byte, size)))))
@@ -79,7 +81,8 @@ func TestConsumerOverItsQuotaGetsEmptyResponses(t *testing.T) {
 	for offset < 2 {
 		r := ask[*kmsg.FetchResponse](c, fetchRequest(12, "orders", wire.UUID{}, 0, offset))
 		if len(r.Topics) == 0 {
-			if empty++; r.ThrottleMillis == 0 {
+			empty++
+			if r.ThrottleMillis == 0 {
 				t.Fatal("an empty response without a throttle time")
 			}
 			continue
@@ -166,7 +169,9 @@ func TestAddressWithManyConnectionsIsTurnedAway(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "quota.window.num=2")
 	setQuota(t, n, "ip", "127.0.0.1", meta.ConnectionCreationRate, 2)
-	began, served, last := time.Now(), 0, time.Duration(0)
+	began := time.Now()
+	served := 0
+	last := time.Duration(0)
 	var all []*rawClient
 	for range 4 {
 		c := dial(t, n)

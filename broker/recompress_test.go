@@ -42,7 +42,9 @@ func stored(c *rawClient, topic string, id wire.UUID, partition int32) (batches 
 			if err := b.CheckHeader(); err != nil {
 				c.t.Fatal(err)
 			}
-			batches, rest, offset = append(batches, b), more, b.NextOffset()
+			batches = append(batches, b)
+			rest = more
+			offset = b.NextOffset()
 		}
 	}
 }
@@ -215,7 +217,9 @@ func TestCompressionTypeManyPartitions(t *testing.T) {
 	big := strings.Repeat("x", 900<<10) // 40 of them are many times recompressAtOnce
 	for _, acks := range []int16{1, -1} {
 		req := kmsg.NewPtrProduceRequest()
-		req.Version, req.Acks, req.TimeoutMillis = 13, acks, 20000
+		req.Version = 13
+		req.Acks = acks
+		req.TimeoutMillis = 20000
 		for _, topic := range []wire.UUID{id, plain} {
 			rt := kmsg.NewProduceRequestTopic()
 			rt.TopicID = topic
@@ -245,7 +249,7 @@ func TestCompressionTypeManyPartitions(t *testing.T) {
 		if len(batches) != 2 || batches[0].Codec() != record.None {
 			t.Errorf("partition %d: %d batches", i, len(batches))
 		}
-		if values, _ := valuesOf(t, batches[0]); i%7 == 3 && values[0] != "small" || i%7 != 3 && (values[0] != big || values[1] != fmt.Sprint(i)) {
+		if values, _ := valuesOf(t, batches[0]); (i%7 == 3 && values[0] != "small") || (i%7 != 3 && (values[0] != big || values[1] != fmt.Sprint(i))) {
 			t.Errorf("partition %d: other records", i)
 		}
 	}

@@ -5,7 +5,12 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // joinRequest returns a request of a consumer of the topic orders, in version 5.
 func joinRequest(group, member string) *kmsg.JoinGroupRequest {
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Version, r.Group, r.MemberID, r.SessionTimeoutMillis, r.RebalanceTimeoutMillis, r.ProtocolType = 5, group, member, 30_000, 30_000, "consumer"
+	r.Version = 5
+	r.Group = group
+	r.MemberID = member
+	r.SessionTimeoutMillis = 30_000
+	r.RebalanceTimeoutMillis = 30_000
+	r.ProtocolType = "consumer"
 	p := kmsg.NewJoinGroupRequestProtocol()
 	subscription := kmsg.NewConsumerMemberMetadata()
 	subscription.Topics = []string{"orders"}
@@ -17,7 +22,10 @@ func joinRequest(group, member string) *kmsg.JoinGroupRequest {
 // syncRequest returns a request with an assignment for each member. The first member sends it.
 func syncRequest(group, member string, generation int32, assigned ...string) *kmsg.SyncGroupRequest {
 	r := kmsg.NewPtrSyncGroupRequest()
-	r.Version, r.Group, r.MemberID, r.Generation = 3, group, member, generation
+	r.Version = 3
+	r.Group = group
+	r.MemberID = member
+	r.Generation = generation
 	for _, id := range assigned {
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
 		a.MemberID, a.MemberAssignment = id, []byte("assignment of "+id)
@@ -29,12 +37,17 @@ func syncRequest(group, member string, generation int32, assigned ...string) *km
 // commitRequest commits offset 7 of epoch 3 for some partitions, without a generation.
 func commitRequest(version int16, group, topic string, partitions ...int32) *kmsg.OffsetCommitRequest {
 	r := kmsg.NewPtrOffsetCommitRequest()
-	r.Version, r.Group, r.Generation = version, group, -1
+	r.Version = version
+	r.Group = group
+	r.Generation = -1
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topic
 	for _, i := range partitions {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = i, 7, 3, kmsg.StringPtr("note")
+		p.Partition = i
+		p.Offset = 7
+		p.LeaderEpoch = 3
+		p.Metadata = kmsg.StringPtr("note")
 		t.Partitions = append(t.Partitions, p)
 	}
 	r.Topics = append(r.Topics, t)
@@ -43,13 +56,19 @@ func commitRequest(version int16, group, topic string, partitions ...int32) *kms
 
 func heartbeatRequest(group, member string, generation int32) *kmsg.HeartbeatRequest {
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.Generation = 4, group, member, generation
+	r.Version = 4
+	r.Group = group
+	r.MemberID = member
+	r.Generation = generation
 	return r
 }
 
 func findRequest(version int16, kind int8, keys ...string) *kmsg.FindCoordinatorRequest {
 	r := kmsg.NewPtrFindCoordinatorRequest()
-	r.Version, r.CoordinatorType, r.CoordinatorKey, r.CoordinatorKeys = version, kind, keys[0], keys
+	r.Version = version
+	r.CoordinatorType = kind
+	r.CoordinatorKey = keys[0]
+	r.CoordinatorKeys = keys
 	return r
 }
 
@@ -64,7 +83,9 @@ func fetchOffsets(version int16, group, topic string, id [16]byte, partitions ..
 		t.Topic, t.Partitions = topic, partitions
 		r.Topics = append(r.Topics, t)
 		gt := kmsg.NewOffsetFetchRequestGroupTopic()
-		gt.Topic, gt.TopicID, gt.Partitions = topic, id, partitions
+		gt.Topic = topic
+		gt.TopicID = id
+		gt.Partitions = partitions
 		g.Topics = append(g.Topics, gt)
 	}
 	r.Groups = append(r.Groups, g)
@@ -89,7 +110,9 @@ func groupRequest(key, version int16, id [16]byte) kmsg.Request {
 		return heartbeatRequest("g", "m", 1)
 	case 13:
 		r := kmsg.NewPtrLeaveGroupRequest()
-		r.Group, r.MemberID, r.Members = "g", "m", []kmsg.LeaveGroupRequestMember{{MemberID: "m", InstanceID: kmsg.StringPtr("i")}, {MemberID: "n"}}
+		r.Group = "g"
+		r.MemberID = "m"
+		r.Members = []kmsg.LeaveGroupRequestMember{{MemberID: "m", InstanceID: kmsg.StringPtr("i")}, {MemberID: "n"}}
 		return r
 	case 14:
 		return syncRequest("g", "m", 1, "m", "n")

@@ -74,7 +74,8 @@ func (f *fleet) startTogether(ids []int, roles string, settings ...string) {
 			}
 		})
 	}
-	if all.Wait(); f.t.Failed() {
+	all.Wait()
+	if f.t.Failed() {
 		f.t.FailNow()
 	}
 }
@@ -93,9 +94,12 @@ func (f *fleet) leaderAmong(ids ...int) (leader int) {
 // newBusyFleet starts three voters and three brokers, which are the same nodes unless separate is set.
 // The brokers have a topic "t" with a partition on each.
 func newBusyFleet(t *testing.T, separate bool) (f *fleet, brokers []int, disks map[int]*busyDisk) {
-	f, brokers, disks = newFleet(t, 6), []int{1, 2, 3}, map[int]*busyDisk{}
+	f = newFleet(t, 6)
+	brokers = []int{1, 2, 3}
+	disks = map[int]*busyDisk{}
 	roles := "broker,controller"
-	if f.disks = map[int]FS{}; separate {
+	f.disks = map[int]FS{}
+	if separate {
 		f.startTogether(brokers, "controller", f.threeVoters())
 		brokers, roles = []int{4, 5, 6}, "broker"
 	}

@@ -170,7 +170,7 @@ func (k *settingsChecker) checkEffects(change *meta.ResourceChange, was, set map
 	warnings := 0
 	for _, one := range change.Changes {
 		text, has := set[one.Name]
-		if old, had := was[one.Name]; !has || had && old == text && change.Replace {
+		if old, had := was[one.Name]; !has || (had && old == text && change.Replace) {
 			continue
 		}
 		warning, err := config.CheckEffect(after, one.Name, text)

@@ -109,7 +109,8 @@ func TestSettingsForTLSAreInForceWithTheResponse(t *testing.T) {
 	}
 	for _, what := range []string{"another file", "the same file with other content"} {
 		before := serial()
-		if alter("listener.name.ssl.ssl.keystore.location=" + a.Keystore("new.pem", "node")); serial() == before {
+		alter("listener.name.ssl.ssl.keystore.location=" + a.Keystore("new.pem", "node"))
+		if serial() == before {
 			t.Errorf("%s is not in use", what)
 		}
 	}
@@ -170,7 +171,9 @@ func TestBrokerChecksItsStoresBeforeTheControllerDecides(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	i := c.other(c.leader())
-	n, id, other := c.nodes[i], string(rune('1'+i)), string(rune('1'+c.other(i)))
+	n := c.nodes[i]
+	id := string(rune('1' + i))
+	other := string(rune('1' + c.other(i)))
 	untilImage(t, n, "the level of this release", func(im *meta.Image) bool { return im.Level() >= 2 })
 	const own = "listener.name.controller."
 	for _, test := range []struct{ broker, change, want string }{

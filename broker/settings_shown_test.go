@@ -227,7 +227,7 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 	check := func(name, want string, inForce func(n *Node) any) {
 		t.Helper()
 		shown, _, _ := strings.Cut(a.setting(ofBroker, fmt.Sprint(a.id), name), "@")
-		if got := fmt.Sprint(inForce(a.Node)); got != shown || want != "" && got != want {
+		if got := fmt.Sprint(inForce(a.Node)); got != shown || (want != "" && got != want) {
 			t.Errorf("%s=%s: shown as %s, in force is %s", name, want, shown, got)
 		}
 	}
@@ -251,7 +251,8 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 
 	tests := allTests(t)
 	for name, test := range observedElsewhere {
-		if listed[name] = true; !bytes.Contains(tests[filepath.Dir(test)], []byte("\nfunc "+filepath.Base(test)+"(")) {
+		listed[name] = true
+		if !bytes.Contains(tests[filepath.Dir(test)], []byte("\nfunc "+filepath.Base(test)+"(")) {
 			t.Errorf("%s: there is no test %s", name, test)
 		}
 	}
@@ -261,7 +262,9 @@ func TestSettingsThatAreShownAreInForce(t *testing.T) {
 	// Package config tests the defaults and the limits of the settings of groups.
 	for _, e := range config.GroupOf(a.config, nil).Describe() {
 		kind, rest, _ := strings.Cut(e.Name, ".")
-		listed["group."+e.Name], listed["group."+kind+".min."+rest], listed["group."+kind+".max."+strings.TrimPrefix(rest, "num.")] = true, true, true
+		listed["group."+e.Name] = true
+		listed["group."+kind+".min."+rest] = true
+		listed["group."+kind+".max."+strings.TrimPrefix(rest, "num.")] = true
 	}
 	for _, s := range config.Broker {
 		if needed := s.Support == config.Honoured && s.Topic == ""; needed != listed[s.Name] {

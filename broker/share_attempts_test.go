@@ -272,7 +272,9 @@ func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 	}
 	c.start(0, 1, 2)
 	n := c.nodes[c.leader()]
-	first, second, third := n.id%3+1, n.id, (n.id+1)%3+1
+	first := n.id%3 + 1
+	second := n.id
+	third := (n.id+1)%3 + 1
 	untilImage(t, n, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 && im.Level() >= meta.GroupLevel })
 	ask[kmsg.Response](dial(t, n), findRequest(4, 0, "g"))
 	create := newTopicRequest("jobs", -1, -1)

@@ -77,7 +77,8 @@ func (w *worker) delivery(r *kmsg.ShareFetchResponse) string {
 func (w *worker) expect(correlation int32, want string) {
 	w.t.Helper()
 	r := new(kmsg.ShareFetchResponse)
-	if w.receive(r, 2, correlation); w.delivery(r) != want {
+	w.receive(r, 2, correlation)
+	if w.delivery(r) != want {
 		w.t.Fatalf("%s gets %q, want %q", w.member, w.delivery(r), want)
 	}
 }
@@ -143,10 +144,14 @@ func TestWaitingMembersGetRecordsInTurn(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, fewShards...)
 	id := queueOn(t, n)
-	a, b, c := newWorker(t, n, "a", id), newWorker(t, n, "b", id), newWorker(t, n, "c", id)
+	a := newWorker(t, n, "a", id)
+	b := newWorker(t, n, "b", id)
+	c := newWorker(t, n, "c", id)
 	addBatch(t, n, "jobs", "loads")
 	a.gets("loads/1", 1)
-	first, second, third := a.waits(n, a.next(1)), b.waits(n, b.next(1)), c.waits(n, c.next(5))
+	first := a.waits(n, a.next(1))
+	second := b.waits(n, b.next(1))
+	third := c.waits(n, c.next(5))
 	addBatch(t, n, "jobs", "x", "y")
 	a.expect(first, "x/1")
 	b.expect(second, "y/1")
@@ -253,7 +258,8 @@ func TestNoRecordIsSentBeforeItsDeliveryIsDurable(t *testing.T) {
 	wait.For(t, "a flush", func() bool { return fs.heldSyncs.Load() > 0 })
 	_, early := w.readFrame(patience / 200)
 	fs.gate.Store(nil)
-	if close(gate); early == nil {
+	close(gate)
+	if early == nil {
 		t.Fatal("the response has come before the flush")
 	}
 	w.expect(correlation, "b/1")
@@ -499,7 +505,9 @@ func TestSharePartitionOutlivesItsCoordinatorAndItsLeader(t *testing.T) {
 // shareRights are the rows of guardedRequests for share groups. The differential tests compare the
 // rights on topics with those of Kafka.
 func shareRights() map[int16][]guarded {
-	group, member, topic := kmsg.StringPtr(testGroup), kmsg.StringPtr("m"), [16]byte{1}
+	group := kmsg.StringPtr(testGroup)
+	member := kmsg.StringPtr("m")
+	topic := [16]byte{1}
 	row := func(r kmsg.Request, version int16, needs ...right) []guarded {
 		r.SetVersion(version)
 		return []guarded{{"", r, needs}}

@@ -11,7 +11,9 @@ import (
 func TestAReplacedTruststoreDoesNotReturnAtAStart(t *testing.T) {
 	t.Parallel()
 	for _, missing := range []string{"keystore", "truststore"} {
-		old, fresh, dir := certtest.NewAuthority(t), certtest.NewAuthority(t), t.TempDir()
+		old := certtest.NewAuthority(t)
+		fresh := certtest.NewAuthority(t)
+		dir := t.TempDir()
 		oldClient, freshClient := old.Client(old.Keystore("client.pem", "app")), old.Client(fresh.Keystore("client.pem", "app"))
 		files := map[string]string{"keystore": old.Keystore("other.pem", "node"), "truststore": fresh.File}
 		n := startWithTLS(t, old, dir, "ssl.client.auth=required")

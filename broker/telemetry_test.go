@@ -80,7 +80,8 @@ func TestNullCountsAsNoMetrics(t *testing.T) {
 	frame[len(frame)-2] = 0 // the length of the metrics, before the tags
 	c.write(frame)
 	var resp kmsg.PushTelemetryResponse
-	if c.receive(&resp, 0, int32(binary.BigEndian.Uint32(frame[8:]))); resp.ErrorCode != 0 {
+	c.receive(&resp, 0, int32(binary.BigEndian.Uint32(frame[8:])))
+	if resp.ErrorCode != 0 {
 		t.Errorf("%+v", resp)
 	}
 }
@@ -103,7 +104,10 @@ func TestPushAboveTheLimitIsRefusedAndTheClientGoesOn(t *testing.T) {
 			if code := pushCode(c, req); code != want {
 				t.Errorf("%d bytes with the codec %d: %v, want %v", copies*len(one), req.CompressionType, code, want)
 			}
-			if req.Metrics, req.CompressionType, req.Terminating = one, 0, true; want != wire.None && pushCode(c, req) != wire.None {
+			req.Metrics = one
+			req.CompressionType = 0
+			req.Terminating = true
+			if want != wire.None && pushCode(c, req) != wire.None {
 				t.Error("the next push is refused, too")
 			}
 		}

@@ -93,7 +93,9 @@ func TestExpiredDelegationTokensAreRemoved(t *testing.T) {
 // Then one node gets another key.
 func TestDelegationTokensInACluster(t *testing.T) {
 	t.Parallel()
-	c, log, logins := newThree(t), new(lockedLog), addresses(t, 3)
+	c := newThree(t)
+	log := new(lockedLog)
+	logins := addresses(t, 3)
 	c.log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	for i, voter := range strings.Split(c.voters, ",") {
 		_, controller, _ := strings.Cut(voter, "@")

@@ -96,7 +96,9 @@ func (cl *client) principal() string {
 // trace makes the recorder count the request. It must be called before the handler.
 func (c *call) trace(a *api) {
 	t := &c.reply.Trace
-	t.On, t.API, t.Version = true, uint8(a.row), c.header.Version
+	t.On = true
+	t.API = uint8(a.row)
+	t.Version = c.header.Version
 	if id := observe.ShortClientID(c.header.ClientID); id != c.client.traced.clientID {
 		c.client.traced.clientID = strings.Clone(id)
 	}
@@ -127,12 +129,17 @@ func (m *metrics) record(conn *netio.Conn, t *recorder.Trace) {
 		return
 	}
 	m.recorder.Keep(t, conn.ID(), func(s *recorder.Slow) {
-		s.ClientID, s.Principal, s.Address, s.Listener = cl.traced.clientID, cl.principal(), conn.RemoteAddr(), conn.Listener()
+		s.ClientID = cl.traced.clientID
+		s.Principal = cl.principal()
+		s.Address = conn.RemoteAddr()
+		s.Listener = conn.Listener()
 		if t.Error != 0 {
 			s.Error = wire.Code(t.Error).String()
 		}
 		if p != nil {
-			s.Topic, s.Partition, s.Directory = p.Topic.Name, p.Index, p.Log().Dir().Path()
+			s.Topic = p.Topic.Name
+			s.Partition = p.Index
+			s.Directory = p.Log().Dir().Path()
 		}
 	})
 }
@@ -157,7 +164,9 @@ func (s *produce) trace(first wire.Code) {
 	}
 	t.Flushed, t.Finished = times.Ended, max(times.Ended, t.Appended)
 	if times.Follower != replica.NoFollower {
-		t.Flushed, t.Replicated, t.Follower = times.Flushed, times.Ended, times.Follower
+		t.Flushed = times.Flushed
+		t.Replicated = times.Ended
+		t.Follower = times.Follower
 	}
 }
 

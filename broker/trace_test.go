@@ -48,7 +48,8 @@ func awaitSlow(t *testing.T, n *Node, cause func(), words ...string) (found reco
 			if found.Phases.Sum() != found.Total {
 				t.Fatalf("the phases do not add up: %+v", found)
 			}
-			if all = append(all, found.Sentence()); !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(found.Sentence(), w) }) {
+			all = append(all, found.Sentence())
+			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(found.Sentence(), w) }) {
 				return nil
 			}
 		}
@@ -281,7 +282,9 @@ func TestTheRecorderCostsLittleCPU(t *testing.T) {
 			if i%2 == 1 {
 				first, second = second, first
 			}
-			with, without, ratios = append(with, first), append(without, second), append(ratios, first/(second-reading))
+			with = append(with, first)
+			without = append(without, second)
+			ratios = append(ratios, first/(second-reading))
 		}
 		median := func(list []float64) float64 { return slices.Sorted(slices.Values(list))[len(list)/2] }
 		cost := 100 * (median(ratios) - 1)

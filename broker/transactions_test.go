@@ -28,7 +28,9 @@ func newTransactor(t *testing.T, n *Node, id string) *transactor {
 	t.Helper()
 	x := &transactor{rawClient: dial(t, n), id: id, producer: -1, epoch: -1}
 	find := kmsg.NewPtrFindCoordinatorRequest()
-	find.Version, find.CoordinatorType, find.CoordinatorKeys = 6, 1, []string{id}
+	find.Version = 6
+	find.CoordinatorType = 1
+	find.CoordinatorKeys = []string{id}
 	if r := ask[*kmsg.FindCoordinatorResponse](x.rawClient, find); r.Coordinators[0].ErrorCode != 0 || r.Coordinators[0].NodeID != n.id {
 		t.Fatalf("%+v", r)
 	}
@@ -40,7 +42,9 @@ func newTransactor(t *testing.T, n *Node, id string) *transactor {
 func (x *transactor) init() {
 	x.t.Helper()
 	r := kmsg.NewPtrInitProducerIDRequest()
-	r.Version, r.TransactionalID, r.TransactionTimeoutMillis = 5, &x.id, 60_000
+	r.Version = 5
+	r.TransactionalID = &x.id
+	r.TransactionTimeoutMillis = 60_000
 	var got *kmsg.InitProducerIDResponse
 	wait.For(x.t, "a producer id", func() bool {
 		got = ask[*kmsg.InitProducerIDResponse](x.rawClient, r)
@@ -55,7 +59,10 @@ func (x *transactor) init() {
 func (x *transactor) add(topic string, partitions ...int32) []wire.Code {
 	x.t.Helper()
 	r := kmsg.NewPtrAddPartitionsToTxnRequest()
-	r.Version, r.TransactionalID, r.ProducerID, r.ProducerEpoch = 3, x.id, x.producer, x.epoch
+	r.Version = 3
+	r.TransactionalID = x.id
+	r.ProducerID = x.producer
+	r.ProducerEpoch = x.epoch
 	r.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: partitions}}
 	var codes []wire.Code
 	for _, p := range ask[*kmsg.AddPartitionsToTxnResponse](x.rawClient, r).Topics[0].Partitions {
@@ -67,7 +74,11 @@ func (x *transactor) add(topic string, partitions ...int32) []wire.Code {
 func (x *transactor) end(version int16, commit bool) wire.Code {
 	x.t.Helper()
 	r := kmsg.NewPtrEndTxnRequest()
-	r.Version, r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = version, x.id, x.producer, x.epoch, commit
+	r.Version = version
+	r.TransactionalID = x.id
+	r.ProducerID = x.producer
+	r.ProducerEpoch = x.epoch
+	r.Commit = commit
 	got := ask[*kmsg.EndTxnResponse](x.rawClient, r)
 	if got.ErrorCode == 0 && version >= 5 {
 		x.producer, x.epoch = got.ProducerID, got.ProducerEpoch
@@ -97,7 +108,11 @@ func TestTransactionsOverTheWire(t *testing.T) {
 		t.Fatal(codes)
 	}
 	offsets := kmsg.NewPtrAddOffsetsToTxnRequest()
-	offsets.Version, offsets.TransactionalID, offsets.ProducerID, offsets.ProducerEpoch, offsets.Group = 4, x.id, x.producer, x.epoch, "group"
+	offsets.Version = 4
+	offsets.TransactionalID = x.id
+	offsets.ProducerID = x.producer
+	offsets.ProducerEpoch = x.epoch
+	offsets.Group = "group"
 	if r := ask[*kmsg.AddOffsetsToTxnResponse](x.rawClient, offsets); r.ErrorCode != 0 {
 		t.Fatalf("%+v", r)
 	}
@@ -153,7 +168,9 @@ func TestTransactionsWaitForTheLevelOfTheCluster(t *testing.T) {
 		}
 	}
 	versions := kmsg.NewPtrApiVersionsRequest()
-	versions.Version, versions.ClientSoftwareName, versions.ClientSoftwareVersion = 4, "test", "1"
+	versions.Version = 4
+	versions.ClientSoftwareName = "test"
+	versions.ClientSoftwareVersion = "1"
 	keys := func() (keys []int16, features []string) {
 		r := ask[*kmsg.ApiVersionsResponse](dial(t, n), versions)
 		for _, k := range r.ApiKeys {
@@ -172,7 +189,9 @@ func TestTransactionsWaitForTheLevelOfTheCluster(t *testing.T) {
 		t.Errorf("an old node would get %v, %v", keys, features)
 	}
 	find := kmsg.NewPtrFindCoordinatorRequest()
-	find.Version, find.CoordinatorType, find.CoordinatorKeys = 6, 1, []string{"id"}
+	find.Version = 6
+	find.CoordinatorType = 1
+	find.CoordinatorKeys = []string{"id"}
 	if r := ask[*kmsg.FindCoordinatorResponse](dial(t, n), find); wire.Code(r.Coordinators[0].ErrorCode) != wire.InvalidRequest {
 		t.Errorf("%+v", r)
 	}

@@ -56,12 +56,22 @@ func (v View) bucketState() *observe.Bucket {
 	s := n.tier.Status()
 	b.URL, b.DeleteDelay = n.config.String(config.Bucket), n.config.Duration("millrace.bucket.delete.delay.ms")
 	b.Endpoint = s.Endpoint
-	b.UploadedBytes, b.UploadedSegments, b.DownloadedBytes, b.DeletedObjects = s.UploadedBytes, s.UploadedSegments, s.DownloadedBytes, s.DeletedObjects
-	b.Requests, b.FailedRequests, b.CacheBytes, b.CacheLimit = s.Requests, s.FailedRequests, s.CacheBytes, s.CacheLimit
-	b.Failure, b.Failing, b.LostObjects = s.Failure, deadline.Milliseconds(s.FailingMs), len(s.Losses)
+	b.UploadedBytes = s.UploadedBytes
+	b.UploadedSegments = s.UploadedSegments
+	b.DownloadedBytes = s.DownloadedBytes
+	b.DeletedObjects = s.DeletedObjects
+	b.Requests = s.Requests
+	b.FailedRequests = s.FailedRequests
+	b.CacheBytes = s.CacheBytes
+	b.CacheLimit = s.CacheLimit
+	b.Failure = s.Failure
+	b.Failing = deadline.Milliseconds(s.FailingMs)
+	b.LostObjects = len(s.Losses)
 	for _, l := range s.Backlogs {
 		one := observe.Backlog{Topic: l.Topic, Partition: l.Partition, Bytes: l.Bytes, Stalled: deadline.Milliseconds(l.StalledMs), Problem: l.Problem}
-		b.Backlogs, b.BacklogBytes, b.Stalled = append(b.Backlogs, one), b.BacklogBytes+l.Bytes, b.Stalled+oneIf(one.Stalled >= observe.StalledFrom)
+		b.Backlogs = append(b.Backlogs, one)
+		b.BacklogBytes = b.BacklogBytes + l.Bytes
+		b.Stalled = b.Stalled + oneIf(one.Stalled >= observe.StalledFrom)
 	}
 	for _, l := range s.Losses {
 		b.Losses = append(b.Losses, observe.Loss(l))

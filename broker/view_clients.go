@@ -27,9 +27,9 @@ func (v View) Dial(ctx context.Context, listener, address string) (net.Conn, err
 	}
 	self := address == "" || address == local.String()
 	n.image().EachBroker(func(b *meta.Broker) bool {
-		self = self || b.ID == n.id && slices.ContainsFunc(b.Endpoints, func(e meta.Endpoint) bool {
+		self = self || (b.ID == n.id && slices.ContainsFunc(b.Endpoints, func(e meta.Endpoint) bool {
 			return e.Name == listener && net.JoinHostPort(e.Host, strconv.Itoa(e.Port)) == address
-		})
+		}))
 		return true
 	})
 	if self {

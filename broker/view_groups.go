@@ -135,7 +135,9 @@ func (gl *groupLags) list(ctx context.Context, partitions bool, most int) (l Gro
 	slices.Sort(running)
 	for _, shard := range running {
 		got, code := gl.groupsOf(ctx, shard, partitions, most)
-		l.Groups, l.LeftOut, most = append(l.Groups, got.groups...), l.LeftOut+got.leftOut, got.most
+		l.Groups = append(l.Groups, got.groups...)
+		l.LeftOut = l.LeftOut + got.leftOut
+		most = got.most
 		switch {
 		case most < 0:
 			l.Exceeded = true

@@ -36,7 +36,9 @@ func (v View) TLS() *tls.Config {
 	c := v.n.listeners.TLS(v.firstListener())
 	if c != nil && config.ControllerOnly(v.n.config) {
 		c = c.Clone()
-		c.ClientAuth, c.VerifyConnection, c.GetConfigForClient = tls.NoClientCert, nil, nil
+		c.ClientAuth = tls.NoClientCert
+		c.VerifyConnection = nil
+		c.GetConfigForClient = nil
 	}
 	return c
 }

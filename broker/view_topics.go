@@ -66,7 +66,9 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 			p, _ := topic.Partition(int32(i))
 			usable := p != nil && !p.Log().Failed()
 			if p != nil {
-				one.Here, one.Unusable, one.Counts = 1, oneIf(!usable), p.Counts()
+				one.Here = 1
+				one.Unusable = oneIf(!usable)
+				one.Counts = p.Counts()
 			}
 			if usable {
 				one.Size = p.Log().Size()
@@ -83,7 +85,9 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 				one.place(m)
 				one.lead(p, m, int(c.MinInsyncReplicas))
 				one.LateTransaction = oneIf(p.Log().HasLateTransaction(now, late))
-				one.Tiered, one.RemoteSegments, one.RemoteSize = oneIf(c.Tiered), p.RemoteList().Len(), p.RemoteList().Bytes()
+				one.Tiered = oneIf(c.Tiered)
+				one.RemoteSegments = p.RemoteList().Len()
+				one.RemoteSize = p.RemoteList().Bytes()
 			case p == nil:
 				continue
 			}
@@ -92,7 +96,8 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 				t.Partitions = append(t.Partitions, one)
 			}
 		}
-		if t.Led = t.Sum.Led; t.Sum.Here+t.Sum.Leaderless > 0 {
+		t.Led = t.Sum.Led
+		if t.Sum.Here+t.Sum.Leaderless > 0 {
 			f(&t)
 		}
 		return true
@@ -110,7 +115,9 @@ func leads(p *replica.Partition) bool {
 
 // place sets the fields that come from the cluster image.
 func (s *PartitionStats) place(m *meta.Partition) {
-	s.Replicas, s.InISR, s.Lasting = len(m.Replicas), len(m.ISR), len(m.Replicas)
+	s.Replicas = len(m.Replicas)
+	s.InISR = len(m.ISR)
+	s.Lasting = len(m.Replicas)
 	if m.Reassignment != nil {
 		s.Lasting -= len(m.Reassignment.Adding)
 	}

@@ -34,7 +34,8 @@ func (l *Log) AppendChecked(b record.Batch, leaderEpoch int32, now int64, c Chec
 // The caller does not hold mu.
 func (l *Log) requested(want job, err error) error {
 	if want != 0 {
-		if w := l.request(want); err == nil && want&awaitedJobs != 0 {
+		w := l.request(want)
+		if err == nil && want&awaitedJobs != 0 {
 			err = w
 		}
 	}

@@ -31,7 +31,10 @@ func BenchmarkAppend(b *testing.B) {
 			sequence := int32(0)
 			for b.Loop() {
 				if pid >= 0 {
-					batch[56], batch[55], batch[54], batch[53] = byte(sequence), byte(sequence>>8), byte(sequence>>16), byte(sequence>>24)
+					batch[56] = byte(sequence)
+					batch[55] = byte(sequence >> 8)
+					batch[54] = byte(sequence >> 16)
+					batch[53] = byte(sequence >> 24)
 					sequence++
 				}
 				if err := waitFor(l, func() error { _, err := l.Append(batch, 0, 1000); return err }); err != nil {

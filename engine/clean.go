@@ -408,11 +408,15 @@ func (p *pass) group() error {
 		if last >= 0 && bytes+s.Size() <= int64(c.SegmentBytes) && offsets+x <= int64(c.SegmentIndexBytes) && times+t <= int64(c.SegmentIndexBytes) &&
 			p.next(i)-1-p.groups[last][0].Base() <= maxRelative {
 			p.groups[last] = append(p.groups[last], s)
-			bytes, offsets, times = bytes+s.Size(), offsets+x, times+t
+			bytes = bytes + s.Size()
+			offsets = offsets + x
+			times = times + t
 			continue
 		}
 		p.groups = append(p.groups, []*segment.Segment{s})
-		bytes, offsets, times = s.Size(), x, t
+		bytes = s.Size()
+		offsets = x
+		times = t
 	}
 	p.txns = newCleanedTxns(func(a index.Aborted) { p.entries = append(p.entries, a) })
 	return nil

@@ -35,7 +35,9 @@ func (h *compacting) someBatch(r *rand.Rand, now int64) record.Batch {
 	o := record.BuildOptions{Codec: record.Codec(r.IntN(2) * 3)}
 	if r.IntN(2) == 0 {
 		pid := r.Int64N(3)
-		o.Idempotent, o.ProducerID, o.BaseSequence = true, pid, h.next[pid]
+		o.Idempotent = true
+		o.ProducerID = pid
+		o.BaseSequence = h.next[pid]
 	}
 	w := builders.Get().(*record.Builder)
 	defer builders.Put(w)
@@ -106,7 +108,8 @@ func readAsTable(list []record.Batch) map[string]string {
 	m := map[string]string{}
 	for _, b := range list {
 		for _, r := range readKept(b) {
-			if m[r.key] = r.value; r.value == "-" {
+			m[r.key] = r.value
+			if r.value == "-" {
 				delete(m, r.key)
 			}
 		}

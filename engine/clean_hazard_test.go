@@ -112,7 +112,7 @@ func TestCleaningMeetsEverything(t *testing.T) {
 			switch {
 			case err == nil:
 				whole++
-			case errors.Is(err, errPause) && name == "pause" || IsCleanerPaused(err):
+			case (errors.Is(err, errPause) && name == "pause") || IsCleanerPaused(err):
 				aborted++
 			default:
 				t.Fatalf("%s at call %d: %v", name, at, err)
@@ -127,12 +127,12 @@ func TestCleaningMeetsEverything(t *testing.T) {
 						t.Fatalf("append to a removed log: %v", err)
 					}
 				}
-			} else if name != "truncate" && name != "delete from the front" || ended {
+			} else if (name != "truncate" && name != "delete from the front") || ended {
 				checkTable(t, w, l, m, fmt.Sprint(name, " at call ", at))
 				if len(m.batches) < before {
 					t.Fatal("batches are gone from the model")
 				}
-			} else if got, err := w.read(l, l.LogStart(), l.LogEnd()); err != nil || name == "truncate" && l.LogEnd() != m.end {
+			} else if got, err := w.read(l, l.LogStart(), l.LogEnd()); err != nil || (name == "truncate" && l.LogEnd() != m.end) {
 				t.Fatalf("%s at call %d: %d batches, log end %d of %d, %v", name, at, len(got), l.LogEnd(), m.end, err)
 			}
 			w.pump()
@@ -166,7 +166,8 @@ func checkTable(t *testing.T, w *world, l *Log, m *keyed, when string) {
 	}
 	have, want := map[string]string{}, map[string]string{}
 	put := func(m map[string]string, r kept) {
-		if m[r.key] = r.value; r.value == "-" {
+		m[r.key] = r.value
+		if r.value == "-" {
 			delete(m, r.key)
 		}
 	}
@@ -239,7 +240,7 @@ func TestReadersDuringCleaning(t *testing.T) {
 		}
 		want := map[string]string{}
 		r := rand.New(rand.NewPCG(5, 5))
-		for i := 0; i < effort.Pick(600, 3000) || cleanings.Load() < least && i < 300_000 && !t.Failed(); i++ {
+		for i := 0; i < effort.Pick(600, 3000) || (cleanings.Load() < least && i < 300_000 && !t.Failed()); i++ {
 			key, value := fmt.Sprint("key-", r.IntN(50)), fmt.Sprint("value-", i, strings.Repeat("x", r.IntN(200)))
 			b := batchOf(key, value, int64(i))
 			if err := waitFor(l, func() error { _, err := l.Append(b, 1, int64(i)); return err }); err != nil {

@@ -90,7 +90,8 @@ func (c *cleanOffsets) set(d *Dir, dirName string, offset int64) error {
 	c.offsets[dirName] = offset
 	err := c.write(d)
 	if isFull(err) {
-		if c.offsets[dirName] = was; !known {
+		c.offsets[dirName] = was
+		if !known {
 			delete(c.offsets, dirName)
 		}
 	}

@@ -67,7 +67,9 @@ func (m *keyed) someKeyed(r *rand.Rand, now int64, keys int) record.Batch {
 		o.Transactional = true
 	}
 	if pid >= 0 {
-		o.Idempotent, o.ProducerID, o.BaseSequence = true, pid, m.next[pid]
+		o.Idempotent = true
+		o.ProducerID = pid
+		o.BaseSequence = m.next[pid]
 	}
 	if r.IntN(6) == 0 {
 		o.LogAppendTime = now
@@ -151,8 +153,8 @@ func (m *keyed) cleaned(now, retention, from, to, through int64) {
 		tombstone := false
 		b.records = slices.DeleteFunc(b.records, func(r kept) bool {
 			at, known := last[r.key]
-			stays := r.offset >= to || r.key != "-" && (r.value != "-" || !due) && (!known || r.offset >= at)
-			tombstone = tombstone || stays && r.value == "-"
+			stays := r.offset >= to || (r.key != "-" && (r.value != "-" || !due) && (!known || r.offset >= at))
+			tombstone = tombstone || (stays && r.value == "-")
 			return !stays
 		})
 		if tombstone && b.horizon < 0 {
@@ -208,7 +210,7 @@ func (m *keyed) check(w *world, l *Log) error {
 		}
 		i, ok := slices.BinarySearchFunc(m.batches, b.BaseOffset(), func(k *keyedBatch, base int64) int { return int(k.base - base) })
 		if !ok || m.batches[i].last != b.LastOffset() || m.batches[i].pid != b.ProducerID() || m.batches[i].control != b.Control() ||
-			!b.Control() && b.LastSequence() != m.batches[i].sequence {
+			(!b.Control() && b.LastSequence() != m.batches[i].sequence) {
 			return fmt.Errorf("no batch %d-%d of producer %d was appended", b.BaseOffset(), b.LastOffset(), b.ProducerID())
 		}
 		if b.Count() > 0 && !b.Control() && b.DeleteHorizonMs() != m.batches[i].horizon {

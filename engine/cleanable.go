@@ -72,7 +72,7 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}
-	if active == 0 || cleaned && active <= cleanedTo || active <= l.offsets.logStart.Load() {
+	if active == 0 || (cleaned && active <= cleanedTo) || active <= l.offsets.logStart.Load() {
 		return Dirt{}, nil // only the active segment is dirty
 	}
 	d, err := l.openAndMeasure(now, highWatermark)

@@ -263,7 +263,7 @@ func (o *opened) writeDown(offsets *logOffsets, sync bool) error {
 	end := offsets.logEnd.Load()
 	// The file that note has written is not durable yet. With closeLater a sync of the file system
 	// follows.
-	if o.epochs.dirty || o.changed && sync {
+	if o.epochs.dirty || (o.changed && sync) {
 		if err := o.epochs.save(o.files, sync); err != nil {
 			return err
 		}

@@ -59,7 +59,7 @@ func TestRemovedTombstoneIsMarkedAfterAPowerCut(t *testing.T) {
 			t.Fatal(err)
 		}
 		gone := batches[0].BaseOffset() > tombstone || batches[0].Count() == 0
-		if gone && marks.RemovedTo != tombstone+1 || complete && !gone {
+		if (gone && marks.RemovedTo != tombstone+1) || (complete && !gone) {
 			t.Fatalf("after %d operations the tombstone is gone: %v; the marks are %+v", allowed, gone, marks)
 		}
 	}
@@ -74,7 +74,7 @@ func TestParseCompactionMarks(t *testing.T) {
 		"version: 0\nremoved_to: 4\n":                        false,
 		"":                                                   false,
 	} {
-		if m, ok := parseCompactionMarks([]byte(text)); ok != valid || ok && m != (CompactionMarks{4, 9}) {
+		if m, ok := parseCompactionMarks([]byte(text)); ok != valid || (ok && m != (CompactionMarks{4, 9})) {
 			t.Errorf("%q: %+v, %v", text, m, ok)
 		}
 	}

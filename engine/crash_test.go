@@ -71,7 +71,8 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				h.next[pid] = record.AddSequence(b.LastSequence(), 1)
 			}
 			h.batches = append(h.batches, b)
-			if h.inFile = max(h.inFile, l.WrittenTo()); !checks.AwaitsFlush {
+			h.inFile = max(h.inFile, l.WrittenTo())
+			if !checks.AwaitsFlush {
 				h.inFile = h.end()
 			}
 			if h.direct && r.IntN(2) == 0 {
@@ -155,7 +156,9 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				} else {
 					h.cutTo = min(h.cutTo, h.batches[0].BaseOffset())
 				}
-				h.promised, h.start, h.inFile = min(h.promised, h.cutTo), min(h.start, h.cutTo), min(h.inFile, h.cutTo)
+				h.promised = min(h.promised, h.cutTo)
+				h.start = min(h.start, h.cutTo)
+				h.inFile = min(h.inFile, h.cutTo)
 				if l.TruncateTo(h.cutTo) != nil {
 					return
 				}
@@ -208,11 +211,12 @@ func (h *history) check(w *world, l *Log, kept bool) error {
 	}
 	least := h.promised
 	if kept && !h.cut {
-		if least = h.end(); h.direct {
+		least = h.end()
+		if h.direct {
 			least = max(h.promised, h.inFile)
 		}
 	}
-	if end < least || end > h.end() && len(h.batches) > 0 {
+	if end < least || (end > h.end() && len(h.batches) > 0) {
 		// An append whose result was lost may be there.
 		if end < least || end > h.end()+3 {
 			return fmt.Errorf("log end %d, want %d to %d", end, least, h.end())
@@ -412,7 +416,9 @@ func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
 	config := Config{SegmentBytes: 700, IndexInterval: 100, RetentionBytes: 1500, Durable: seed%2 == 0, Alone: true}
 	h, options := &history{next: map[int64]int32{}, direct: direct}, w.options()
 	if direct {
-		config.SegmentBytes, config.RetentionBytes, config.Durable = 10_000, 20_000, true
+		config.SegmentBytes = 10_000
+		config.RetentionBytes = 20_000
+		config.Durable = true
 		options.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BufferBytes: 64 << 10, BatchBytes: 1, StreamBytes: 1})
 		defer options.Cache.Close()
 	}

@@ -41,7 +41,8 @@ func logWithAGap(w *world) *Log {
 		marker(7, 0, false, w.now),
 		oneKeyedRecord("b", record.BuildOptions{}, w.now),
 	} {
-		if w.mustAppend(l, b, 1); i == 1 || i == 4 {
+		w.mustAppend(l, b, 1)
+		if i == 1 || i == 4 {
 			must(w.t, l.Roll())
 		}
 	}
@@ -79,7 +80,9 @@ func TestACutInAGapRemovesAbortedTransactions(t *testing.T) {
 		"stop": (*world).close,
 		"kill": (*world).kill,
 		"power cut": func(w *world) {
-			w.fs, w.boot, w.jobs = w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0), "boot-2", nil
+			w.fs = w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0)
+			w.boot = "boot-2"
+			w.jobs = nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -172,7 +175,7 @@ func TestAnInterruptedCutLeavesNoState(t *testing.T) {
 				w := memWorld(t)
 				l, ops := logWithState(w), 0
 				w.mem().SetHook(func(op, _ string) error {
-					if op == "read" || op == "stat" || failure == vfs.ErrNoSpace && op != "allocate" {
+					if op == "read" || op == "stat" || (failure == vfs.ErrNoSpace && op != "allocate") {
 						return nil
 					}
 					if ops++; ops > allowed {
@@ -286,7 +289,9 @@ func TestStateFollowsTheBatchesOfACompactedFollower(t *testing.T) {
 				if n == 37 {
 					w.close()
 				} else {
-					w.fs, w.boot, w.jobs = w.mem().CrashClone(r, r.IntN(100)), fmt.Sprint("boot ", step), nil
+					w.fs = w.mem().CrashClone(r, r.IntN(100))
+					w.boot = fmt.Sprint("boot ", step)
+					w.jobs = nil
 				}
 				l = w.open().d.Log("t", testID, 0, gapConfig)
 				must(t, w.ready(l))
@@ -310,7 +315,9 @@ func compareStateWithBatches(w *world, l *Log) error {
 	}
 	// A consumer drops the batches of a producer from the first offset of an entry up to its next
 	// marker.
-	listed, dropping, dropped := allAborted(w, l), map[int64]bool{}, map[int64][]bool{}
+	listed := allAborted(w, l)
+	dropping := map[int64]bool{}
+	dropped := map[int64][]bool{}
 	for _, b := range batches {
 		if epoch, err := l.EpochAt(b.BaseOffset()); err != nil || epoch != b.LeaderEpoch() {
 			return fmt.Errorf("offset %d has epoch %d, not %d: %v", b.BaseOffset(), b.LeaderEpoch(), epoch, err)
@@ -333,7 +340,7 @@ func compareStateWithBatches(w *world, l *Log) error {
 		dropping[pid], dropped[pid] = false, nil
 	}
 	for _, p := range producers {
-		if p.TxnFirst >= l.LogEnd() || p.Last && p.LastOffset >= l.LogEnd() || dropping[p.ID] || len(dropped[p.ID]) > 0 && p.TxnFirst < 0 {
+		if p.TxnFirst >= l.LogEnd() || (p.Last && p.LastOffset >= l.LogEnd()) || dropping[p.ID] || (len(dropped[p.ID]) > 0 && p.TxnFirst < 0) {
 			return fmt.Errorf("the log ends at %d with the producer %+v", l.LogEnd(), p)
 		}
 	}

@@ -188,9 +188,11 @@ func (d *Dir) Tick(now int64) error {
 	d.o.Cache.Tick(now)
 	d.mu.Lock()
 	writes := d.table.writes.Load()
-	due := d.mu.kafkaChanged || now-d.mu.kafkaAt >= checkpointInterval && writes != d.mu.kafkaWrites
+	due := d.mu.kafkaChanged || (now-d.mu.kafkaAt >= checkpointInterval && writes != d.mu.kafkaWrites)
 	if due {
-		d.mu.kafkaAt, d.mu.kafkaChanged, d.mu.kafkaWrites = now, false, writes
+		d.mu.kafkaAt = now
+		d.mu.kafkaChanged = false
+		d.mu.kafkaWrites = writes
 	}
 	d.mu.Unlock()
 	if due {

@@ -85,7 +85,8 @@ func (d *Dir) start() error {
 	mount := mountOf(d.fs, d.o.Path, entries)
 	d.sameMount = mount != 0 && mount == h.mount
 	remounted := mount != 0 && h.mount != 0 && !d.sameMount
-	d.tailLost = h.lost && d.how != stopFresh || d.how == stopUnknown || d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot || remounted)
+	d.tailLost = (h.lost && d.how != stopFresh) || d.how == stopUnknown ||
+		(d.how == stopCrash && (d.o.BootID == "" || bootTag(h.bootID) != d.boot || remounted))
 	d.mu.logs = map[string]*Log{}
 	d.mu.configs = map[Config]*Config{}
 	d.mu.partitionDirs = map[string]bool{}

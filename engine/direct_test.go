@@ -86,7 +86,9 @@ func TestBatchesInBuffersAreNotMarkedAsWritten(t *testing.T) {
 func TestAMoveCopiesBatchesInBuffers(t *testing.T) {
 	x := newBuffered(t)
 	o := x.options()
-	o.Path, o.ClusterID, o.Rand = "/other", x.d.ClusterID(), rand.New(rand.NewPCG(3, 4)).Uint64
+	o.Path = "/other"
+	o.ClusterID = x.d.ClusterID()
+	o.Rand = rand.New(rand.NewPCG(3, 4)).Uint64
 	to, err := OpenDir(o)
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +101,8 @@ func TestAMoveCopiesBatchesInBuffers(t *testing.T) {
 	if err = dirs.copyAll(m); err == nil {
 		_, err = dirs.switchTo(m)
 	}
-	if x.promised = x.end(); err == nil {
+	x.promised = x.end()
+	if err == nil {
 		err = x.check(x.world, dirs.l, false)
 	}
 	if err != nil {
@@ -128,7 +131,8 @@ func TestAQuietLogEndsItsDirectWrites(t *testing.T) {
 		}
 		x.pump()
 	}
-	if x.add(batch(1, 10, x.now)); x.l.WrittenTo() != x.l.LogEnd() {
+	x.add(batch(1, 10, x.now))
+	if x.l.WrittenTo() != x.l.LogEnd() {
 		t.Error("the first batch after the pause waits in a buffer")
 	}
 }

@@ -34,7 +34,8 @@ func TestEveryOperationFails(t *testing.T) {
 							return fmt.Errorf("seed %d, operation %d fails with %#v, all after it too: %v: %w", seed, op, failure, all, err)
 						}
 						runs.Add(1)
-						if ended = run.ended; !run.failedWrite {
+						ended = run.ended
+						if !run.failedWrite {
 							break // the variant for writes would repeat this run exactly
 						}
 					}

@@ -15,7 +15,9 @@ import (
 // Kafka's files.
 func TestGoldenFiles(t *testing.T) {
 	p := logstate.NewProducer(7, 2)
-	p.LastTimestamp, p.CoordinatorEpoch, p.TxnFirst = 1000, 3, 40
+	p.LastTimestamp = 1000
+	p.CoordinatorEpoch = 3
+	p.TxnFirst = 40
 	p.Push(logstate.PastBatch{LastSequence: 1, OffsetDelta: 1, LastOffset: 31, Timestamp: 900})
 	p.Push(logstate.PastBatch{LastSequence: 4, OffsetDelta: 2, LastOffset: 42, Timestamp: 1000})
 	q := logstate.NewProducer(9, 0)
@@ -145,7 +147,7 @@ func TestFolderNames(t *testing.T) {
 		"orders-0.0123456789abcdef0123456789abcdef-delete": "", "orders-0.0123-stray": "", "orders-0.0123-future": "",
 	} {
 		topic, partition, ok := logstate.ParseDirName(name)
-		if got := strings.TrimSpace(topic + " " + strings.TrimPrefix(logstate.DirName("", partition), "-")); ok != (want != "") || ok && got != want {
+		if got := strings.TrimSpace(topic + " " + strings.TrimPrefix(logstate.DirName("", partition), "-")); ok != (want != "") || (ok && got != want) {
 			t.Errorf("%q is %q, %v; want %q", name, got, ok, want)
 		}
 	}

@@ -57,7 +57,7 @@ func (l *Log) flush() error {
 	}
 	l.mu.Lock()
 	o := l.mu.o
-	if o == nil || l.offsets.syncedTo.Load() == l.offsets.logEnd.Load() && o.names == o.namesSynced && len(o.list.unflushed) == 0 {
+	if o == nil || (l.offsets.syncedTo.Load() == l.offsets.logEnd.Load() && o.names == o.namesSynced && len(o.list.unflushed) == 0) {
 		l.mu.Unlock()
 		return nil
 	}
@@ -72,7 +72,9 @@ func (l *Log) flush() error {
 	if aborts != o.abortsSynced {
 		txns = txnsOf(o.list.txns)
 	}
-	active, names, rootDirty := o.list.active(), o.names, o.rootDirty
+	active := o.list.active()
+	names := o.names
+	rootDirty := o.rootDirty
 	end := position{target, active, active.Size()}
 	dirDirty := names != o.namesSynced
 	l.mu.Unlock()
@@ -162,9 +164,11 @@ func (l *Log) note(why noteReason) error {
 		l.mu.Unlock()
 		return nil
 	}
-	written, syncedTo, hw := l.offsets.logEnd.Load(), l.offsets.syncedTo.Load(), l.HighWatermark()
+	written := l.offsets.logEnd.Load()
+	syncedTo := l.offsets.syncedTo.Load()
+	hw := l.HighWatermark()
 	moved := written != l.slot.notedEnd || syncedTo != l.slot.record.durable || hw != l.slot.record.highWatermark
-	if why == noteFlush && syncedTo == l.slot.record.durable || why == noteTick && !moved || o.isCut && why != noteForce {
+	if (why == noteFlush && syncedTo == l.slot.record.durable) || (why == noteTick && !moved) || (o.isCut && why != noteForce) {
 		l.mu.Unlock()
 		return nil
 	}

@@ -26,7 +26,7 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 		if op == "remove" && strings.Contains(name, logSuffix) {
 			full = false
 		}
-		if full && (op == "allocate" || op == "write" && !strings.HasSuffix(name, tableName)) {
+		if full && (op == "allocate" || (op == "write" && !strings.HasSuffix(name, tableName))) {
 			return fmt.Errorf("%s %s: %w", op, name, syscall.ENOSPC)
 		}
 		return nil
@@ -57,7 +57,7 @@ var fillings = map[string]func(m *vfs.Mem){
 	"quota": func(m *vfs.Mem) {
 		m.SetHook(func(op, name string) error {
 			inPlace := strings.HasSuffix(name, logSuffix) || strings.HasSuffix(name, tableName) || strings.Contains(name, journalPrefix)
-			if op == "allocate" || op == "mkdir" || op == "rename" || op == "write" && !inPlace {
+			if op == "allocate" || op == "mkdir" || op == "rename" || (op == "write" && !inPlace) {
 				return syscall.EDQUOT
 			}
 			return nil

@@ -233,7 +233,8 @@ func TestSegmentsAfterATornOneAreKept(t *testing.T) {
 	kept := map[string]int64{}
 	var total int64
 	for _, e := range entries {
-		if i, _ := e.Info(); strings.HasSuffix(e.Name(), ".log.torn") {
+		i, _ := e.Info()
+		if strings.HasSuffix(e.Name(), ".log.torn") {
 			kept[e.Name()] = i.Size()
 			total += i.Size()
 		}

@@ -63,7 +63,7 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f := listPartitionDir(path, entries); len(f.Bases) > 0 && !hasPartitions(entries) || isPartitionOfLogDir(fsys, path) {
+	if f := listPartitionDir(path, entries); (len(f.Bases) > 0 && !hasPartitions(entries)) || isPartitionOfLogDir(fsys, path) {
 		f.Topic, f.Partition, _ = logstate.ParseDirName(f.Name)
 		readMarks(fsys, filepath.Dir(path), bootID).tell(&f)
 		return []Folder{f}, nil
@@ -72,7 +72,7 @@ func Look(fsys vfs.FS, path, bootID string) ([]Folder, error) {
 	m := readMarks(fsys, path, bootID)
 	for _, e := range entries {
 		topic, partition, ok := logstate.ParseDirName(e.Name())
-		if _, known := m.records[keyOf(e.Name())]; !ok || !e.IsDir() && !vfs.IsLink(e) && !known {
+		if _, known := m.records[keyOf(e.Name())]; !ok || (!e.IsDir() && !vfs.IsLink(e) && !known) {
 			continue // only the name of this file looks like a partition
 		}
 		inside, err := fsys.ReadDir(filepath.Join(path, e.Name()))
@@ -125,7 +125,8 @@ func RemovedFolders(fsys vfs.FS, path, bootID string) (list []Folder, err error)
 		}
 		f := Folder{Path: filepath.Join(path, name), Name: name}
 		f.Topic, f.Partition, _ = logstate.ParseDirName(name)
-		if after.tell(&f); f.Durable > f.LogStart {
+		after.tell(&f)
+		if f.Durable > f.LogStart {
 			list = append(list, f)
 		}
 	}
@@ -211,7 +212,8 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 		return m
 	}
 	marker, err := readFile(fsys, filepath.Join(path, cleanName))
-	if m.unclean = err != nil; errors.Is(err, fs.ErrPermission) {
+	m.unclean = err != nil
+	if errors.Is(err, fs.ErrPermission) {
 		m.err = err
 	}
 	h, records, _, known := parseTable(read(tableName))
@@ -232,12 +234,15 @@ func (m marks) tell(f *Folder) {
 	f.Unclean, f.MarksErr = m.unclean, m.err
 	if r, ok := m.records[keyOf(f.Name)]; ok && m.ours {
 		f.Unclean = !r.clean
-		f.ID, f.LogStart, f.Durable, f.Holes = r.id, r.logStart, r.durable, f.Holes || r.hasOffsetGaps
+		f.ID = r.id
+		f.LogStart = r.logStart
+		f.Durable = r.durable
+		f.Holes = f.Holes || r.hasOffsetGaps
 		if r.boot != 0 && r.boot == m.boot { // the page cache still has the written records
 			f.Durable = r.written
 		}
 		// Retention writes the slot before it renames files, but a power cut may lose that write.
-		f.StartIsExact = m.stopped && r.clean || r.boot != 0 && r.boot == m.boot
+		f.StartIsExact = (m.stopped && r.clean) || (r.boot != 0 && r.boot == m.boot)
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]

@@ -179,5 +179,7 @@ func (j *journal) close() {
 			j.d.budget.Release(f.size)
 		}
 	}
-	j.full, j.free, j.current = nil, nil, nil
+	j.full = nil
+	j.free = nil
+	j.current = nil
 }

@@ -126,7 +126,8 @@ func TestTheWrittenMarkFollowsTheFile(t *testing.T) {
 	if got := mark(); got != inFile || x.onlyInJournal(x.l) {
 		t.Fatalf("after the ticks have written the buffers, the mark is %d, want %d", got, inFile)
 	}
-	if x.addCommitted(); mark() != inFile {
+	x.addCommitted()
+	if mark() != inFile {
 		t.Errorf("with new batches in the buffers the mark is %d, want %d", mark(), inFile)
 	}
 }
@@ -136,7 +137,8 @@ func TestBuffersNeedTicks(t *testing.T) {
 	if !x.l.needsTicks() {
 		t.Error("batches wait in the buffers without ticks")
 	}
-	if x.flush(x.l); x.l.needsTicks() {
+	x.flush(x.l)
+	if x.l.needsTicks() {
 		t.Error("a synced log needs ticks")
 	}
 }
@@ -241,7 +243,7 @@ func TestALogThatDoesNotFitTheRestOfAJournalFile(t *testing.T) {
 			after := w.cut()
 			for i, l := range logs {
 				again := after.d.Log(l.Topic(), testID, 0, Config{Durable: true})
-				if err := after.ready(again); err != nil || done[i] && again.LogEnd() != l.LogEnd() {
+				if err := after.ready(again); err != nil || (done[i] && again.LogEnd() != l.LogEnd()) {
 					t.Errorf("%s ends at %d of %d: %v", l.Topic(), again.LogEnd(), l.LogEnd(), err)
 				}
 			}

@@ -419,7 +419,7 @@ func TestRemovedJournalDoesNotReturn(t *testing.T) {
 		w = w.cut()
 		removed := false
 		w.mem().SetHook(func(op, name string) error {
-			removed = removed || op == "remove" && strings.Contains(name, journalPrefix)
+			removed = removed || (op == "remove" && strings.Contains(name, journalPrefix))
 			if killed && removed && op != "remove" {
 				return errCrashed
 			}

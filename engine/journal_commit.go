@@ -139,11 +139,14 @@ func (j *journal) take(l *Log, at, most int, alone bool) (need int, done bool) {
 		l.mu.Unlock()
 		return 0, false
 	}
-	from, synced, segments := o.journal.durable, l.offsets.syncedTo.Load(), o.list.segments
+	from := o.journal.durable
+	synced := l.offsets.syncedTo.Load()
+	segments := o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
 	first, bytes := len(segments)-1, -from.at
 	for ; first >= 0; first-- {
-		if bytes += segments[first].Size(); segments[first] == from.segment {
+		bytes += segments[first].Size()
+		if segments[first] == from.segment {
 			break
 		}
 	}

@@ -227,14 +227,17 @@ func (ts *topics) liveOn(t *testing.T, left *vfs.Mem, r *rand.Rand, boot string,
 			h.batches = append(h.batches, bytes.Clone(b))
 		}
 		h.recount()
-		ts.past[i], some.logs[i], some.past[i] = h, l, h
+		ts.past[i] = h
+		some.logs[i] = l
+		some.past[i] = h
 	}
 	ops, n := r.IntN(300), 0
 	w.mem().SetHook(func(kind, name string) error {
 		if kind == "read" || kind == "stat" || kind == "readdir" {
 			return nil
 		}
-		if n++; *crashOne != "" && strings.Contains(name, "t1-0") {
+		n++
+		if *crashOne != "" && strings.Contains(name, "t1-0") {
 			t.Log(n, kind, name)
 		}
 		if n > ops {

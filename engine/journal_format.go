@@ -62,7 +62,10 @@ func (e *entry) append(dst []byte, size int) []byte {
 	dst = extend(dst, length)
 	b := dst[at:]
 	binary.BigEndian.PutUint32(b, uint32(length))
-	b[4], b[5], b[6], b[7] = byte(e.kind), byte(len(e.topic)), 0, 0
+	b[4] = byte(e.kind)
+	b[5] = byte(len(e.topic))
+	b[6] = 0
+	b[7] = 0
 	copy(b[8:], e.id[:])
 	binary.BigEndian.PutUint32(b[24:], uint32(e.partition))
 	for i, v := range [...]int64{e.base, e.synced, e.from, e.to} {
@@ -99,8 +102,8 @@ func (e *entry) next(b []byte) (rest []byte, err error) {
 		*v = int64(binary.BigEndian.Uint64(b[28+8*i:]))
 	}
 	e.batches = b[entryHeader+name : length : length]
-	if e.topic == "" || e.partition < 0 || strings.ContainsAny(e.topic, "/\x00") || e.kind != entryRecords && e.kind != entryVoid ||
-		e.kind == entryRecords && (e.base < 0 || e.from < e.base || e.to <= e.from || e.synced < 0 || len(e.batches) == 0) {
+	if e.topic == "" || e.partition < 0 || strings.ContainsAny(e.topic, "/\x00") || (e.kind != entryRecords && e.kind != entryVoid) ||
+		(e.kind == entryRecords && (e.base < 0 || e.from < e.base || e.to <= e.from || e.synced < 0 || len(e.batches) == 0)) {
 		return nil, errEntry
 	}
 	return b[length:], nil
@@ -191,7 +194,7 @@ func (s *writeScanner) each(fn func(w journalWrite) error) (last, behind uint64,
 			return last, 0, err
 		}
 		w, ok := parseWrite(b, s.directory)
-		if !ok || last != 0 && w.sequence != last+1 {
+		if !ok || (last != 0 && w.sequence != last+1) {
 			break
 		}
 		w.at = at

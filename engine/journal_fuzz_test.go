@@ -50,7 +50,7 @@ func FuzzJournalGroups(f *testing.F) {
 			t.Fatal(err)
 		}
 		for _, e := range x.entries {
-			if e.at < writeHeaderSize || e.at+int64(e.size) > int64(len(b)) || e.sequence < x.first || e.sequence > x.last && x.last != 0 {
+			if e.at < writeHeaderSize || e.at+int64(e.size) > int64(len(b)) || e.sequence < x.first || (e.sequence > x.last && x.last != 0) {
 				t.Fatalf("entry %+v in %d bytes with the writes %d to %d", e, len(b), x.first, x.last)
 			}
 			if e.kind == entryRecords && (e.to <= e.from || e.from < e.base || e.size == 0) {

@@ -208,7 +208,9 @@ func (j *journaled) OpenFile(name string, flag int, perm os.FileMode) (vfs.File,
 	}
 	fsys := j.FS
 	if x.missing {
-		fsys, name, flag = vfs.NewMem(), filepath.Base(name), os.O_RDWR|os.O_CREATE
+		fsys = vfs.NewMem()
+		name = filepath.Base(name)
+		flag = os.O_RDWR | os.O_CREATE
 	}
 	f, err := fsys.OpenFile(name, flag, perm)
 	if err != nil {

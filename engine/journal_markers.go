@@ -47,7 +47,7 @@ func (d *Dir) listJournal(entries []fs.DirEntry) (ls journalListing, err error) 
 		if d.meta.version != versionJournal {
 			continue
 		}
-		if info, err := d.fs.Stat(d.path(name)); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+		if info, err := d.fs.Stat(d.path(name)); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
 			ls.missing = append(ls.missing, name)
 		} else if err != nil {
 			return ls, err

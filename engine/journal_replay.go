@@ -165,7 +165,7 @@ func (d *Dir) readJournal(names []string) (r replay, last, settled uint64, damag
 			continue
 		}
 		missing := before != 0 && x.first != before+1 && x.first/runStep == before/runStep
-		damaged = damaged || missing && x.first > settled
+		damaged = damaged || (missing && x.first > settled)
 		before = x.last
 		for j := range x.entries {
 			if e := &x.entries[j]; e.sequence >= settled {
@@ -366,7 +366,7 @@ func (x *redo) addSegments(pf *partitionFiles, ls *listing) error {
 	}
 	for _, s := range x.spans {
 		n := len(ls.bases)
-		if n > 0 && s.base <= ls.bases[n-1] || n == 0 && s.synced > s.base {
+		if (n > 0 && s.base <= ls.bases[n-1]) || (n == 0 && s.synced > s.base) {
 			continue
 		}
 		f, err := pf.dir.fs.OpenFile(pf.path(offsetName(s.base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)

@@ -79,7 +79,9 @@ func (j *journal) reuse(full []*journalFile, err error) {
 	}
 	for _, f := range full {
 		clear(f.logs)
-		f.logs, f.end, f.first = f.logs[:0], 0, 0
+		f.logs = f.logs[:0]
+		f.end = 0
+		f.first = 0
 	}
 	j.full = slices.Delete(j.full, 0, len(full))
 	j.free = append(j.free, full...)
@@ -129,7 +131,7 @@ func (l *Log) startWriteback() {
 
 // settle syncs the files of a log, so that nothing of it is only in the journal.
 func (l *Log) settle() error {
-	if l.mu.isGone() || l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() && l.mu.hasDurableNames() {
+	if l.mu.isGone() || (l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() && l.mu.hasDurableNames()) {
 		return nil
 	}
 	if _, err := l.Sync(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
@@ -145,7 +147,7 @@ func (l *Log) settle() error {
 		if err == nil {
 			_, err = l.Sync()
 		}
-		if err != nil && l.files.dir.Err() == nil && l.files.offline() != nil || errors.Is(err, ErrClosed) {
+		if (err != nil && l.files.dir.Err() == nil && l.files.offline() != nil) || errors.Is(err, ErrClosed) {
 			return nil
 		}
 		if err != nil {

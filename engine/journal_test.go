@@ -92,7 +92,8 @@ func TestLostDirectoriesReturnInAFixedOrder(t *testing.T) {
 		}
 		return nil
 	})
-	if w.open(); !slices.Equal(got, want) {
+	w.open()
+	if !slices.Equal(got, want) {
 		t.Errorf("created %v, want %v", got, want)
 	}
 }

@@ -42,7 +42,7 @@ func (j *journal) forget(l *Log) error {
 	j.writing.Lock()
 	defer j.writing.Unlock()
 	err := ErrDiskFull // after one failure, the next logs do not try to make a file
-	if len(j.owed) == 0 || !j.d.space.refused.Load() && !j.d.space.low.Load() {
+	if len(j.owed) == 0 || (!j.d.space.refused.Load() && !j.d.space.low.Load()) {
 		err = j.voidLocked(l)
 	}
 	if !isFull(err) {

@@ -69,7 +69,7 @@ func (t *keyTable) find(high, low uint64) (at int, found bool) {
 	for at = int(home); at < len(t.slots); at++ {
 		s := &t.slots[at]
 		switch {
-		case s.next == 0 || s.high > high || s.high == high && s.low > low:
+		case s.next == 0 || s.high > high || (s.high == high && s.low > low):
 			return at, false
 		case s.high == high && s.low == low:
 			return at, true

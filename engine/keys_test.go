@@ -34,7 +34,7 @@ func TestKeyTable(t *testing.T) {
 			if int64(len(table.slots))*keySlotSize > max(memory, 3*keySlotSize) {
 				t.Errorf("%d bytes: %d slots", memory, len(table.slots))
 			}
-			if len(want) < 1 || full && float64(len(want)) < float64(memory/keySlotSize)*load*0.4-2 {
+			if len(want) < 1 || (full && float64(len(want)) < float64(memory/keySlotSize)*load*0.4-2) {
 				t.Errorf("%d bytes, load %v: full with %d keys", memory, load, len(want))
 			}
 			for key, offset := range want {
@@ -49,7 +49,7 @@ func TestKeyTable(t *testing.T) {
 			}
 			for i := 1; i < len(table.slots); i++ {
 				a, b := table.slots[i-1], table.slots[i]
-				if a.next != 0 && b.next != 0 && (a.high > b.high || a.high == b.high && a.low >= b.low) {
+				if a.next != 0 && b.next != 0 && (a.high > b.high || (a.high == b.high && a.low >= b.low)) {
 					t.Fatalf("slots %d and %d are not in order", i-1, i)
 				}
 			}
@@ -77,7 +77,9 @@ func BenchmarkKeyTable(b *testing.B) {
 	b.Run("miss", func(b *testing.B) {
 		miss := []byte("other-000000000000")
 		for i := 0; b.Loop(); i++ {
-			miss[6], miss[7], miss[8] = byte(i), byte(i>>8), byte(i>>16)
+			miss[6] = byte(i)
+			miss[7] = byte(i >> 8)
+			miss[8] = byte(i >> 16)
 			if table.get(miss) >= 0 {
 				b.Fatal(i)
 			}

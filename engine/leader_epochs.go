@@ -73,10 +73,10 @@ func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, 
 		if errors.Is(err, errNoBatch) && i == 1 {
 			return e.rebuild(v) // the log ends with a gap, so no batch confirms the checkpoint
 		}
-		if isGap := errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset; isGap && !e.fitsBeforeGap(v, first, offset-1) {
+		if isGap := errors.Is(err, errNoBatch) || (err == nil && h.BaseOffset() >= offset); isGap && !e.fitsBeforeGap(v, first, offset-1) {
 			return e.rebuild(v)
 		}
-		if errors.Is(err, errNoBatch) || i >= 2 && isCorrupt(err) {
+		if errors.Is(err, errNoBatch) || (i >= 2 && isCorrupt(err)) {
 			continue // only reads of the damaged part fail
 		}
 		if err != nil {
@@ -84,7 +84,7 @@ func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, 
 		}
 		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
 		// start, if LogStart has moved back.
-		if h.LeaderEpoch() >= 0 && (e.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || e.At(first) < 0 && v.hasEpoch(first)) {
+		if h.LeaderEpoch() >= 0 && (e.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || (e.At(first) < 0 && v.hasEpoch(first))) {
 			pf.logWarn("leader epochs rebuilt", "offset", offset-1, "leaderEpoch", h.LeaderEpoch(), "checkpoint", e.String())
 			return e.rebuild(v)
 		}
@@ -147,7 +147,7 @@ func (e *leaderEpochs) rebuild(v *view) error {
 			middle := low + (high-low)/2
 			h, err := v.headerAt(middle)
 			switch {
-			case errors.Is(err, errNoBatch) || err == nil && h.LeaderEpoch() > epoch:
+			case errors.Is(err, errNoBatch) || (err == nil && h.LeaderEpoch() > epoch):
 				high = middle
 			case err != nil:
 				return err

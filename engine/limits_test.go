@@ -128,7 +128,8 @@ func TestStartWithTenThousandUsedPartitions(t *testing.T) {
 	w.pump()
 	total := 0
 	for name, count := range reads {
-		if total += count; strings.Contains(name, logSuffix) {
+		total += count
+		if strings.Contains(name, logSuffix) {
 			t.Errorf("%s: %d", name, count)
 		}
 	}
@@ -173,7 +174,7 @@ func TestDiskFull(t *testing.T) {
 	l := w.d.Log("t", testID, 0, Config{SegmentBytes: 200_000, Durable: true})
 	full := true
 	w.mem().SetHook(func(op, name string) error {
-		if full && (op == "allocate" || op == "write" && !strings.HasSuffix(name, logSuffix) && !strings.HasSuffix(name, tableName)) {
+		if full && (op == "allocate" || (op == "write" && !strings.HasSuffix(name, logSuffix) && !strings.HasSuffix(name, tableName))) {
 			return fmt.Errorf("%s %s: %w", op, name, syscall.ENOSPC)
 		}
 		return nil

@@ -93,7 +93,9 @@ func (l *Log) initialize(d *Dir) {
 	f, ok := d.mu.records[l.slot.record.key]
 	delete(d.mu.records, l.slot.record.key)
 	if ok && (f.id == l.files.id || l.files.id.IsZero() || f.id.IsZero()) {
-		l.slot.index, l.slot.record, l.ours = f.slot, f.logRecord, f.id == l.files.id
+		l.slot.index = f.slot
+		l.slot.record = f.logRecord
+		l.ours = f.id == l.files.id
 		l.slot.record.id = l.files.id
 		l.offsets.logStart.Store(f.logStart)
 		l.offsets.setDurable(f.durable)
@@ -103,7 +105,7 @@ func (l *Log) initialize(d *Dir) {
 		l.takeRedoLocked()
 		// After a power failure, a clean slot may be older than the last flush. The log must then
 		// be opened to check it.
-		if readable && f.clean && l.redo == nil && (d.how == stopClean || f.boot != 0 && f.boot == d.boot) {
+		if readable && f.clean && l.redo == nil && (d.how == stopClean || (f.boot != 0 && f.boot == d.boot)) {
 			l.mu.phase, l.mu.trusted = phaseClosed, true
 			l.offsets.logEnd.Store(f.written)
 			l.offsets.unstable.Store(f.unstable)

@@ -161,7 +161,7 @@ func (st *logState) hasDurableNames() bool {
 	st.Lock()
 	defer st.Unlock()
 	o := st.o
-	return o == nil || o.names == o.namesSynced && !o.rootDirty && len(o.list.unflushed) == 0
+	return o == nil || (o.names == o.namesSynced && !o.rootDirty && len(o.list.unflushed) == 0)
 }
 
 // logOffsets are the ends of a log and its marks. They are written under Log.mu and read without a

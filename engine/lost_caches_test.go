@@ -41,7 +41,8 @@ func loseCaches(t *testing.T, fs vfs.FS, r *rand.Rand) (done []string) {
 			if how == 3 {
 				// Most cuts leave whole entries, so that the file looks valid.
 				entry := map[string]int{indexSuffix: 8, timeIndexSuffix: 12, txnIndexSuffix: 34}[kind]
-				if size = r.IntN(len(strings.TrimRight(string(b), "\x00")) + 1); entry > 0 && r.IntN(4) > 0 {
+				size = r.IntN(len(strings.TrimRight(string(b), "\x00")) + 1)
+				if entry > 0 && r.IntN(4) > 0 {
 					size -= size % entry
 				}
 			}
@@ -68,7 +69,9 @@ func runWithLostCaches(t *testing.T, seed uint64) {
 	w := memWorld(t).open()
 	config := Config{SegmentBytes: 800 + r.Int32N(3000), IndexInterval: 100, Compacted: seed%3 > 0, KeepAll: true, DeleteRetentionMs: 500,
 		MinCleanableRatio: -1, Durable: seed%2 == 0}
-	l, m, c := w.d.Log("t", testID, 0, config), newKeyed(), NewCleaner(CleanerOptions{})
+	l := w.d.Log("t", testID, 0, config)
+	m := newKeyed()
+	c := NewCleaner(CleanerOptions{})
 	var history []string
 	check := func(what string, err error) {
 		t.Helper()

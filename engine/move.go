@@ -278,10 +278,14 @@ func (m *Move) register(next *Log) error {
 	}
 	r := l.slot.recordCopy()
 	// A full source may have had no room for a clean record. The target then recovers the log.
-	r.boot, r.logStart, r.highWatermark = to.boot, l.LogStart(), l.HighWatermark()
+	r.boot = to.boot
+	r.logStart = l.LogStart()
+	r.highWatermark = l.HighWatermark()
 	next.slot.mu.Lock()
 	defer next.slot.mu.Unlock()
-	next.slot.record, next.slot.index, next.slot.notedEnd = r, to.table.allocate(), -1
+	next.slot.record = r
+	next.slot.index = to.table.allocate()
+	next.slot.notedEnd = -1
 	if err := next.slot.write(to.table); err != nil {
 		return err
 	}
@@ -294,7 +298,9 @@ func (m *Move) register(next *Log) error {
 // commit renames the old directory, and then the future one. If the target fails in between, the
 // move is committed and the new log is offline until the next start.
 func (m *Move) commit() (*Departure, error) {
-	l, from, to := m.from, m.from.files.dir, m.future.dir
+	l := m.from
+	from := m.from.files.dir
+	to := m.future.dir
 	gone := &Departure{PartitionDir: m.future.PartitionDir, To: to.ID(), dir: from, delay: l.files.config.Load().FileDeleteDelayMs}
 	gone.name = moveDirName(l.files.dirName, gone.To, movedDirSuffix)
 	if err := from.withReserve(func() error { return from.fs.Rename(l.files.path(""), from.path(gone.name)) }); err != nil {
@@ -335,7 +341,8 @@ func (m *Move) openTarget(next *Log, unsettled []logstate.CompletedTxn) {
 	next.begun = l.begun
 	next.slot.startMoved.Store(l.slot.startMoved.Load())
 	next.mu.Lock()
-	if next.mu.phase = phaseClosed; !r.clean {
+	next.mu.phase = phaseClosed
+	if !r.clean {
 		next.mu.phase = phaseUnknown
 	}
 	next.offsets.logStart.Store(r.logStart)
@@ -385,7 +392,9 @@ func (m *Move) handOver(next *Log) *Log {
 
 // retireSource ends the old log and removes it from the small files of its directory.
 func (m *Move) retireSource() {
-	l, from, to := m.from, m.from.files.dir, m.future.dir
+	l := m.from
+	from := m.from.files.dir
+	to := m.future.dir
 	l.slot.mu.Lock()
 	err := from.table.release(l.slot.index)
 	l.slot.clear(&l.files)

@@ -126,7 +126,9 @@ func (m *Move) follow() error {
 			}
 		}
 	}
-	m.view, m.copies, m.first = v, copies, 0
+	m.view = v
+	m.copies = copies
+	m.first = 0
 	return nil
 }
 
@@ -174,7 +176,9 @@ func (m *Move) openCurrent(c *segmentCopy) error {
 	if err != nil {
 		return closeAfter(src, err)
 	}
-	m.current, m.src, m.dst = c, src, dst
+	m.current = c
+	m.src = src
+	m.dst = dst
 	m.passage = m.from.files.share.Load().NewPassage(dst, c.size, true)
 	return nil
 }

@@ -35,7 +35,9 @@ func openTwoDirs(t *testing.T, mem *vfs.Mem, boot string, paths ...string) *twoD
 	x.boot = boot
 	for _, path := range paths {
 		o := x.options()
-		o.Path, o.ClusterID, o.Rand = path, "c", rand.New(rand.NewPCG(keyOf(path), keyOf(boot))).Uint64
+		o.Path = path
+		o.ClusterID = "c"
+		o.Rand = rand.New(rand.NewPCG(keyOf(path), keyOf(boot))).Uint64
 		d, err := OpenDir(o)
 		if err != nil {
 			t.Fatal(err)
@@ -204,7 +206,7 @@ func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
 					if !fault.forever && !strings.Contains(name, futureDirSuffix) && strings.Count(name, "/") > 2 {
 						return nil
 					}
-					if n := count.Add(1); n == at || n > at && fault.forever {
+					if n := count.Add(1); n == at || (n > at && fault.forever) {
 						return fault.err
 					}
 					return nil
@@ -214,7 +216,7 @@ func TestMoveSurvivesAFaultAtEachStep(t *testing.T) {
 					err = x.moveBusyLog(x.dirs[0])
 				}
 				if count.Load() < at {
-					if err != nil || x.dirs[0].JournalStats().Voids == 0 || fault.forever && finished == 0 {
+					if err != nil || x.dirs[0].JournalStats().Voids == 0 || (fault.forever && finished == 0) {
 						t.Fatalf("without a fault: %v, %+v, %d moves finished by a start", err, x.dirs[0].JournalStats(), finished)
 					}
 					x.mem().SetHook(nil)
@@ -364,7 +366,7 @@ func TestMoveFromAFullDisk(t *testing.T) {
 	x.l.NoteHighWatermark(x.l.LogEnd())
 	end := x.l.LogEnd()
 	x.mem().SetHook(func(op, name string) error {
-		if grows := op == "allocate" || op == "write" && strings.HasPrefix(name, "/a/t-0/"); grows && strings.HasPrefix(name, "/a/") {
+		if grows := op == "allocate" || (op == "write" && strings.HasPrefix(name, "/a/t-0/")); grows && strings.HasPrefix(name, "/a/") {
 			return vfs.ErrNoSpace
 		}
 		return nil

@@ -24,7 +24,7 @@ const warnOpenEvery = 60_000 // ms
 // mayOpen refuses to open another log for a request. Internal topics and recoveries are exempt,
 // because the broker cannot work without them.
 func (limit *OpenLimit) mayOpen(pf *partitionFiles, p phase) error {
-	if limit.open.Load() < limit.Most || p != phaseNone && p != phaseClosed || strings.HasPrefix(pf.topic, "__") {
+	if limit.open.Load() < limit.Most || (p != phaseNone && p != phaseClosed) || strings.HasPrefix(pf.topic, "__") {
 		return nil
 	}
 	if at, now := limit.warnAt.Load(), pf.dir.now.Load(); now >= at && limit.warnAt.CompareAndSwap(at, now+warnOpenEvery) {

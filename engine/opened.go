@@ -73,7 +73,9 @@ func (o *opened) noteStateLocked() {
 	if o.producerFiles.snapshotAt == noSnapshot {
 		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	}
-	r.activeBase, r.boot, r.clean = o.list.active().Base(), o.files.dir.boot, false
+	r.activeBase = o.list.active().Base()
+	r.boot = o.files.dir.boot
+	r.clean = false
 	r.unstable = o.producers.Unstable(0)
 	r.startMoved = o.slot.startMoved.Load()
 }

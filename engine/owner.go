@@ -77,14 +77,15 @@ func checkOwners(fsys vfs.FS, path string, entries []fs.DirEntry) (unclaimed []s
 		if err == nil && os.SameFile(info, self) {
 			return ""
 		}
-		if unclaimed = append(unclaimed, partitionDir); err != nil {
+		unclaimed = append(unclaimed, partitionDir)
+		if err != nil {
 			return ""
 		}
 		return owner
 	}
 	original := otherOwner(path)
 	for _, e := range entries {
-		if _, _, ok := logstate.ParseDirName(e.Name()); !e.IsDir() || !ok && !strings.HasSuffix(e.Name(), deleteDirSuffix) {
+		if _, _, ok := logstate.ParseDirName(e.Name()); !e.IsDir() || (!ok && !strings.HasSuffix(e.Name(), deleteDirSuffix)) {
 			continue
 		}
 		owners := []string{original, ""}

@@ -21,7 +21,9 @@ func TestACopyWithLinksIsRefused(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			root := t.TempDir()
-			data, copied, other := filepath.Join(root, "data"), filepath.Join(root, "copy"), filepath.Join(root, "other")
+			data := filepath.Join(root, "data")
+			copied := filepath.Join(root, "copy")
+			other := filepath.Join(root, "other")
 			w := newWorld(t, vfs.OS, data).open()
 			w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(2, 100, w.now), 0)
 			w.close()

@@ -49,7 +49,9 @@ func newBudgeted(t *testing.T) *budgeted {
 
 func (x *budgeted) openDir(path string) *Dir {
 	o := x.options()
-	o.Path, o.Cache, o.Rand = path, x.cache, rand.New(rand.NewPCG(keyOf(path), 1)).Uint64
+	o.Path = path
+	o.Cache = x.cache
+	o.Rand = rand.New(rand.NewPCG(keyOf(path), 1)).Uint64
 	o.Rest = func(job func()) { job() }
 	d, err := OpenDir(o)
 	must(x.t, err)

@@ -103,7 +103,7 @@ func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (
 		list, _, err := f.readSidecar(offset)
 		// Kafka's file has only the last batch of each producer. After an error of the disk, an
 		// earlier file and a replay are better.
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || err != nil && offset == first {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || (err != nil && offset == first) {
 			var b []byte
 			if b, err = readFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = logstate.ParseSnapshot(b)
@@ -130,12 +130,14 @@ func (f *producerFiles) noteProducer(offset int64) {
 // are newer than the file. So it is due when there are many of them, or when retention has deleted
 // the segment in which they begin. first is the base offset of the first segment.
 func (f *producerFiles) isDueLocked(first int64) bool {
-	return f.producersNew < first || f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(noteBytes, 8*f.snapshotSize))
+	return f.producersNew < first || (f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(noteBytes, 8*f.snapshotSize)))
 }
 
 // captureLocked copies the producers at the end of the log, to write them to a file.
 func (f *producerFiles) captureLocked(ps *logstate.Producers, end int64) []logstate.Producer {
-	f.capturedAt, f.sinceCapture, f.unsaved = end, math.MaxInt64, 0
+	f.capturedAt = end
+	f.sinceCapture = math.MaxInt64
+	f.unsaved = 0
 	return ps.Sorted()
 }
 
@@ -172,7 +174,8 @@ func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int
 		// The producers were copied again meanwhile, and sinceCapture begins at that later copy.
 		f.producersNew = offset
 	}
-	if f.snapshotAt = offset; size == 0 {
+	f.snapshotAt = offset
+	if size == 0 {
 		f.snapshotAt = -1
 	}
 	return nil
@@ -201,7 +204,7 @@ func (f *producerFiles) dropOutside(from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {
 			// Our file stays as long as Kafka's, which would otherwise be loaded in its place.
-			if at >= from && at <= to || suffix == producersSuffix && slices.Contains(f.snapshots, at) {
+			if (at >= from && at <= to) || (suffix == producersSuffix && slices.Contains(f.snapshots, at)) {
 				return false
 			}
 			failure := f.files.unlink(offsetName(at, suffix))

@@ -49,7 +49,9 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 		return nil, err
 	}
 	r := rc.slot.recordCopy()
-	mark, through, durable := rc.offsets.syncedTo.Load(), int64(-1), rc.files.config.Load().Durable
+	mark := rc.offsets.syncedTo.Load()
+	through := int64(-1)
+	durable := rc.files.config.Load().Durable
 	// The page cache still has everything below the written mark, and the kernel will write it to
 	// the disk.
 	cached, written := false, int64(0)
@@ -127,12 +129,14 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	if err != nil {
 		return nil, err
 	}
-	o.changed, o.names, o.rootDirty = true, 1, true
+	o.changed = true
+	o.names = 1
+	o.rootDirty = true
 	// Without a state of the producers in the table, a truncation may have ended early. The removal of
 	// the old files may not be durable then, and they could return beside new records.
 	cutShort := r.through < 0
 	// The new slot takes the place of the old recovery point, so its mark must not be lower.
-	if durable || rc.redo != nil || !rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.dirName] > 0 {
+	if durable || rc.redo != nil || (!rc.slot.isTrusted(rc.files.dir.how) && rc.files.dir.oldRecoveryPoints[rc.files.dirName] > 0) {
 		if err := rc.syncRecovered(o, dropped || cutShort || ls.bases[len(ls.bases)-1] >= rc.offsets.syncedTo.Load()); err != nil {
 			return nil, err
 		}
@@ -180,7 +184,9 @@ func (rc *recovery) syncRecovered(o *opened, names bool) error {
 			return rc.files.dir.fail(err)
 		}
 	}
-	o.list.unflushed, o.namesSynced, o.rootDirty = nil, o.names, false
+	o.list.unflushed = nil
+	o.namesSynced = o.names
+	o.rootDirty = false
 	rc.mu.Lock()
 	rc.offsets.setDurable(o.list.active().NextOffset())
 	rc.mu.Unlock()
@@ -223,7 +229,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			MinEpoch: max(o.lowestEpoch(mark <= base), verifiedEpoch),
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
-			Holes:          gaps || unmarked && i+1 < len(ls.bases),
+			Holes:          gaps || (unmarked && i+1 < len(ls.bases)),
 			Replay:         min(max(from, base), verified),
 			DistrustIndex:  !cached,
 			CutWithoutCopy: true,
@@ -263,7 +269,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			return total, &segment.CorruptError{Path: rc.files.path(offsetName(base, logSuffix)), Position: rec.Position,
 				Err: fmt.Errorf("the segment ends at offset %d, but the next one begins at %d", s.NextOffset(), next)}
 		}
-		if rec.Cut > 0 || s.NextOffset() < next && (!gaps || next > whole) {
+		if rec.Cut > 0 || (s.NextOffset() < next && (!gaps || next > whole)) {
 			return total, rc.dropSegments(o, ls.bases[i+1:], mark)
 		}
 		o.list.txns[len(o.list.txns)-1] = ls.txnIndex(base, next)
@@ -386,7 +392,7 @@ func (rc *recovery) openClean(exact bool) (*opened, error) {
 func (rc *recovery) replaySegments(o *opened, from, end int64) error {
 	next := from
 	for i, s := range o.list.segments {
-		if from >= end || s.Base() >= end || i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from {
+		if from >= end || s.Base() >= end || (i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from) {
 			continue
 		}
 		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {

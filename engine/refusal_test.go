@@ -34,7 +34,8 @@ func liveWithRefusals(t *testing.T, seed uint64) error {
 	config := Config{SegmentBytes: 6000, IndexInterval: 100, RetentionBytes: 9000, Durable: r.IntN(4) > 0}
 	h := &history{next: map[int64]int32{}, direct: config.Durable && r.IntN(3) > 0}
 	o := w.options()
-	if o.ReserveBytes = 8192 * r.Int64N(2); h.direct {
+	o.ReserveBytes = 8192 * r.Int64N(2)
+	if h.direct {
 		o.Cache = segment.NewCache(segment.CacheOptions{Bytes: 1 << 20, BatchBytes: 1, StreamBytes: 1})
 	}
 	var err error
@@ -43,7 +44,9 @@ func liveWithRefusals(t *testing.T, seed uint64) error {
 	}
 	l := w.d.Log("t", testID, 0, config)
 	refusal, kinds := refusals[r.IntN(len(refusals))], []string{"write", "allocate", "map", "mkdir", "open", "truncate"}[:1+r.IntN(6)]
-	n, from, most := 0, r.IntN(40*len(kinds)), 1<<r.IntN(7)
+	n := 0
+	from := r.IntN(40 * len(kinds))
+	most := 1 << r.IntN(7)
 	w.mem().SetHook(func(kind, _ string) error {
 		if !slices.Contains(kinds, kind) {
 			return nil
@@ -60,10 +63,12 @@ func liveWithRefusals(t *testing.T, seed uint64) error {
 		h.live(w, l, r, 10)
 	}
 	w.mem().SetHook(nil)
-	if w.pump(); w.d.Tick(w.now) != nil || l.Failed() {
+	w.pump()
+	if w.d.Tick(w.now) != nil || l.Failed() {
 		return fmt.Errorf("%v of %v: %w", refusal, kinds, l.files.offline())
 	}
-	if w.pump(); !h.cut { // the history does not know how far a failed truncation came
+	w.pump()
+	if !h.cut { // the history does not know how far a failed truncation came
 		b := batch(1, 10, w.now)
 		_, err := w.append(l, b, h.epoch)
 		for tries := 0; errors.Is(err, ErrDiskFull) && tries < 3; tries++ { // jobs have left their errors
@@ -108,7 +113,8 @@ func TestARefusedDirectWriteKeepsItsBatches(t *testing.T) {
 	}
 	x.mem().SetHook(nil)
 	must(t, x.d.Tick(x.now))
-	if x.pump(); x.l.WrittenTo() != x.end() {
+	x.pump()
+	if x.l.WrittenTo() != x.end() {
 		t.Error("the batch stays in the buffers that all logs share")
 	}
 	x.promised = x.flush(x.l)
@@ -182,7 +188,8 @@ func TestALimitOfTheFileSizeEndsASegment(t *testing.T) {
 		l := d.Log("t", testID, 0, Config{Durable: true, SegmentBytes: segmentBytes})
 		for range 50 {
 			w.mustAppend(l, batch(1, 9000, w.now), 1)
-			if must(t, d.Tick(w.now)); l.NearlyFull() {
+			must(t, d.Tick(w.now))
+			if l.NearlyFull() {
 				t.Fatal("the volume counts as full")
 			}
 		}

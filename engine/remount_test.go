@@ -12,7 +12,8 @@ import (
 func withUnsyncedEnd(w *world, c Config) *Log {
 	l := w.open().d.Log("t", testID, 0, c)
 	for i := range 40 {
-		if w.mustAppend(l, batch(1, 1000, w.now), 1); i == 9 {
+		w.mustAppend(l, batch(1, 1000, w.now), 1)
+		if i == 9 {
 			w.flush(l)
 		}
 	}
@@ -73,7 +74,8 @@ func TestUnsyncedRecordsAreMissingOnTheSameMount(t *testing.T) {
 			for _, alone := range []bool{true, false} {
 				w, c := memWorld(t), Config{SegmentBytes: 1 << 20, OS: true, Alone: alone}
 				path := withUnsyncedEnd(w, c).files.path(offsetName(0, logSuffix))
-				if w.kill(); x.unknown {
+				w.kill()
+				if x.unknown {
 					forgetMount(w)
 				}
 				f, err := w.fs.OpenFile(path, os.O_RDWR, 0)

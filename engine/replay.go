@@ -74,7 +74,9 @@ func (r *Replay) Commit(a index.Aborted) (b record.Batch, after int64, ok bool) 
 func (r *Replay) marker(producer int64, commit bool) record.Batch {
 	m := record.Marker{Commit: commit, ProducerID: producer, Timestamp: record.NoTimestamp}
 	if p := r.o.producers.Find(producer); p != nil {
-		m.ProducerEpoch, m.CoordinatorEpoch, m.Timestamp = p.Epoch, max(0, p.CoordinatorEpoch), p.LastTimestamp
+		m.ProducerEpoch = p.Epoch
+		m.CoordinatorEpoch = max(0, p.CoordinatorEpoch)
+		m.Timestamp = p.LastTimestamp
 	}
 	_, b := record.AppendControl(nil, m)
 	return b

@@ -87,7 +87,11 @@ func (l *Log) reset(o *opened, offset int64, producers []logstate.Producer) erro
 		return err
 	}
 	n.list.add(s, txnIndex{Txn: t})
-	n.changed, n.names, n.epochs.dirty, n.rootDirty, n.roller.spare = true, 1, true, o.rootDirty, o.roller.spare
+	n.changed = true
+	n.names = 1
+	n.epochs.dirty = true
+	n.rootDirty = o.rootDirty
+	n.roller.spare = o.roller.spare
 	l.mu.Lock()
 	o.producers.Uncount()
 	n.producers.Load(producers)
@@ -138,7 +142,9 @@ func (o *opened) dropLeftState(ls listing) error {
 	if !ls.hasEpochs && len(ls.snapshots)+len(ls.sidecars)+len(ls.txns)+len(ls.sums) == 0 {
 		return nil
 	}
-	o.producerFiles.snapshots, o.producerFiles.sidecars, o.sums.list = ls.snapshots, ls.sidecars, ls.sums
+	o.producerFiles.snapshots = ls.snapshots
+	o.producerFiles.sidecars = ls.sidecars
+	o.sums.list = ls.sums
 	err := o.dropAllState()
 	for _, base := range slices.Sorted(maps.Keys(ls.txns)) {
 		err = errors.Join(err, o.files.unlink(offsetName(base, txnIndexSuffix)))

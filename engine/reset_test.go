@@ -75,7 +75,7 @@ func TestResetSurvivesCrashes(t *testing.T) {
 				t.Fatalf("step %d, %d %% kept: %v", step, percent, err)
 			}
 			start, end := l.LogStart(), l.LogEnd()
-			if !(start == 0 && (end == 0 || end == 2 || end == 4 || end == 6) || start == 100 && end == 100) {
+			if !((start == 0 && (end == 0 || end == 2 || end == 4 || end == 6)) || (start == 100 && end == 100)) {
 				t.Errorf("step %d, %d %% kept: [%d, %d)", step, percent, start, end)
 			}
 			back.kill()

@@ -22,11 +22,11 @@ import (
 func (rc *recovery) adoptOlderCopy() (bool, error) {
 	r := rc.slot.recordCopy()
 	sameBoot := r.boot != 0 && r.boot == rc.files.dir.boot
-	if !rc.files.config.Load().Alone || rc.wasOpen || rc.files.dir.tailLost || !rc.slot.isTrusted(rc.files.dir.how) || !r.clean && !sameBoot {
+	if !rc.files.config.Load().Alone || rc.wasOpen || rc.files.dir.tailLost || !rc.slot.isTrusted(rc.files.dir.how) || (!r.clean && !sameBoot) {
 		return false, nil
 	}
 	ls, err := rc.files.list()
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(ls.bases) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(ls.bases) == 0) {
 		return false, nil
 	}
 	if err != nil {
@@ -42,7 +42,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if !r.clean || !sameBoot || last == r.activeBase && info.Size() == r.activeSize {
+		if !r.clean || !sameBoot || (last == r.activeBase && info.Size() == r.activeSize) {
 			return false, nil
 		}
 	}

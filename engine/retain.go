@@ -107,7 +107,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 	for i, s := range o.list.segments {
 		last := i == len(o.list.segments)-1
 		next := o.list.nextBase(i)
-		if next > highWatermark || last && s.Size() == 0 {
+		if next > highWatermark || (last && s.Size() == 0) {
 			break
 		}
 		over := !last && next <= l.offsets.logStart.Load()

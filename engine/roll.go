@@ -156,7 +156,10 @@ type begun struct{ base, at int64 } // at is in ms; 0: unknown, or no batch yet
 
 // beginLocked sets the state for an empty active segment.
 func (r *roller) beginLocked(base int64) {
-	r.firstTimestamp, r.begun, r.jitter, r.pace = -1, begun{base: base}, r.drawJitter(), pace{}
+	r.firstTimestamp = -1
+	r.begun = begun{base: base}
+	r.jitter = r.drawJitter()
+	r.pace = pace{}
 }
 
 // needsSpareLocked reports whether it is time to call prepareSpare.
@@ -292,7 +295,9 @@ func (p *pace) nearlyFull(size, limit int, now int64) bool {
 	if size < p.next {
 		return false
 	}
-	grown, took, known := float64(int64(size)-p.size), float64(max(1, now-p.at)), p.at != 0
+	grown := float64(int64(size) - p.size)
+	took := float64(max(1, now-p.at))
+	known := p.at != 0
 	p.size, p.at = int64(size), now
 	p.next = size + min(max(limit/64, 1), 1<<20)
 	return known && float64(limit-size)*took <= grown*spareMs

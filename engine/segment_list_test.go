@@ -19,7 +19,8 @@ func TestSegmentList(t *testing.T) {
 	}
 	var sl segmentList
 	for base := int64(10); base < 60; base += 10 {
-		if sl.add(open(base, base+10)); base == 10 || base == 40 {
+		sl.add(open(base, base+10))
+		if base == 10 || base == 40 {
 			sl.seal()
 		}
 	}

@@ -163,7 +163,8 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 		unneeded--
 	}
 	// The roll has written the file, unless the disk was full or a crash came in between.
-	if base := o.list.segments[n].Base(); !hasFile(n) {
+	base := o.list.segments[n].Base()
+	if !hasFile(n) {
 		list, err := earlier.replay(o.list.segments[:n], base)
 		if isCorrupt(err) {
 			return n, nil // the deletion removes the damage

@@ -207,7 +207,9 @@ func checkAfterReset(w *world, when string, done bool) {
 	if err := w.ready(l); err != nil {
 		w.t.Fatalf("%s: %v", when, err)
 	}
-	start, end, ids := l.LogStart(), l.LogEnd(), w.producerIDs(l)
+	start := l.LogStart()
+	end := l.LogEnd()
+	ids := w.producerIDs(l)
 	if start != 100 {
 		if done || start != 0 || end > 12 || !slices.Equal(ids, []int64{0, 1, 2}[:end/4]) {
 			w.t.Errorf("%s: [%d,%d) with the producers %v; the reset has returned: %v", when, start, end, ids, done)

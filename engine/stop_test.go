@@ -35,7 +35,7 @@ func (w *world) stop() {
 // trashFiles returns the files on the disk that wait for their deletion, and their size.
 func trashFiles(w *world) (names []string, bytes int64) {
 	must(w.t, filepath.WalkDir(w.path, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() || !strings.Contains(path[len(w.path):], "delete") && !strings.HasSuffix(path, cleanedSuffix) {
+		if err != nil || e.IsDir() || (!strings.Contains(path[len(w.path):], "delete") && !strings.HasSuffix(path, cleanedSuffix)) {
 			return err
 		}
 		info, err := e.Info()
@@ -108,7 +108,8 @@ func TestAStopLeavesDeletionsToTheNextStart(t *testing.T) {
 
 				pauses = 0
 				w.openPaced(func() { pauses++ }).d.Log("t", testID, 0, config)
-				if w.pump(); !w.d.Clean() {
+				w.pump()
+				if !w.d.Clean() {
 					t.Error("the stop was not clean")
 				}
 				must(t, w.d.Tick(w.now))
@@ -116,7 +117,8 @@ func TestAStopLeavesDeletionsToTheNextStart(t *testing.T) {
 				if names, _ := trashFiles(w); len(names) > 0 || int64(pauses) < left/vfs.EraseStep-2 || pauses == 0 {
 					t.Errorf("%d pauses for %d bytes; left: %v", pauses, left, names)
 				}
-				if w.stop(); exists(w, trashLeftName) {
+				w.stop()
+				if exists(w, trashLeftName) {
 					t.Error("the next start searches again")
 				}
 			})
@@ -154,7 +156,8 @@ func TestADeletionBeforeTheFirstTickIsPaced(t *testing.T) {
 	must(t, l.Remove())
 	w.pump()
 	must(t, w.d.Tick(w.now))
-	if w.pump(); pauses < 2 {
+	w.pump()
+	if pauses < 2 {
 		t.Errorf("%d pauses", pauses)
 	}
 }
@@ -184,7 +187,8 @@ func TestAnInterruptedCompactionFreesItsFileLater(t *testing.T) {
 		}
 		return errStop
 	}}).Clean(l, w.now, l.LogEnd())
-	if w.stop(); !errors.Is(err, errStop) {
+	w.stop()
+	if !errors.Is(err, errStop) {
 		t.Fatal(err)
 	}
 	if _, left := trashFiles(w); left < hugeFile-stopAllowance-vfs.EraseStep {
@@ -193,7 +197,11 @@ func TestAnInterruptedCompactionFreesItsFileLater(t *testing.T) {
 }
 
 func TestAStopLeavesRecoveriesToTheNextStart(t *testing.T) {
-	const logs, batches, size = 5, 40, 16 << 10
+	const (
+		logs    = 5
+		batches = 40
+		size    = 16 << 10
+	)
 	for _, boot := range []string{"boot-1", "boot-2"} {
 		t.Run(boot, func(t *testing.T) {
 			w := memWorld(t).open()
@@ -224,7 +232,8 @@ func TestAStopLeavesRecoveriesToTheNextStart(t *testing.T) {
 			if err := w.ready(list[1]); !errors.Is(err, wire.NotLeaderOrFollower) {
 				t.Errorf("a request for a log that is not recovered: %v", err)
 			}
-			if w.close(); boot == "boot-1" { // the stop has synced the records in the page cache
+			w.close()
+			if boot == "boot-1" { // the stop has synced the records in the page cache
 				w.fs, w.boot = w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0), "boot-3"
 			}
 			defer w.open().close()
@@ -252,7 +261,8 @@ func TestAStopFinishesRecoveriesWithoutTheTable(t *testing.T) {
 	w.stop()
 	defer w.open().close()
 	l = w.d.Log("t", testID, 0, Config{})
-	if must(t, w.ready(l)); l.LogStart() != 2 {
+	must(t, w.ready(l))
+	if l.LogStart() != 2 {
 		t.Errorf("the log starts at %d", l.LogStart())
 	}
 }

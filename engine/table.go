@@ -139,11 +139,19 @@ func (r *logRecord) decode(b []byte) (sequence uint32, ok bool) {
 	get := func(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
 	r.key = binary.BigEndian.Uint64(b[8:])
 	copy(r.id[:], b[16:])
-	r.logStart, r.highWatermark, r.durable, r.written = get(32), get(40), get(48), get(56)
-	r.through, r.snapshot, r.activeBase, r.activeSize = get(64), get(72), get(80), get(88)
+	r.logStart = get(32)
+	r.highWatermark = get(40)
+	r.durable = get(48)
+	r.written = get(56)
+	r.through = get(64)
+	r.snapshot = get(72)
+	r.activeBase = get(80)
+	r.activeSize = get(88)
 	r.size, r.oldest = get(96), get(104)
 	flags := binary.BigEndian.Uint32(b[112:])
-	r.clean, r.hasOffsetGaps, r.startMoved = flags&slotClean != 0, flags&slotOffsetGaps != 0, flags&slotStartMoved != 0
+	r.clean = flags&slotClean != 0
+	r.hasOffsetGaps = flags&slotOffsetGaps != 0
+	r.startMoved = flags&slotStartMoved != 0
 	r.boot, r.unstable = binary.BigEndian.Uint32(b[116:]), get(120)
 	sane := flags&^(slotClean|slotOffsetGaps|slotStartMoved) == 0 && r.logStart >= 0 && r.durable >= 0 && r.written >= r.durable && r.through <= r.written &&
 		r.snapshot >= -1 && r.through >= -1 && r.unstable >= 0 && r.activeBase >= 0 && r.activeSize >= 0 && r.size >= 0

@@ -66,7 +66,7 @@ func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo
 // The caller holds mu.
 func (ts *tableSlot) checkMissingStart(pf *partitionFiles, start, base int64) {
 	r := &ts.record
-	exact := pf.dir.how == stopClean || pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot
+	exact := pf.dir.how == stopClean || (pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot)
 	if exact && start < min(base, r.written) {
 		pf.damaged.Store(true)
 		pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", base-1)

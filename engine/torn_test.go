@@ -47,7 +47,9 @@ func newTail(t *testing.T, size int64) *tail {
 	for range 30 {
 		add()
 	}
-	c.h.promised, c.synced, c.first = w.flush(l), l.Size(), len(c.ends)
+	c.h.promised = w.flush(l)
+	c.synced = l.Size()
+	c.first = len(c.ends)
 	for l.Size() < c.synced+size {
 		add()
 	}
@@ -174,7 +176,7 @@ func TestFlippedBits(t *testing.T) {
 			left = clean.mem()
 		}
 		for _, name := range filesOf(t, left, "/data") {
-			if strings.HasSuffix(name, epochsName) && how != "power cut" || strings.HasSuffix(name, txnIndexSuffix) {
+			if (strings.HasSuffix(name, epochsName) && how != "power cut") || strings.HasSuffix(name, txnIndexSuffix) {
 				// These files have no checksum, so possible values are accepted unless the batches
 				// contradict them.
 				continue
@@ -194,7 +196,7 @@ func TestFlippedBits(t *testing.T) {
 				from = int(c.ends[len(c.ends)-5])
 			}
 			for bit := 8 * from; bit < 8*len(content); bit++ {
-				if r.IntN(oneIn) != 0 || name == tornLog && c.outsideChecksum(int64(bit/8)) {
+				if r.IntN(oneIn) != 0 || (name == tornLog && c.outsideChecksum(int64(bit/8))) {
 					continue
 				}
 				runs++

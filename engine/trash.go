@@ -160,7 +160,7 @@ func (d *Dir) eraseAll(path string, pace *trashPace) bool {
 	entries, _ := d.fs.ReadDir(path)
 	for _, e := range entries {
 		name := e.Name()
-		ofSegment := isPartitionFile(name) && (name[0] >= '0' && name[0] <= '9' || strings.Contains(name, logSuffix))
+		ofSegment := isPartitionFile(name) && ((name[0] >= '0' && name[0] <= '9') || strings.Contains(name, logSuffix))
 		if ofSegment && !e.IsDir() && !d.erase(join(path, name), pace) {
 			return false
 		}

@@ -73,11 +73,13 @@ func TestOneJobDeletesAtATime(t *testing.T) {
 		w.d.deleteLater(later)
 		must(t, w.d.Tick(w.now))
 	}
-	if w.pump(); deleted != 1 {
+	w.pump()
+	if deleted != 1 {
 		t.Errorf("%d deletions, want only that of the first job", deleted)
 	}
 	must(t, w.d.Tick(w.now))
-	if w.pump(); deleted != 2 {
+	w.pump()
+	if deleted != 2 {
 		t.Errorf("%d deletions after the next tick", deleted)
 	}
 	// A clean stop leaves nothing, also while a job runs.
@@ -85,7 +87,8 @@ func TestOneJobDeletesAtATime(t *testing.T) {
 	must(t, w.d.Tick(w.now))
 	w.d.deleteLater(later)
 	must(t, w.d.Close(true))
-	if w.pump(); deleted != 4 {
+	w.pump()
+	if deleted != 4 {
 		t.Errorf("%d of 4 deletions after a clean stop", deleted)
 	}
 }

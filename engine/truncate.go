@@ -66,7 +66,7 @@ func (v *view) markBeforeCut(offset int64) (int64, error) {
 		return offset, nil
 	}
 	h, err := v.headerAt(offset - 1)
-	if errors.Is(err, errNoBatch) || err == nil && h.BaseOffset() >= offset {
+	if errors.Is(err, errNoBatch) || (err == nil && h.BaseOffset() >= offset) {
 		return v.segments[v.find(offset-1)].Base(), nil
 	}
 	return offset, err
@@ -109,7 +109,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 // truncate does the work of TruncateTo. The caller holds work and flushing.
 func (l *Log) truncate(o *opened, offset, mark int64) error {
 	keep := len(o.list.segments)
-	for keep > 1 && o.list.segments[keep-1].Base() >= offset || keep == 1 && o.list.segments[0].Base() > offset {
+	for (keep > 1 && o.list.segments[keep-1].Base() >= offset) || (keep == 1 && o.list.segments[0].Base() > offset) {
 		keep--
 	}
 	for i := len(o.list.segments) - 1; i >= keep; i-- {
@@ -184,7 +184,10 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		return err
 	}
 	l.mu.Lock()
-	n.changed, n.names, n.epochs.dirty, n.rootDirty = true, 1, true, o.rootDirty
+	n.changed = true
+	n.names = 1
+	n.epochs.dirty = true
+	n.rootDirty = o.rootDirty
 	n.roller.spare, n.sums.changed = o.roller.spare, true
 	for _, s := range o.list.unflushed {
 		if slices.Contains(kept, s) {

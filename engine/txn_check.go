@@ -69,7 +69,9 @@ func (t txnIndex) knownSum(base, next int64) abortSum {
 
 // withFile returns the state of the index after its file was read.
 func (t txnIndex) withFile(file *index.Txn, rebuilt bool) txnIndex {
-	t.Txn, t.unread, t.inMemory = file, false, rebuilt
+	t.Txn = file
+	t.unread = false
+	t.inMemory = rebuilt
 	t.mismatch = sumAborted(file.All(), t.sum.from, t.sum.to) != t.sum
 	t.unchecked = t.unchecked && !rebuilt && t.checkTo > t.sum.from && (t.mismatch || t.sum.to < t.checkTo)
 	return t
@@ -244,9 +246,9 @@ func (l *Log) runCheck(c *txnCheck) error {
 	l.mu.Lock()
 	i := slices.Index(o.list.segments, c.segments[c.at])
 	// A segment that was deleted meanwhile explains an error.
-	changed := l.mu.o != o || i < 0 || err != nil && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
+	changed := l.mu.o != o || i < 0 || (err != nil && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
 		return o.list.segments[o.list.findOrFirst(s.Base())] != s
-	})
+	}))
 	l.mu.Unlock()
 	switch {
 	case l.files.dir.closed.Load():
@@ -273,7 +275,9 @@ func (l *Log) runCheck(c *txnCheck) error {
 	if onlyEnd {
 		t.checkTo, t.wantCheck = min(t.checkTo, c.t.wantFrom), false // other readers ask again
 	} else if c.t.wantCheck {
-		t.unchecked, t.wantCheck, o.sums.changed = false, false, true
+		t.unchecked = false
+		t.wantCheck = false
+		o.sums.changed = true
 	}
 	t.reach = max(t.reach, c.t.reach)
 	t.wantReach = t.wantReach && t.reach == 0
@@ -316,7 +320,8 @@ func (c *txnCheck) compare(entries []index.Aborted, from int64) (found compariso
 			// The marker of a transaction without records has no entry. A replay tells the two apart.
 			found.missing, found.wrong = found.missing || !listed, listed && seen.contradicts(entries[i], b.ProducerID())
 		}
-		if delete(seen.first, b.ProducerID()); err == nil {
+		delete(seen.first, b.ProducerID())
+		if err == nil {
 			seen.ended[b.ProducerID()] = b.LastOffset()
 		}
 		return !found.wrong
@@ -342,7 +347,7 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 		return entries, nil
 	}
 	replayed, err := c.replay(c.t.checkTo)
-	if err != nil || found.wrong && !c.damaged {
+	if err != nil || (found.wrong && !c.damaged) {
 		return replayed, err
 	}
 	both := slices.Concat(entries, replayed)
@@ -426,7 +431,8 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 			case b.BaseOffset() < next || !b.Transactional():
 				return nil
 			}
-			if next = b.BaseOffset() + 1; !see(b) {
+			next = b.BaseOffset() + 1
+			if !see(b) {
 				return errScanned
 			}
 			return nil

@@ -241,7 +241,7 @@ func (m *txnModel) produce(pid int64) {
 	if e.transactional && !ongoing && m.r.IntN(8) > 0 {
 		bump := pid%2 == 0
 		g, needed, err := m.verify(e, bump)
-		if want := m.wantVerify(p, e); err != want || err == nil && !needed {
+		if want := m.wantVerify(p, e); err != want || (err == nil && !needed) {
 			m.t.Errorf("verify %+v: %t %v, want %v", e, needed, err, want)
 			return
 		}
@@ -253,7 +253,7 @@ func (m *txnModel) produce(pid int64) {
 				m.t.Errorf("another guard: %+v, then %d", is, g)
 			}
 			m.guards[pid] = txnGuard{guard: g, at: len(m.log), epoch: e.epoch, bump: bump, low: e.first}
-		} else if e.epoch > is.epoch || e.epoch == is.epoch && e.first < is.low {
+		} else if e.epoch > is.epoch || (e.epoch == is.epoch && e.first < is.low) {
 			is.epoch, is.low = e.epoch, e.first
 			m.guards[pid] = is
 		}
@@ -301,7 +301,7 @@ func (m *txnModel) send(p txnProducer, e txnEntry, c Checks) {
 		m.t.Errorf("append %+v with %+v: %v, want %v; producer %+v, guard %+v", e, c, err, want, p, m.guards[e.pid])
 	case err != nil:
 		m.count[err.(wire.Code).String()]++
-	case a.Duplicate != (original != nil) || original != nil && a.BaseOffset != original.base:
+	case a.Duplicate != (original != nil) || (original != nil && a.BaseOffset != original.base):
 		m.t.Errorf("append %+v: %+v, original %+v", e, a, original)
 	case a.Duplicate:
 		m.count["duplicate"]++
@@ -331,7 +331,7 @@ func (m *txnModel) want(p txnProducer, e txnEntry, c Checks) (*txnEntry, error) 
 	if e.transactional && !(p.open >= 0 && p.epoch == e.epoch) && !(held && c.Guard == g.guard && !m.overtaken(e.pid, e.epoch)) {
 		return nil, wire.InvalidTxnState
 	}
-	if held && !p.known && (e.first > g.low || g.bump && e.first != 0) {
+	if held && !p.known && (e.first > g.low || (g.bump && e.first != 0)) {
 		return nil, wire.OutOfOrderSequenceNumber
 	}
 	next := int32(0)
@@ -353,7 +353,9 @@ func (m *txnModel) end(pid int64) {
 	ms, errs := make([]Marker, n), make([]error, n)
 	for i := range ms {
 		p := m.producer(pid)
-		ms[i].ProducerID, ms[i].Commit, ms[i].Version = pid, m.r.IntN(2) == 0, int16(2*((pid+1)%2))
+		ms[i].ProducerID = pid
+		ms[i].Commit = m.r.IntN(2) == 0
+		ms[i].Version = int16(2 * ((pid + 1) % 2))
 		ms[i].ProducerEpoch, ms[i].CoordinatorEpoch = max(0, p.epoch), max(0, p.coordinator)
 		if pid%2 == 0 {
 			ms[i].ProducerEpoch++
@@ -376,7 +378,7 @@ func (m *txnModel) end(pid int64) {
 		p, k := m.producer(ms[i].ProducerID), &ms[i]
 		var want error
 		switch {
-		case p.known && (k.ProducerEpoch < p.epoch || k.Version == 2 && k.ProducerEpoch == p.epoch && p.open >= 0 && k.ProducerEpoch != math.MaxInt16):
+		case p.known && (k.ProducerEpoch < p.epoch || (k.Version == 2 && k.ProducerEpoch == p.epoch && p.open >= 0 && k.ProducerEpoch != math.MaxInt16)):
 			want = wire.InvalidProducerEpoch
 		case k.CoordinatorEpoch < p.coordinator:
 			want = wire.TransactionCoordinatorFenced
@@ -411,7 +413,9 @@ func (m *txnModel) transactions() (list []txnRange) {
 		i, is := open[e.pid]
 		switch {
 		case e.marker && is:
-			list[i].end, list[i].aborted, list[i].settled = e.base, !e.commit, e.settled
+			list[i].end = e.base
+			list[i].aborted = !e.commit
+			list[i].settled = e.settled
 			delete(open, e.pid)
 		case e.transactional && !e.marker && !is:
 			open[e.pid] = len(list)
@@ -465,7 +469,7 @@ func (m *txnModel) check() {
 		m.l.mu.Lock()
 		if o := m.l.mu.o; o != nil {
 			if p := o.producers.Find(pid); (p != nil) != want.known ||
-				p != nil && (p.Epoch != want.epoch || p.TxnFirst != want.open || p.CoordinatorEpoch != want.coordinator || len(p.Window()) != len(want.batches)) {
+				(p != nil && (p.Epoch != want.epoch || p.TxnFirst != want.open || p.CoordinatorEpoch != want.coordinator || len(p.Window()) != len(want.batches))) {
 				m.t.Errorf("producer %d: %+v, want %+v", pid, p, want)
 			}
 		}

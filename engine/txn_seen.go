@@ -39,6 +39,6 @@ func (s *seenTxns) contradicts(entry index.Aborted, producer int64) bool {
 	marker, hasEnded := s.ended[producer]
 	delete(s.first, producer)
 	s.dropEnded()
-	return entry.ProducerID != producer || open && entry.FirstOffset > first || hasEnded && entry.FirstOffset <= marker ||
-		len(s.order) > 0 && entry.LastStable > s.order[0].first
+	return entry.ProducerID != producer || (open && entry.FirstOffset > first) || (hasEnded && entry.FirstOffset <= marker) ||
+		(len(s.order) > 0 && entry.LastStable > s.order[0].first)
 }

@@ -151,10 +151,14 @@ func (l *Log) tickSums(o *opened) {
 // The caller holds slot.mu.
 func (o *opened) saveSums(offsets *logOffsets) error {
 	o.mu.Lock()
-	segments, txns, end := o.list.segments, slices.Clone(o.list.txns), offsets.logEnd.Load()
-	o.sums.activeBase, o.sums.activeSize, o.sums.changed = o.list.active().Base(), o.list.active().Size(), false
+	segments := o.list.segments
+	txns := slices.Clone(o.list.txns)
+	end := offsets.logEnd.Load()
+	o.sums.activeBase = o.list.active().Base()
+	o.sums.activeSize = o.list.active().Size()
+	o.sums.changed = false
 	o.mu.Unlock()
-	if o.files.topic == metadataTopic || len(segments) == 1 && segments[0].Size() < smallLog {
+	if o.files.topic == metadataTopic || (len(segments) == 1 && segments[0].Size() < smallLog) {
 		return nil
 	}
 	var list abortSums

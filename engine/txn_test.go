@@ -35,7 +35,7 @@ func TestASmallReadGetsItsAbortedTransactions(t *testing.T) {
 		if from%4 == 3 {
 			next = from - 1 // its marker follows
 		}
-		if len(got) > 10 || next < end && (len(got) == 0 || got[0].FirstOffset != next) {
+		if len(got) > 10 || (next < end && (len(got) == 0 || got[0].FirstOffset != next)) {
 			t.Errorf("a read of 2,000 bytes from offset %d gets %d aborted transactions, the first one at %v; want %d", from, len(got), got[:min(1, len(got))], next)
 		}
 	}

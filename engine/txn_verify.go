@@ -103,7 +103,7 @@ func (vs *txnState) begin(producerID int64, v verification) Guard {
 		vs.byID[producerID] = &v
 		return v.guard
 	}
-	if v.epoch > is.epoch || v.epoch == is.epoch && v.lowest < is.lowest {
+	if v.epoch > is.epoch || (v.epoch == is.epoch && v.lowest < is.lowest) {
 		is.epoch, is.lowest = v.epoch, v.lowest
 	}
 	return is.guard
@@ -183,7 +183,7 @@ func (vs *txnState) checkSequence(p *logstate.Producer, b record.Batch, leaderEp
 	if v == nil || v.leaderEpoch != leaderEpoch {
 		return nil
 	}
-	if first := b.BaseSequence(); first > v.lowest || v.epochBump && first != 0 {
+	if first := b.BaseSequence(); first > v.lowest || (v.epochBump && first != 0) {
 		return wire.OutOfOrderSequenceNumber
 	}
 	return nil

@@ -159,7 +159,8 @@ func expectRecords(t *testing.T, records []kafkatest.Record, want ...string) {
 	for _, r := range records {
 		got = append(got, fmt.Sprintf("%d %s %s", r.Partition, r.Key, r.Value))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the topic has %q, want %q", got, want)
 	}
 }

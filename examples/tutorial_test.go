@@ -61,7 +61,9 @@ func TestTutorial(t *testing.T) {
 	defer cancel()
 	temporary, output := t.TempDir(), create(t, filepath.Join(t.TempDir(), "output"))
 	shell := exec.CommandContext(ctx, "bash", "-c", script.String())
-	shell.Dir, shell.Stdout, shell.Stderr = "..", output, output
+	shell.Dir = ".."
+	shell.Stdout = output
+	shell.Stderr = output
 	shell.Env = append(shell.Environ(), "TMPDIR="+temporary)
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := shell.Run(); err != nil && shell.Process == nil {
@@ -81,7 +83,8 @@ func TestTutorial(t *testing.T) {
 	rest := jobNotice.ReplaceAllString(string(text), "")
 	for _, block := range blocks {
 		got, after, ended := strings.Cut(rest, separator)
-		if rest = after; !ended || got != block[2] {
+		rest = after
+		if !ended || got != block[2] {
 			t.Fatalf("these commands (ended: %v):\n%s\nprinted:\n%s\nbut the page shows:\n%s", ended, block[1], got, block[2])
 		}
 	}

@@ -36,7 +36,9 @@ func FuzzBrokerFrame(f *testing.F) {
 	rt.Partitions = append(rt.Partitions, kmsg.NewFetchRequestTopicPartition())
 	fetch.Topics = append(fetch.Topics, rt)
 	first := format.AppendRequest(nil, fetch, 1)[4:]
-	fetch.SessionID, fetch.SessionEpoch, fetch.Topics = 1, 1, nil
+	fetch.SessionID = 1
+	fetch.SessionEpoch = 1
+	fetch.Topics = nil
 	f.Add(first, format.AppendRequest(nil, fetch, 2)[4:])
 
 	blind.Fuzz(f, BrokerFrame)

@@ -84,7 +84,7 @@ func PrincipalRules(t T, rules, subject string) {
 	}
 	name, ok := some.Name(subject)
 	last, always := all.Name(subject)
-	if !always || ok && name != last || !ok && last != subject {
+	if !always || (ok && name != last) || (!ok && last != subject) {
 		t.Fatalf("%q: %q is %q (%v), and with DEFAULT %q (%v)", rules, subject, name, ok, last, always)
 	}
 }

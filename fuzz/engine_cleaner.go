@@ -101,7 +101,7 @@ func (m *cleanerModel) do(op, argument byte) {
 		}
 		m.l = m.world.open(cleanerConfig)
 		m.must(w.retry(m.l.Ready))
-		if end := m.l.LogEnd(); end < m.promised || op == 'k' && end != m.end() {
+		if end := m.l.LogEnd(); end < m.promised || (op == 'k' && end != m.end()) {
 			w.t.Fatalf("log end %d after %q, promised %d of %d", end, op, m.promised, m.end())
 		}
 		for len(m.batches) > 0 && m.batches[len(m.batches)-1].BaseOffset() >= m.l.LogEnd() {
@@ -127,7 +127,10 @@ func (m *cleanerModel) do(op, argument byte) {
 func (m *cleanerModel) batch(op, argument byte) record.Batch {
 	o := record.BuildOptions{Codec: record.Codec(op % 5)}
 	if op == 'T' {
-		o.Transactional, o.Idempotent, o.ProducerID, o.BaseSequence = true, true, 5, m.next[5]
+		o.Transactional = true
+		o.Idempotent = true
+		o.ProducerID = 5
+		o.BaseSequence = m.next[5]
 		m.open[5] = true
 	} else if op&8 != 0 {
 		o.Idempotent, o.ProducerID = true, int64(op>>6)
@@ -236,7 +239,8 @@ func (m *cleanerModel) compare(when string) {
 			if s.key == "" {
 				continue
 			}
-			if table[s.key] = s; s.value == "" {
+			table[s.key] = s
+			if s.value == "" {
 				delete(table, s.key)
 			}
 		}
@@ -278,7 +282,9 @@ func (m *cleanerModel) compare(when string) {
 			if b.BaseOffset() <= last || b.NextOffset() <= at {
 				w.t.Fatalf("%s: batch %d-%d after %d, from %d", when, b.BaseOffset(), b.LastOffset(), last, at)
 			}
-			last, at, p = b.LastOffset(), b.NextOffset(), rest
+			last = b.LastOffset()
+			at = b.NextOffset()
+			p = rest
 			if b.Control() {
 				continue
 			}

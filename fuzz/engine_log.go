@@ -227,7 +227,7 @@ func (m *engineModel) do(op, argument byte) {
 func (m *engineModel) append(b record.Batch) {
 	a, err := m.world.append(m.l, b, m.epoch)
 	m.must(err)
-	if a.BaseOffset != m.end() && len(m.batches) > 0 || a.Duplicate {
+	if (a.BaseOffset != m.end() && len(m.batches) > 0) || a.Duplicate {
 		m.world.t.Fatalf("%+v at %d", a, m.end())
 	}
 	if b.ProducerID() >= 0 {
@@ -291,7 +291,9 @@ func (m *engineModel) compare(when string) {
 			if err != nil {
 				break // an incomplete batch
 			}
-			got, at, p = append(got, b...), b.NextOffset(), rest
+			got = append(got, b...)
+			at = b.NextOffset()
+			p = rest
 		}
 		if at == before {
 			w.t.Fatalf("%s: nothing to read at %d of %d", when, at, m.l.LogEnd())

@@ -47,7 +47,8 @@ func (w *groupWorld) consumerHeartbeat() {
 		return
 	}
 	var resp wire.ConsumerGroupHeartbeatResponse
-	if w.s.ConsumerHeartbeat(w.now, &group.Client{ID: "c"}, r, &resp); resp.ErrorCode == wire.None && r.MemberEpoch == 0 {
+	w.s.ConsumerHeartbeat(w.now, &group.Client{ID: "c"}, r, &resp)
+	if resp.ErrorCode == wire.None && r.MemberEpoch == 0 {
 		w.members = append(w.members, resp.MemberID.Value)
 	}
 }
@@ -77,7 +78,8 @@ func ConsumerProtocol(t T, subscription, assignment []byte) {
 		func(*group.SyncResponse) {})
 	var resp wire.ConsumerGroupHeartbeatResponse
 	stable := s.Describe("g").State == group.Stable
-	if s.ConsumerHeartbeat(0, &group.Client{}, &wire.ConsumerGroupHeartbeatRequest{GroupID: "g", MemberID: "new"}, &resp); resp.ErrorCode != wire.None ||
+	s.ConsumerHeartbeat(0, &group.Client{}, &wire.ConsumerGroupHeartbeatRequest{GroupID: "g", MemberID: "new"}, &resp)
+	if resp.ErrorCode != wire.None ||
 		!stable {
 		return
 	}
@@ -85,7 +87,8 @@ func ConsumerProtocol(t T, subscription, assignment []byte) {
 	s.DescribeConsumerGroup("g", &d)
 	var sub kmsg.ConsumerMemberMetadata
 	err := sub.ReadFrom(subscription)
-	if slices.Sort(sub.Topics); err != nil || !slices.Equal(slices.Compact(sub.Topics), d.Members[0].SubscribedTopicNames) {
+	slices.Sort(sub.Topics)
+	if err != nil || !slices.Equal(slices.Compact(sub.Topics), d.Members[0].SubscribedTopicNames) {
 		t.Fatalf("%x has the topics %q here, and %q elsewhere (%v)", subscription, d.Members[0].SubscribedTopicNames, sub.Topics, err)
 	}
 	var assigned kmsg.ConsumerMemberAssignment

@@ -60,7 +60,8 @@ func (w *streamsWorld) load() {
 			}
 		}
 	}
-	if w.log = rest; w.s.String() != before {
+	w.log = rest
+	if w.s.String() != before {
 		w.t.Fatalf("a new coordinator has\n%snot\n%s", w.s, before)
 	}
 	w.s.Loaded(w.now)
@@ -125,7 +126,9 @@ func (w *streamsWorld) beat(c *streamThread, lost bool) {
 	}
 	r := &wire.StreamsGroupHeartbeatRequest{GroupID: "g", MemberID: c.id, MemberEpoch: c.epoch, RebalanceTimeoutMs: -1}
 	if c.epoch == 0 {
-		r.RebalanceTimeoutMs, r.ProcessID, r.Topology = 1<<30, wire.Str(c.process), countingTopology()
+		r.RebalanceTimeoutMs = 1 << 30
+		r.ProcessID = wire.Str(c.process)
+		r.Topology = countingTopology()
 		r.UserEndpoint = &wire.StreamsGroupHeartbeatRequestEndpoint{Host: c.process}
 	}
 	if c.epoch == 0 || c.mustTellOwns {
@@ -141,7 +144,9 @@ func (w *streamsWorld) beat(c *streamThread, lost bool) {
 					wire.StreamsGroupHeartbeatRequestTaskOffset{SubtopologyID: t.SubtopologyID, Partition: t.Partitions[0], Offset: w.now})
 			}
 		}
-		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = lists[0], lists[1], lists[2]
+		r.ActiveTasks = lists[0]
+		r.StandbyTasks = lists[1]
+		r.WarmupTasks = lists[2]
 	}
 	switch resp := w.heartbeat(r); {
 	case lost:
@@ -151,7 +156,8 @@ func (w *streamsWorld) beat(c *streamThread, lost bool) {
 	case resp.ErrorCode != wire.None:
 		w.t.Fatalf("%s gets %v: %s\n%s", c.id, resp.ErrorCode, resp.ErrorMessage, w.s)
 	default:
-		if c.epoch, c.mustTellOwns = resp.MemberEpoch, false; resp.ActiveTasks != nil {
+		c.epoch, c.mustTellOwns = resp.MemberEpoch, false
+		if resp.ActiveTasks != nil {
 			c.told[0], c.told[1] = resp.ActiveTasks, resp.StandbyTasks
 		}
 	}

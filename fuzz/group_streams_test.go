@@ -22,8 +22,13 @@ func FuzzStreamsGroup(f *testing.F) {
 
 func FuzzStreamsTopology(f *testing.F) {
 	r := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID, r.RebalanceTimeoutMillis = 1, "g", "m", 1000
-	r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	r.Version = 1
+	r.Group = "g"
+	r.MemberID = "m"
+	r.RebalanceTimeoutMillis = 1000
+	r.ActiveTasks = []kmsg.TaskIDs{}
+	r.StandbyTasks = []kmsg.TaskIDs{}
+	r.WarmupTasks = []kmsg.TaskIDs{}
 	r.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "h", Port: 1}
 	r.ClientTags, r.TaskOffsets = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "k", Value: "v"}}, []kmsg.TaskOffset{{SubtopologyID: "1", Offset: 7}}
 	r.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{

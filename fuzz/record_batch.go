@@ -23,7 +23,10 @@ func fixChecksum(p []byte) {
 		size = len(b)
 	}
 	sum := record.CRC32C(p[21:size])
-	p[17], p[18], p[19], p[20] = byte(sum>>24), byte(sum>>16), byte(sum>>8), byte(sum)
+	p[17] = byte(sum >> 24)
+	p[18] = byte(sum >> 16)
+	p[19] = byte(sum >> 8)
+	p[20] = byte(sum)
 }
 
 // checkError fails the target if err is not a CheckError with a code that Kafka uses for batches.
@@ -103,7 +106,8 @@ func BatchCheck(t T, codec byte, count uint16, flags byte, block []byte) {
 	if err == record.ErrOffsetDeltas {
 		o.Rewritten = true
 		err = b.Check(&o)
-		if checkError(t, err); err == nil {
+		checkError(t, err)
+		if err == nil {
 			return // Recompress covers such batches
 		}
 	}
@@ -153,11 +157,20 @@ func batchAround(t T, codec byte, count int32, block []byte) record.Batch {
 	must(t, err)
 	b = append(b[:record.HeaderSize:record.HeaderSize], block...)
 	length := len(b) - 12
-	b[8], b[9], b[10], b[11] = byte(length>>24), byte(length>>16), byte(length>>8), byte(length)
+	b[8] = byte(length >> 24)
+	b[9] = byte(length >> 16)
+	b[10] = byte(length >> 8)
+	b[11] = byte(length)
 	b[22] = codec & 7
 	last := count - 1
-	b[23], b[24], b[25], b[26] = byte(last>>24), byte(last>>16), byte(last>>8), byte(last)
-	b[57], b[58], b[59], b[60] = byte(count>>24), byte(count>>16), byte(count>>8), byte(count)
+	b[23] = byte(last >> 24)
+	b[24] = byte(last >> 16)
+	b[25] = byte(last >> 8)
+	b[26] = byte(last)
+	b[57] = byte(count >> 24)
+	b[58] = byte(count >> 16)
+	b[59] = byte(count >> 8)
+	b[60] = byte(count)
 	fixChecksum(b)
 	return b
 }

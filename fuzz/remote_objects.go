@@ -45,14 +45,16 @@ func mustBeDamage(t T, err error) {
 func RemotePart(t T, data []byte, end, offset, timestamp int64) {
 	defer budget(t, len(data), 64<<20)()
 	found, ok, err := remote.FindTime(data, timestamp, offset)
-	if mustBeDamage(t, err); ok && (found.Offset < offset || found.Timestamp < timestamp) {
+	mustBeDamage(t, err)
+	if ok && (found.Offset < offset || found.Timestamp < timestamp) {
 		t.Fatalf("the search for the time %d from offset %d finds %+v", timestamp, offset, found)
 	}
 	_, _, err = remote.Locate(data, offset)
 	mustBeDamage(t, err)
 	part := remote.Part{End: end, Size: int32(len(data)), Sum: record.CRC32C(data)}
 	outline, err := part.Check(data)
-	if mustBeDamage(t, err); err != nil || offset < 0 || offset >= end {
+	mustBeDamage(t, err)
+	if err != nil || offset < 0 || offset >= end {
 		return
 	}
 	from, length := outline.Window(offset)

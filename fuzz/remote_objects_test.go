@@ -29,7 +29,8 @@ func remoteSeed(f *testing.F, valueBytes int) (x *remote.Index, parts [][]byte) 
 		if err != nil {
 			f.Fatal(err)
 		}
-		if part = append(part, batch...); i%3 == 2 {
+		part = append(part, batch...)
+		if i%3 == 2 {
 			builder.EndPart(part)
 			parts, part = append(parts, part), nil
 		}

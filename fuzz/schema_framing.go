@@ -49,7 +49,7 @@ func SchemaFraming(t T, data, header []byte) {
 		t.Fatalf("the JSON %q is invalid", first.JSON)
 	}
 	e, err = first.Schema.Encode(first.JSON, "")
-	if first.OtherMessage || err != nil && strings.Contains(err.Error(), "limit") {
+	if first.OtherMessage || (err != nil && strings.Contains(err.Error(), "limit")) {
 		return // the JSON does not name its message
 	}
 	must(t, err)

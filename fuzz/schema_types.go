@@ -57,7 +57,7 @@ func SchemaRecord(t T, kind uint8, text string, payload []byte) {
 	defer budget(t, len(text)+len(payload), schemaBudget)()
 	typ, _ := types.Named(types.Names()[int(kind)%len(types.Names())])
 	s, err := typ.Parse(text, nil, format.ParseOptions{})
-	if err != nil || typ.Name() == "PROTOBUF" && !bytes.HasPrefix(payload, []byte{0}) {
+	if err != nil || (typ.Name() == "PROTOBUF" && !bytes.HasPrefix(payload, []byte{0})) {
 		if err == nil {
 			_, _ = s.AppendJSON(nil, payload) // the JSON does not name its message, so there is no way back
 		}
@@ -79,7 +79,7 @@ func SchemaRecord(t T, kind uint8, text string, payload []byte) {
 		}
 		must(t, err)
 	}
-	if !bytes.Equal(printed[1], printed[2]) || typ.Name() == "AVRO" && !strings.Contains(s.Text(false), `"map"`) && !bytes.Equal(printed[0], printed[1]) {
+	if !bytes.Equal(printed[1], printed[2]) || (typ.Name() == "AVRO" && !strings.Contains(s.Text(false), `"map"`) && !bytes.Equal(printed[0], printed[1])) {
 		t.Fatalf("%s becomes %s and then %s", printed[0], printed[1], printed[2])
 	}
 }

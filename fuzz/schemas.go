@@ -35,7 +35,7 @@ func (l *schemaLog) decide(q *schemas.Request) []byte {
 		}
 		return nil
 	}
-	if err != nil || !q.Bare && !json.Valid(body) {
+	if err != nil || (!q.Bare && !json.Valid(body)) {
 		l.t.Fatalf("%+v gets %q, %v", q, body, err)
 	}
 	for _, r := range records {

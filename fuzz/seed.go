@@ -53,7 +53,7 @@ func decoderSeeds(name string, content []byte) []Seed {
 		return []Seed{{"IndexLookup", []any{entries, base, base + 1, int64(1 << 30)}}}
 	}
 	for kind, known := range engineFileNames {
-		if name == known || filepath.Ext(known) != "" && strings.HasPrefix(known, "0") && filepath.Ext(name) == filepath.Ext(known) {
+		if name == known || (filepath.Ext(known) != "" && strings.HasPrefix(known, "0") && filepath.Ext(name) == filepath.Ext(known)) {
 			return []Seed{{"EngineFiles", []any{uint8(kind), content[:min(len(content), maxSeed)]}}}
 		}
 	}

@@ -22,7 +22,7 @@ func WireFrame(t T, frame []byte) {
 		}
 		return
 	}
-	if !bytes.HasSuffix(frame, body) || len(h.ClientID)+10+len(body) > len(frame) || !h.HasClientID && h.ClientID != "" {
+	if !bytes.HasSuffix(frame, body) || len(h.ClientID)+10+len(body) > len(frame) || (!h.HasClientID && h.ClientID != "") {
 		t.Fatalf("%+v with a body of %d of %d bytes", h, len(body), len(frame))
 	}
 	for _, m := range wiretest.Messages {
@@ -59,7 +59,7 @@ func decodeRequest(t T, m wiretest.Message, version int16, body []byte) {
 	}
 	// In these versions kmsg reads tags that only later versions have. Millrace skips them.
 	foreignTags := m.Key == wire.KeyFetch && version >= 12 && version < 18
-	if oddAbsence(ours, body) || foreignTags && hasLargeVarint(body) {
+	if oddAbsence(ours, body) || (foreignTags && hasLargeVarint(body)) {
 		return
 	}
 	if err := theirs.ReadFrom(bytes.Clone(body)); err != nil && foreignTags {

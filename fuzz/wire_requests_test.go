@@ -64,7 +64,8 @@ func FuzzWireRequest(f *testing.F) {
 	lastColumns(f, "../wire/testdata/kafka-4.4.0.txt", func(columns []string, body []byte) {
 		key, _ := strconv.Atoi(columns[0])
 		version, _ := strconv.Atoi(columns[1])
-		if i := byKey[int16(key)]; columns[2] == "request" {
+		i := byKey[int16(key)]
+		if columns[2] == "request" {
 			f.Add(i, uint8(int16(version)-wiretest.Messages[i].Min), body)
 		}
 	})

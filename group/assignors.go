@@ -119,7 +119,8 @@ func (a *assignment) give(t *assignedTopic, partition int, member int32) {
 	if old := t.owners[partition]; old != nobody {
 		a.load[old]--
 	}
-	if t.owners[partition] = member; member != nobody {
+	t.owners[partition] = member
+	if member != nobody {
 		a.load[member]++
 	}
 }
@@ -149,7 +150,9 @@ func (a *assignment) byRanges() {
 			p, q := a.members[x].instance, a.members[y].instance
 			return cmp.Or(cmp.Compare(count(q.Valid), count(p.Valid)), strings.Compare(p.Value, q.Value))
 		})
-		each, extra, next := len(t.owners)/len(t.subscribers), len(t.owners)%len(t.subscribers), 0
+		each := len(t.owners) / len(t.subscribers)
+		extra := len(t.owners) % len(t.subscribers)
+		next := 0
 		for k, member := range t.subscribers {
 			for range each + count(k < extra) {
 				a.give(t, next, member)

@@ -57,7 +57,9 @@ func TestRangeAssignor(t *testing.T) {
 func TestUniformAssignorIsEvenAndSticky(t *testing.T) {
 	r := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 1))
 	for range effort.Pick(100, 5000) {
-		c, names, partitions := newTestCluster(t), []string{"a", "b", "c"}, 0
+		c := newTestCluster(t)
+		names := []string{"a", "b", "c"}
+		partitions := 0
 		for _, name := range names {
 			n := 1 + r.IntN(20)
 			c.grow(name, n)
@@ -71,7 +73,9 @@ func TestUniformAssignorIsEvenAndSticky(t *testing.T) {
 			} else {
 				members = slices.Insert(members, r.IntN(len(members)+1), candidate{named: names, rack: wire.StrOrNull([]string{"", "a", "b", "x"}[r.IntN(4)])})
 			}
-			each, extra, must := partitions/len(members), partitions%len(members), 0
+			each := partitions / len(members)
+			extra := partitions % len(members)
+			must := 0
 			for _, m := range members {
 				if over := len(m.target) - each; over > 0 {
 					must += over - min(extra, 1)

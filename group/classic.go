@@ -92,14 +92,18 @@ func (g *classicGroup) value() *groupValue {
 }
 
 func (g *classicGroup) turn(now int64, to State) {
-	g.previous, g.state, g.stateSince = g.state, to, g.shard.wall(now)
+	g.previous = g.state
+	g.state = to
+	g.stateSince = g.shard.wall(now)
 }
 
 // add adds a member.
 func (g *classicGroup) add(m *member) {
 	m.group = g
 	if g.byID == nil {
-		g.byID, g.byInstance, g.votes = map[string]*member{}, map[string]*member{}, map[string]int{}
+		g.byID = map[string]*member{}
+		g.byInstance = map[string]*member{}
+		g.votes = map[string]int{}
 	}
 	if len(g.members) == 0 {
 		g.protocolType.Valid = true
@@ -210,7 +214,7 @@ func (g *classicGroup) selectProtocol() string {
 // types and for unreadable metadata.
 func (g *classicGroup) subscribe() {
 	g.subscribed = nil
-	if g.protocolType.Value != consumerProtocol || len(g.members) > 0 && !g.protocol.Valid {
+	if g.protocolType.Value != consumerProtocol || (len(g.members) > 0 && !g.protocol.Valid) {
 		return
 	}
 	topics := map[string]struct{}{}
@@ -287,7 +291,7 @@ func (g *classicGroup) checkDeleteOffsets() wire.Code {
 // unknown. It counts from the time at which the last member left.
 func (g *classicGroup) retention() retention {
 	r := retention{from: -1, ofGroup: true}
-	r.ofOffsets = !g.protocolType.Valid || g.state == Empty || g.state == Stable && g.protocolType.Value == consumerProtocol && g.subscribed != nil
+	r.ofOffsets = !g.protocolType.Valid || g.state == Empty || (g.state == Stable && g.protocolType.Value == consumerProtocol && g.subscribed != nil)
 	if g.protocolType.Valid && g.state == Empty {
 		r.from = g.stateSince
 	}

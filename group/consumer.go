@@ -141,7 +141,9 @@ func (s *Shard) stayInConsumerGroup(now int64, c *Client, r *wire.ConsumerGroupH
 	if refusal = cmp.Or(g.regexObstacle(m), g.starved(m)); refusal.Code != wire.None && r.MemberEpoch == m.epoch && !tell {
 		return refusal
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMs = wire.Str(m.id), m.epoch, g.heartbeatInterval(now, m, resolving)
+	resp.MemberID = wire.Str(m.id)
+	resp.MemberEpoch = m.epoch
+	resp.HeartbeatIntervalMs = g.heartbeatInterval(now, m, resolving)
 	// A client sends all fields after an error, and may have missed an assignment.
 	full := r.RebalanceTimeoutMs != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex.Valid) && r.TopicPartitions != nil
 	if tell || full {
@@ -245,7 +247,10 @@ func (s *Shard) DescribeConsumerGroup(groupID string, d *wire.ConsumerGroupDescr
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return
 	}
-	d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.AssignorName = g.state().String(), g.epoch, g.targetEpoch, g.assignor()
+	d.GroupState = g.state().String()
+	d.GroupEpoch = g.epoch
+	d.AssignmentEpoch = g.targetEpoch
+	d.AssignorName = g.assignor()
 	im := s.image()
 	describe := func(to *wire.ConsumerGroupDescribeResponseAssignment, some slots) {
 		for run := range some.runs() {
@@ -257,10 +262,14 @@ func (s *Shard) DescribeConsumerGroup(groupID string, d *wire.ConsumerGroupDescr
 	}
 	for _, m := range g.order {
 		dm := d.AddMember()
-		dm.MemberID, dm.InstanceID, dm.RackID, dm.MemberEpoch = m.id, m.instance, m.rack, m.epoch
+		dm.MemberID = m.id
+		dm.InstanceID = m.instance
+		dm.RackID = m.rack
+		dm.MemberEpoch = m.epoch
 		dm.ClientID, dm.ClientHost = m.clientID, m.clientHost
 		dm.SubscribedTopicNames, dm.SubscribedTopicRegex = m.data.topics.names, wire.Str(m.data.regex.Value)
-		if dm.MemberType = 1; m.classicSessionMs != 0 {
+		dm.MemberType = 1
+		if m.classicSessionMs != 0 {
 			dm.MemberType = 0
 		}
 		describe(&dm.Assignment, m.assigned.union(m.revoked))

@@ -38,7 +38,9 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 		owned slots
 	}
 	var members []converted
-	epoch, im, bytes := max(c.generation, firstEpoch), s.image(), 0
+	epoch := max(c.generation, firstEpoch)
+	im := s.image()
+	bytes := 0
 	for _, m := range c.members {
 		if m.isNew {
 			continue // it owns nothing, and joins again
@@ -101,11 +103,13 @@ func (g *consumerGroup) downgrade(now int64, joiner *consumerMember, rebalance b
 	if !g.mayDowngrade() {
 		return
 	}
-	s, generation, protocol := g.shard, g.order[0].epoch, g.commonProtocol(g.order[0].data.protocols)
+	s := g.shard
+	generation := g.order[0].epoch
+	protocol := g.commonProtocol(g.order[0].data.protocols)
 	if slices.ContainsFunc(g.order, func(m *consumerMember) bool {
 		// A SyncGroup repeats the protocol that the member was told, which is its first one.
 		maySync := m != joiner && m.deadline.Planned()
-		return m.epoch != generation || maySync && m.data.protocols[0].Name != protocol
+		return m.epoch != generation || (maySync && m.data.protocols[0].Name != protocol)
 	}) {
 		return
 	}
@@ -148,7 +152,7 @@ func (g *consumerGroup) classicAssignment(m *consumerMember) []byte {
 // joinClassic responds to a JoinGroup at once, because the member waits for no other one.
 func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	s, protocols := g.shard, distinct(r.Protocols)
-	if s.options.NoUpgrade && s.options.NoDowngrade || r.ProtocolType != consumerProtocol || g.commonProtocol(protocols) == "" {
+	if (s.options.NoUpgrade && s.options.NoDowngrade) || r.ProtocolType != consumerProtocol || g.commonProtocol(protocols) == "" {
 		return refusedJoin("", wire.InconsistentGroupProtocol)
 	}
 	id, old := r.Member, g.members[r.Member]
@@ -190,7 +194,8 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	s.timers.Plan(&m.deadline, now+int64(m.rebalanceTimeoutMs)) // for its sync
 	resp := &JoinResponse{Generation: m.epoch, Member: m.id, ProtocolType: wire.Str(consumerProtocol), ProtocolName: wire.Str(m.data.protocols[0].Name)}
 	// Only a static member that replaces the last one with the new protocol causes no rebalance.
-	if g.downgrade(now, m, !changesProtocol); g.released {
+	g.downgrade(now, m, !changesProtocol)
+	if g.released {
 		resp.ProtocolName = s.classic(g.id).protocol
 	}
 	return resp
@@ -243,7 +248,7 @@ func (g *consumerGroup) heartbeatClassic(now int64, r *HeartbeatRequest) wire.Co
 	g.prolong(now, m)
 	g.raiseEpoch(now)
 	g.assign(now)
-	if m.epoch < g.targetEpoch || m.phase == revoking || m.phase == waiting && g.next(m, nil).phase != waiting {
+	if m.epoch < g.targetEpoch || m.phase == revoking || (m.phase == waiting && g.next(m, nil).phase != waiting) {
 		g.startDeadline(now, m) // for its join
 		return wire.RebalanceInProgress
 	}

@@ -45,14 +45,16 @@ func (r *protocolReader) take(n int) []byte {
 }
 
 func (r *protocolReader) int16() int {
-	if b := r.take(2); !r.failed {
+	b := r.take(2)
+	if !r.failed {
 		return int(int16(binary.BigEndian.Uint16(b)))
 	}
 	return 0
 }
 
 func (r *protocolReader) int32() int {
-	if b := r.take(4); !r.failed {
+	b := r.take(4)
+	if !r.failed {
 		return int(int32(binary.BigEndian.Uint32(b)))
 	}
 	return 0

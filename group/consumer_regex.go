@@ -124,14 +124,15 @@ func (g *consumerGroup) resolve(now int64, m *consumerMember, c *Client) (waits 
 		return false
 	}
 	im, r := g.shard.image(), g.regexes[pattern]
-	if g.resolving || r != nil && r.matched && (r.seen == versionOf(im) || now < r.at+int64(im.TopicCount())*regexPauseMs/1000) {
+	if g.resolving || (r != nil && r.matched && (r.seen == versionOf(im) || now < r.at+int64(im.TopicCount())*regexPauseMs/1000)) {
 		return r == nil
 	}
 	var names []string
 	mayDescribe := c.MayDescribe
 	g.resolving = true
 	g.shard.inBackground(now, func() { names = matchTopics(im, pattern, mayDescribe) }, func(now int64) {
-		if g.resolving = false; !g.released && g.regexUsers[pattern] > 0 {
+		g.resolving = false
+		if !g.released && g.regexUsers[pattern] > 0 {
 			g.storeRegex(now, pattern, im, names)
 		}
 	})
@@ -160,7 +161,10 @@ func (g *consumerGroup) storeRegex(now int64, pattern string, im *meta.Image, na
 		}
 	}
 	r = g.regexes[pattern]
-	r.matched, r.seen, r.at, r.obstacle = true, versionOf(im), now, obstacle
+	r.matched = true
+	r.seen = versionOf(im)
+	r.at = now
+	r.obstacle = obstacle
 	if obstacle == noMemory { // try again, also without a change of the topics
 		r.seen, r.at = topicsVersion{-1, -1}, now+obstacleRetryMs
 	}

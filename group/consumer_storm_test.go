@@ -112,7 +112,9 @@ func (c *crowd) own(m *crowdClient, next slots) {
 		}
 		c.readers[at] = m
 	}
-	m.owned, m.assigned, m.reported = next, next, false
+	m.owned = next
+	m.assigned = next
+	m.reported = false
 }
 
 // ask returns nil if the answer is lost. The coordinator may have failed after a part of its
@@ -126,7 +128,8 @@ func (c *crowd) ask(r *wire.ConsumerGroupHeartbeatRequest) *wire.ConsumerGroupHe
 		c.failOver()
 		return nil
 	}
-	if c.log = append(c.log, records...); c.faults && c.r.IntN(50) == 0 {
+	c.log = append(c.log, records...)
+	if c.faults && c.r.IntN(50) == 0 {
 		return nil
 	}
 	return resp
@@ -161,7 +164,10 @@ func (c *crowd) heartbeat(m *crowdClient) {
 	case resp.ErrorCode != wire.None:
 		c.t.Fatalf("at %d ms %s gets %v: %s", c.now, m.id, resp.ErrorCode, resp.ErrorMessage.Value)
 	default:
-		m.epoch, m.full, m.reported, pause = resp.MemberEpoch, false, true, int64(resp.HeartbeatIntervalMs)
+		m.epoch = resp.MemberEpoch
+		m.full = false
+		m.reported = true
+		pause = int64(resp.HeartbeatIntervalMs)
 		if resp.Assignment != nil {
 			list := []slot{}
 			for _, t := range resp.Assignment.TopicPartitions {
@@ -223,7 +229,8 @@ func (c *crowd) settle() {
 		c.t.Fatalf("a follower has %d bytes in\n%snot %d in\n%s", follower.members.Bytes(), follower, c.shard.members.Bytes(), c.shard)
 	}
 	before := len(c.log)
-	if c.run(1000); len(c.log) != before {
+	c.run(1000)
+	if len(c.log) != before {
 		c.t.Errorf("a stable group writes %s", c.log[before])
 	}
 }

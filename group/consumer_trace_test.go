@@ -58,7 +58,8 @@ func (tr *tracer) consumerOptions(w *words) {
 // briefly leaves out the values of the records of consumer groups, whose effect show prints.
 func briefly(r Record) string {
 	text := r.String()
-	if head, _, _ := strings.Cut(text, ": "); strings.HasPrefix(text, "consumer group") && r.Value != nil {
+	head, _, _ := strings.Cut(text, ": ")
+	if strings.HasPrefix(text, "consumer group") && r.Value != nil {
 		return head
 	}
 	return text

@@ -52,7 +52,9 @@ func (i *memberInfo) size() int {
 
 // updated returns the info after a heartbeat. Null and -1 leave a field as it is.
 func (i memberInfo) updated(c *Client, instance, rack wire.NullString, rebalanceTimeoutMs int32) memberInfo {
-	i.clientID, i.clientHost, i.classicSessionMs = c.ID, c.Host, 0
+	i.clientID = c.ID
+	i.clientHost = c.Host
+	i.classicSessionMs = 0
 	if instance.Valid {
 		i.instance = instance
 	}
@@ -116,7 +118,7 @@ func (g *epochGroup[D]) admit(c *claim) (*epochMember[D], Refusal) {
 	how := "greater"
 	if c.epoch < m.epoch {
 		// The response with the new epoch may have been lost.
-		if c.epoch == m.previousEpoch && (!g.types.exclusive || c.owned != nil && c.owned.within(m.assigned)) {
+		if c.epoch == m.previousEpoch && (!g.types.exclusive || (c.owned != nil && c.owned.within(m.assigned))) {
 			return m, Refusal{}
 		}
 		how = "smaller"

@@ -14,7 +14,7 @@ func (g *epochGroup[D]) checkCommitWith(
 	r *CommitRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool,
 ) wire.Code {
 	transactional := r.Producer != nil
-	if r.Generation < 0 && len(g.members) == 0 || transactional && r.Generation == -1 && r.Member == "" && !r.Instance.Valid {
+	if (r.Generation < 0 && len(g.members) == 0) || (transactional && r.Generation == -1 && r.Member == "" && !r.Instance.Valid) {
 		return wire.None
 	}
 	m := g.members[r.Member]
@@ -68,7 +68,7 @@ func (g *epochGroup[D]) checkFetch(r *FetchRequest) wire.Code {
 func (g *epochGroup[D]) checkFetchWith(
 	r *FetchRequest, holds func(m *epochMember[D], epoch int32, topic string, id wire.UUID, partition int32) bool,
 ) wire.Code {
-	if !r.Member.Valid || r.Member.Value == "" && r.MemberEpoch < 0 {
+	if !r.Member.Valid || (r.Member.Value == "" && r.MemberEpoch < 0) {
 		return wire.None
 	}
 	m := g.members[r.Member.Value]

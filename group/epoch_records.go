@@ -240,8 +240,12 @@ func (g *epochGroup[D]) setEpoch(epoch int32, hash int64) {
 func (g *epochGroup[D]) setMember(id string, info memberInfo, data D, hash uint64, bytes int) {
 	m := g.member(id)
 	g.clearMember(m)
-	m.memberInfo, m.data, m.bytes, m.described = info, data, info.size()+bytes, true
-	if m.hash = hashOf(hash, id); info.instance.Valid {
+	m.memberInfo = info
+	m.data = data
+	m.bytes = info.size() + bytes
+	m.described = true
+	m.hash = hashOf(hash, id)
+	if info.instance.Valid {
 		m.hash = hashOf(hash, "", info.instance.Value) // the next client of the instance changes nothing
 		if g.byInstance == nil {
 			g.byInstance = map[string]*epochMember[D]{}
@@ -264,7 +268,9 @@ func (g *epochGroup[D]) clearMember(m *epochMember[D]) {
 	g.memberHash -= m.hash
 	g.charge(-m.bytes)
 	var none D
-	m.memberInfo, m.data, m.described = memberInfo{}, none, false
+	m.memberInfo = memberInfo{}
+	m.data = none
+	m.described = false
 }
 
 // setTarget applies the record of a member's target.

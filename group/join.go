@@ -96,7 +96,7 @@ func (s *Shard) accepts(g *classicGroup, id string, more int) bool {
 	m := g.byID[id]
 	switch g.state {
 	case PreparingRebalance:
-		return m != nil && m.join != nil || g.joining < s.options.MaxSize
+		return (m != nil && m.join != nil) || g.joining < s.options.MaxSize
 	case CompletingRebalance, Stable:
 		return m != nil || len(g.members) < s.options.MaxSize
 	}

@@ -147,7 +147,7 @@ func (m *model) ask(what string) (answered func() bool) {
 // tell checks that what a member is told of its group is the newest there is.
 func (m *model) tell(group string, generation int32, protocol string) {
 	before, ok := m.told[group]
-	if ok && (generation < before.generation || generation == before.generation && protocol != before.protocol) {
+	if ok && (generation < before.generation || (generation == before.generation && protocol != before.protocol)) {
 		m.t.Errorf("%s: generation %d with %s is told of after %d with %s", group, generation, protocol, before.generation, before.protocol)
 	}
 	m.told[group] = told{generation, protocol}
@@ -212,7 +212,7 @@ func (m *model) join(c *modelClient) {
 		switch a.Code {
 		case wire.None:
 			m.tell(c.group, a.Generation, a.ProtocolName.Value)
-			if a.Member == "" || r.Member != "" && a.Member != r.Member {
+			if a.Member == "" || (r.Member != "" && a.Member != r.Member) {
 				m.t.Errorf("member %q is answered as %q", r.Member, a.Member)
 			}
 			if len(a.Members) > 0 && (a.Leader != a.Member || !slices.ContainsFunc(a.Members, func(j JoinedMember) bool { return j.Member == a.Member })) {
@@ -222,7 +222,9 @@ func (m *model) join(c *modelClient) {
 		case wire.MemberIDRequired:
 			c.id = a.Member
 		case wire.UnknownMemberID, wire.FencedInstanceID, wire.GroupMaxSizeReached:
-			c.id, c.joined, c.last = "", nil, c.id
+			c.joined = nil
+			c.last = c.id
+			c.id = ""
 		}
 	})
 }
@@ -251,7 +253,9 @@ func (m *model) sync(c *modelClient) {
 			}
 		case wire.UnknownMemberID, wire.FencedInstanceID:
 			if c.id == id {
-				c.id, c.joined, c.last = "", nil, id
+				c.id = ""
+				c.joined = nil
+				c.last = id
 			}
 		}
 	})
@@ -265,7 +269,9 @@ func (m *model) heartbeat(c *modelClient) {
 	case wire.None:
 		m.tell(c.group, c.joined.Generation, m.told[c.group].protocol)
 	case wire.UnknownMemberID, wire.FencedInstanceID:
-		c.id, c.joined, c.last = "", nil, c.id
+		c.joined = nil
+		c.last = c.id
+		c.id = ""
 	}
 }
 
@@ -307,7 +313,9 @@ func (m *model) commitTransactional(c *modelClient) {
 	r := &CommitRequest{Group: c.group, Generation: -1, RetentionMs: -1, Producer: of}
 	known := m.r.IntN(2) == 0 && c.joined != nil
 	if known {
-		r.Member, r.Instance, r.Generation = c.id, c.instance, c.joined.Generation
+		r.Member = c.id
+		r.Instance = c.instance
+		r.Generation = c.joined.Generation
 	}
 	for range 1 + m.r.IntN(3) {
 		m.next++
@@ -365,14 +373,16 @@ func (m *model) leave(c *modelClient) {
 	if a.Members[0].Code == wire.None && m.shard.classic(c.group).byID[c.id] != nil && l.Member != "" {
 		m.t.Errorf("%s has left and is in\n%s", c.id, m.shard)
 	}
-	c.id, c.joined, c.last = "", nil, c.id
+	c.joined = nil
+	c.last = c.id
+	c.id = ""
 }
 
 // expire lets go of what the shard does, as long as nobody subscribed to it.
 func (m *model) expire() {
 	wanted := map[modelKey]bool{}
 	for k := range m.acked {
-		if g := m.shard.classic(k.group); g.state == Stable && g.wants(k.topic) || g.unstable[k.topic][k.partition] != nil {
+		if g := m.shard.classic(k.group); (g.state == Stable && g.wants(k.topic)) || g.unstable[k.topic][k.partition] != nil {
 			wanted[k] = true
 		}
 	}
@@ -404,7 +414,7 @@ func (m *model) deleteSome(c *modelClient) {
 		for i, code := range a.Topics {
 			if code == wire.None {
 				for p := range int32(3) {
-					if i == 0 && p < 2 || i == 1 && p == 2 {
+					if (i == 0 && p < 2) || (i == 1 && p == 2) {
 						m.removed(func(k modelKey) bool { return k == modelKey{c.group, []string{"t", "v"}[i], p} })
 					}
 				}
@@ -472,7 +482,9 @@ func (m *model) check() {
 		m.log = append(m.log, r)
 		m.printed = append(m.printed, r.String())
 	}
-	held, size, stored := 0, 0, 0
+	held := 0
+	size := 0
+	stored := 0
 	for id := range m.shard.groups {
 		g := m.shard.classic(id)
 		verify(m.t, m.shard, g)
@@ -482,7 +494,7 @@ func (m *model) check() {
 			m.t.Errorf("a follower does not know %s", id)
 			continue
 		}
-		if !reflect.DeepEqual(g.offsets, f.offsets) && len(g.offsets)+len(f.offsets) > 0 || !reflect.DeepEqual(g.unstable, f.unstable) && len(g.unstable)+len(f.unstable) > 0 {
+		if (!reflect.DeepEqual(g.offsets, f.offsets) && len(g.offsets)+len(f.offsets) > 0) || (!reflect.DeepEqual(g.unstable, f.unstable) && len(g.unstable)+len(f.unstable) > 0) {
 			m.t.Errorf("a follower has other offsets of %s:\n%s\n%s", id, m.shard, m.follower)
 		}
 		if g.state == Stable || g.state == Empty {
@@ -537,12 +549,14 @@ func (m *model) check() {
 
 // verify checks what holds between any two calls.
 func verify(t *testing.T, s *Shard, g *classicGroup) {
-	joining, unsynced, size := 0, 0, 0
+	joining := 0
+	unsynced := 0
+	size := 0
 	votes, instances := map[string]int{}, 0
 	for _, m := range g.members {
 		waits := m.join != nil || m.sync != nil
 		switch {
-		case g.byID[m.id] != m || m.instance.Valid && g.byInstance[m.instance.Value] != m:
+		case g.byID[m.id] != m || (m.instance.Valid && g.byInstance[m.instance.Value] != m):
 			t.Errorf("%s is not found", m.id)
 		case m.join != nil && g.state != PreparingRebalance:
 			t.Errorf("%s waits to join in %s", m.id, g.state)
@@ -572,7 +586,7 @@ func verify(t *testing.T, s *Shard, g *classicGroup) {
 	for _, p := range g.pending {
 		size += p.size()
 	}
-	if joining != g.joining || unsynced != g.unsynced || size != g.bytes || len(votes)+len(g.votes) > 0 && !reflect.DeepEqual(votes, g.votes) {
+	if joining != g.joining || unsynced != g.unsynced || size != g.bytes || (len(votes)+len(g.votes) > 0 && !reflect.DeepEqual(votes, g.votes)) {
 		t.Errorf("%d join, counted %d; %d must sync, counted %d; votes %v, counted %v; %d bytes, counted %d", joining, g.joining, unsynced, g.unsynced, votes, g.votes, size, g.bytes)
 	}
 	if len(g.byID) != len(g.members) || len(g.byInstance) != instances {
@@ -584,7 +598,7 @@ func verify(t *testing.T, s *Shard, g *classicGroup) {
 	if len(g.members) > 0 && g.byID[g.leader] == nil {
 		t.Errorf("the leader is %q, nobody", g.leader)
 	}
-	if waits := g.state == PreparingRebalance || (g.state == CompletingRebalance || g.state == Stable) && g.unsynced > 0; waits != g.rebalance.Planned() {
+	if waits := g.state == PreparingRebalance || ((g.state == CompletingRebalance || g.state == Stable) && g.unsynced > 0); waits != g.rebalance.Planned() {
 		t.Errorf("%s, %d must sync, planned %t", g.state, g.unsynced, g.rebalance.Planned())
 	}
 	if g.state == CompletingRebalance && !g.byID[g.leader].unsynced {

@@ -26,7 +26,8 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 		t := &r.Topics[i]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			if p.Code = wire.None; s.tooLong(p.Metadata.Value) {
+			p.Code = wire.None
+			if s.tooLong(p.Metadata.Value) {
 				p.Code = wire.OffsetMetadataTooLarge
 				continue
 			}
@@ -217,7 +218,7 @@ func (c *committed) fetched(partition int32, id wire.UUID, open map[int64]*commi
 	if len(open) > 0 {
 		return FetchedPartition{Partition: partition, LeaderEpoch: -1, Offset: -1, Code: wire.UnstableOffsetCommit}
 	}
-	if c == nil || !c.topicID.IsZero() && !id.IsZero() && c.topicID != id {
+	if c == nil || (!c.topicID.IsZero() && !id.IsZero() && c.topicID != id) {
 		return FetchedPartition{Partition: partition, LeaderEpoch: -1, Offset: -1}
 	}
 	return FetchedPartition{Partition: partition, LeaderEpoch: c.leaderEpoch, Offset: c.offset, Metadata: c.metadata}

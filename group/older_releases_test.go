@@ -70,7 +70,8 @@ func TestOlderReleasesFindTheOffsetsOfAGroupThatChangedItsKind(t *testing.T) {
 			}
 			records := len(tr.log)
 			tr.line(parseWords("reload"))
-			if tr.flush(); offsetsIn(tr.shard) != c.want || len(tr.log) != records {
+			tr.flush()
+			if offsetsIn(tr.shard) != c.want || len(tr.log) != records {
 				t.Errorf("a replay finds %q, want %q, and writes %v", offsetsIn(tr.shard), c.want, tr.log[records:])
 			}
 			if got := offsetsOfOlderReleases(t, tr.log); got != c.want {

@@ -230,7 +230,7 @@ func fieldsText(v reflect.Value) string {
 		return "[" + strings.Join(parts, ", ") + "]"
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if f := v.Field(i); f.CanInt() || !f.IsZero() && (f.Kind() != reflect.Slice || f.Len() > 0) {
+			if f := v.Field(i); f.CanInt() || (!f.IsZero() && (f.Kind() != reflect.Slice || f.Len() > 0)) {
 				parts = append(parts, v.Type().Field(i).Name+"="+fieldsText(f))
 			}
 		}

@@ -98,7 +98,9 @@ func (s *Shard) dissolve(g *group) {
 // restoreClassic makes the group a classic one with the members of a record.
 func restoreClassic(of *group, v *groupValue) *classicGroup {
 	g := of.becomeClassic(v.StateSince)
-	g.generation, g.protocol, g.leader = v.Generation, v.Protocol, v.Leader.Value
+	g.generation = v.Generation
+	g.protocol = v.Protocol
+	g.leader = v.Leader.Value
 	g.protocolType = wire.StrOrNull(v.ProtocolType)
 	for i := range v.Members {
 		mv := &v.Members[i]

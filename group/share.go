@@ -103,7 +103,9 @@ func (s *Shard) stayInShareGroup(now int64, c *Client, r *wire.ShareGroupHeartbe
 	if refusal.Code != wire.None && !tell && m.epoch == r.MemberEpoch {
 		return change, refusal
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMs = wire.Str(m.id), m.epoch, g.heartbeatInterval(now, m, g.change != nil)
+	resp.MemberID = wire.Str(m.id)
+	resp.MemberEpoch = m.epoch
+	resp.HeartbeatIntervalMs = g.heartbeatInterval(now, m, g.change != nil)
 	if tell {
 		resp.Assignment = new(wire.ShareGroupHeartbeatResponseAssignment)
 		for run := range m.assigned.runs() {
@@ -122,11 +124,18 @@ func (s *Shard) DescribeShareGroup(groupID string, d *wire.ShareGroupDescribeRes
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return
 	}
-	d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.AssignorName = g.listing().State.String(), g.epoch, g.targetEpoch, simpleAssignor
+	d.GroupState = g.listing().State.String()
+	d.GroupEpoch = g.epoch
+	d.AssignmentEpoch = g.targetEpoch
+	d.AssignorName = simpleAssignor
 	im := s.image()
 	for _, m := range g.order {
 		dm := d.AddMember()
-		dm.MemberID, dm.RackID, dm.MemberEpoch, dm.ClientID, dm.ClientHost = m.id, m.rack, m.epoch, m.clientID, m.clientHost
+		dm.MemberID = m.id
+		dm.RackID = m.rack
+		dm.MemberEpoch = m.epoch
+		dm.ClientID = m.clientID
+		dm.ClientHost = m.clientHost
 		dm.SubscribedTopicNames = m.data.names
 		for run := range m.assigned.runs() {
 			if t := im.TopicByID(topicID(run[0].set)); t != nil {

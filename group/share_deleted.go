@@ -34,7 +34,8 @@ func (d deletedShares) nextEpoch(groupID string) int32 {
 }
 
 func (d deletedShares) add(groupID string, epoch int32) {
-	if at := deletedBucket(groupID); epoch <= maxLastEpoch {
+	at := deletedBucket(groupID)
+	if epoch <= maxLastEpoch {
 		d[at] = max(d[at], epoch)
 	}
 }

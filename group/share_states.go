@@ -138,7 +138,9 @@ func (g *shareGroup) applyStates(value []byte) error {
 		bytes += topicNameOverhead + len(name)
 	}
 	g.charge(bytes - g.stateBytes)
-	g.stateRecord, g.stateBytes, g.readyHash = r, bytes, 0
+	g.stateRecord = r
+	g.stateBytes = bytes
+	g.readyHash = 0
 	for run := range r.ready.runs() {
 		g.readyHash += hashOf(uint64(len(run)), run[0].set)
 	}
@@ -163,7 +165,8 @@ func (s *Shard) forgetShared(groupID string, exists func(topic string, id wire.U
 			gone[set] = true
 		}
 	}
-	if drop := func(x slot) bool { return gone[x.set] }; len(gone) > 0 {
+	drop := func(x slot) bool { return gone[x.set] }
+	if len(gone) > 0 {
 		g.writeStates(stateRecord{g.ready.without(drop), g.initializing.without(drop), g.deleting.without(drop)})
 	}
 }
@@ -254,7 +257,8 @@ func (s *Shard) FinishShareChange(now int64, c *ShareChange) bool {
 			failed[topicSet(p.Topic)] = true
 		}
 	}
-	if g.change, g.nextChange = nil, 0; len(failed) > 0 {
+	g.change, g.nextChange = nil, 0
+	if len(failed) > 0 {
 		g.nextChange = now + changeRetryMs
 	}
 	var list []slot
@@ -339,7 +343,9 @@ func (s *Shard) PrepareDelete(now int64, groupID string) (*ShareChange, wire.Cod
 
 // beginDelete writes the record that comes before the deletion of the topics that which selects.
 func (g *shareGroup) beginDelete(now int64, which func(slot) bool) *ShareChange {
-	im, r, c := g.shard.image(), g.stateRecord, &ShareChange{Delete: true}
+	im := g.shard.image()
+	r := g.stateRecord
+	c := &ShareChange{Delete: true}
 	var topics []slot
 	for run := range sortSlots(slices.Concat(r.ready, r.initializing, r.deleting)).runs() {
 		t := im.TopicByID(topicID(run[0].set))

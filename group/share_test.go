@@ -39,7 +39,8 @@ func (w *shareWorld) failOver() {
 			w.t.Fatal(err)
 		}
 	}
-	if s.Loaded(w.now); w.s != nil && (s.String() != w.s.String() || s.members.Bytes() != w.s.members.Bytes()) {
+	s.Loaded(w.now)
+	if w.s != nil && (s.String() != w.s.String() || s.members.Bytes() != w.s.members.Bytes()) {
 		w.t.Fatalf("the replay gives %d bytes:\n%sin place of %d:\n%s", s.members.Bytes(), s, w.s.members.Bytes(), w.s)
 	}
 	w.s = s
@@ -54,7 +55,8 @@ func (w *shareWorld) beat(member string, topics ...string) (string, *ShareChange
 	if resp.ErrorCode != wire.None {
 		w.t.Fatalf("%s: %s", member, resp.ErrorMessage)
 	}
-	if w.epochs[member] = max(resp.MemberEpoch, 0); resp.Assignment == nil {
+	w.epochs[member] = max(resp.MemberEpoch, 0)
+	if resp.Assignment == nil {
 		return "same", change
 	}
 	var parts []string
@@ -181,7 +183,8 @@ func TestAShareGroupIsDeletedAfterItsStates(t *testing.T) {
 	}
 	w.finish(change)
 	w.s.Delete(w.now, "g")
-	if w.failOver(); len(compacted(w.log)) > 0 || w.s.members.Bytes() != 0 {
+	w.failOver()
+	if len(compacted(w.log)) > 0 || w.s.members.Bytes() != 0 {
 		t.Errorf("the log keeps %v", compacted(w.log))
 	}
 }

@@ -51,7 +51,8 @@ func appendSlots(list []slot, template slot, partitions, epochs []int32) []slot 
 	list = slices.Grow(list, len(partitions))
 	for i, p := range partitions {
 		x := template
-		if x.partition = p; i < len(epochs) {
+		x.partition = p
+		if i < len(epochs) {
 			x.epoch = epochs[i]
 		}
 		list = append(list, x)

@@ -58,10 +58,11 @@ func TestRebalanceStorm(t *testing.T) {
 		var away []*stormClient
 		for range 10 {
 			c := st.clients[st.r.IntN(len(st.clients))]
-			if !c.alive || onlyStatic && !c.static {
+			if !c.alive || (onlyStatic && !c.static) {
 				continue
 			}
-			if c.alive = false; onlyStatic || st.r.IntN(2) == 0 { // killed; the others are only asleep, and will not know that time has passed
+			c.alive = false
+			if onlyStatic || st.r.IntN(2) == 0 { // killed; the others are only asleep, and will not know that time has passed
 				*c = stormClient{name: c.name, static: c.static, life: c.life + 1}
 			}
 			away = append(away, c)
@@ -121,7 +122,9 @@ func (c *stormClient) instance() wire.NullString {
 }
 
 func (st *storm) join(c *stormClient) {
-	c.owns, c.generation, c.waits = nil, 0, true
+	c.owns = nil
+	c.generation = 0
+	c.waits = true
 	life := c.life
 	st.s.Join(st.now, &JoinRequest{Group: "storm", Member: c.id, Instance: c.instance(), ClientID: c.name, SessionTimeoutMs: 10_000, RebalanceTimeoutMs: 20_000,
 		ProtocolType: "consumer", Protocols: []Protocol{{"range", subscription("t")}}, RequireKnownMemberID: true, CanSkipAssignment: true}, func(a *JoinResponse) {
@@ -245,7 +248,7 @@ func (st *storm) settled(round int) {
 		}
 	}
 	for p, want := range st.positions {
-		if c := g.offsets["t"][int32(p)]; c == nil && want != 0 || c != nil && c.offset != want {
+		if c := g.offsets["t"][int32(p)]; (c == nil && want != 0) || (c != nil && c.offset != want) {
 			st.t.Errorf("partition %d is at %v, acknowledged was %d", p, c, want)
 		}
 	}

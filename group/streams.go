@@ -65,7 +65,7 @@ func newStreamsGroup(of *group) *streamsGroup {
 // layout returns the topology with the current topics, or nil if the group has no topology.
 func (g *streamsGroup) layout() *streams.Layout {
 	im := g.shard.image()
-	if g.topology == nil || g.resolved != nil && g.resolvedAt == im.TopicsChangedAt() {
+	if g.topology == nil || (g.resolved != nil && g.resolvedAt == im.TopicsChangedAt()) {
 		return g.resolved
 	}
 	g.resolvedAt, g.endpoints = im.TopicsChangedAt(), nil
@@ -138,7 +138,8 @@ func (g *streamsGroup) plan() plan {
 func assignorInput(process string, target slots, offsets []taskOffset) streams.Member {
 	m := streams.Member{Process: process, Offsets: make(map[streams.Task]int64, len(offsets))}
 	for _, x := range target {
-		if task := (streams.Task{Subtopology: x.set, Partition: x.partition}); x.role == activeRole {
+		task := (streams.Task{Subtopology: x.set, Partition: x.partition})
+		if x.role == activeRole {
 			m.Previous.Active = append(m.Previous.Active, task)
 		} else {
 			m.Previous.Standby = append(m.Previous.Standby, task)
@@ -155,7 +156,7 @@ func (g *streamsGroup) subscribes(*streamsMember, string) bool { return true }
 // blocks allows one active copy of a task, and one copy in each process. The threads of a process
 // share the directory of a task.
 func (g *streamsGroup) blocks(h holder[streamsData], m *streamsMember, wanted role) bool {
-	return h.role == activeRole && wanted == activeRole || h.member.data.process == m.data.process
+	return (h.role == activeRole && wanted == activeRole) || h.member.data.process == m.data.process
 }
 
 // inRole returns the same task in a role.
@@ -183,7 +184,8 @@ func (g *streamsGroup) next(m *streamsMember, owned slots) progress {
 	if len(lost) > 0 && m.unreported && !m.assigned.within(owned) {
 		return m.progress
 	}
-	if keep = sortSlots(keep); mayOwn(owned, lost) {
+	keep = sortSlots(keep)
+	if mayOwn(owned, lost) {
 		return progress{epoch: m.epoch, phase: revoking, assigned: keep, revoked: lost}
 	}
 	p := progress{epoch: g.targetEpoch}
@@ -280,7 +282,8 @@ func (g *streamsGroup) setReport(id string, r taskReport) {
 	if g.reports == nil {
 		g.reports = map[string]taskReport{}
 	}
-	if g.reports[id] = r; len(r.offsets)+len(r.ends) == 0 {
+	g.reports[id] = r
+	if len(r.offsets)+len(r.ends) == 0 {
 		delete(g.reports, id)
 	}
 }

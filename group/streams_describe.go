@@ -21,7 +21,8 @@ type endpointTable struct {
 
 // endpointTable returns the table for the current assignments. The group must have a topology.
 func (g *streamsGroup) endpointTable() *endpointTable {
-	if g.layout(); g.endpoints != nil {
+	g.layout()
+	if g.endpoints != nil {
 		return g.endpoints
 	}
 	im, table := g.shard.image(), &endpointTable{rows: []wire.StreamsGroupHeartbeatResponseEndpointPartitions{}}
@@ -68,7 +69,10 @@ func (s *Shard) DescribeStreamsGroup(groupID string, d *wire.StreamsGroupDescrib
 		d.ErrorCode, d.ErrorMessage = refusal.Code, wire.Str(refusal.Message)
 		return
 	}
-	d.GroupState, d.GroupEpoch, d.AssignmentEpoch, d.AssignorName = g.listing().State.String(), g.epoch, g.targetEpoch, wire.Str(streams.AssignorName)
+	d.GroupState = g.listing().State.String()
+	d.GroupEpoch = g.epoch
+	d.AssignmentEpoch = g.targetEpoch
+	d.AssignorName = wire.Str(streams.AssignorName)
 	d.Topology = describeTopology(g.layout())
 	describe := func(to *wire.StreamsGroupDescribeResponseAssignment, some slots) {
 		to.ActiveTasks, to.StandbyTasks, to.WarmupTasks = taskLists(some, func(run slots) wire.StreamsGroupDescribeResponseTaskIDs {
@@ -77,8 +81,14 @@ func (s *Shard) DescribeStreamsGroup(groupID string, d *wire.StreamsGroupDescrib
 	}
 	for _, m := range g.order {
 		dm := d.AddMember()
-		dm.MemberID, dm.MemberEpoch, dm.InstanceID, dm.RackID = m.id, m.epoch, m.instance, m.rack
-		dm.ClientID, dm.ClientHost, dm.TopologyEpoch, dm.ProcessID = m.clientID, m.clientHost, m.data.topologyEpoch, m.data.process
+		dm.MemberID = m.id
+		dm.MemberEpoch = m.epoch
+		dm.InstanceID = m.instance
+		dm.RackID = m.rack
+		dm.ClientID = m.clientID
+		dm.ClientHost = m.clientHost
+		dm.TopologyEpoch = m.data.topologyEpoch
+		dm.ProcessID = m.data.process
 		dm.UserEndpoint = (*wire.StreamsGroupDescribeResponseEndpoint)(m.data.endpoint)
 		for _, tag := range m.data.tags {
 			dm.ClientTags = append(dm.ClientTags, wire.StreamsGroupDescribeResponseKeyValue(tag))

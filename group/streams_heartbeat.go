@@ -170,17 +170,20 @@ func (s *Shard) stayInStreamsGroup(now int64, c *Client, who *claim, r *streamsR
 		return nil, refusal
 	}
 	// A client reports its tasks after each failed request, so it also recovers from a lost response.
-	if joins || !before.same(m.assigned) || who.owned != nil && !who.owned.same(m.assigned) {
+	if joins || !before.same(m.assigned) || (who.owned != nil && !who.owned.same(m.assigned)) {
 		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = taskLists(m.assigned, func(run slots) wire.StreamsGroupHeartbeatResponseTaskIDs {
 			return wire.StreamsGroupHeartbeatResponseTaskIDs{SubtopologyID: run[0].set, Partitions: run.partitions()}
 		})
 	}
 	endpoints, settings := g.endpointTable(), &g.config().Streams
-	if resp.EndpointInformationEpoch = endpoints.version; r.EndpointInformationEpoch != endpoints.version {
+	resp.EndpointInformationEpoch = endpoints.version
+	if r.EndpointInformationEpoch != endpoints.version {
 		resp.PartitionsByUserEndpoint = endpoints.rows
 	}
 	g.addStatuses(now, m, resp)
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMs = m.id, m.epoch, g.interval(now, m, len(resp.Status) > 0)
+	resp.MemberID = m.id
+	resp.MemberEpoch = m.epoch
+	resp.HeartbeatIntervalMs = g.interval(now, m, len(resp.Status) > 0)
 	resp.TaskOffsetIntervalMs, resp.AcceptableRecoveryLag = settings.TaskOffsetIntervalMs, settings.AcceptableRecoveryLag
 	return newTopics(g.layout().Missing), Refusal{}
 }

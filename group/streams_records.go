@@ -137,7 +137,10 @@ func (g *streamsGroup) setTopology(t *streams.Topology) {
 	if t != nil {
 		g.charge(t.Size())
 	}
-	g.topology, g.resolved, g.topicsHash, g.endpoints = t, nil, 0, nil
+	g.topology = t
+	g.resolved = nil
+	g.topicsHash = 0
+	g.endpoints = nil
 }
 
 func (g *streamsGroup) applyMember(id string, v *topicrecords.StreamsGroupMemberValue) {
@@ -168,7 +171,7 @@ func (d *streamsData) size() int {
 }
 
 func (d *streamsData) equal(other *streamsData) bool {
-	sameEndpoint := d.endpoint == other.endpoint || d.endpoint != nil && other.endpoint != nil && *d.endpoint == *other.endpoint
+	sameEndpoint := d.endpoint == other.endpoint || (d.endpoint != nil && other.endpoint != nil && *d.endpoint == *other.endpoint)
 	return sameEndpoint && d.topologyEpoch == other.topologyEpoch && d.process == other.process && slices.Equal(d.tags, other.tags)
 }
 

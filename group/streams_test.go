@@ -79,7 +79,11 @@ func (a *application) beat(member, want string, edits ...streamsEdit) {
 	r := &streamsRequest{GroupID: "g", MemberID: member, MemberEpoch: max(a.epochs[member], 0), RebalanceTimeoutMs: -1}
 	if r.MemberEpoch == joinEpoch {
 		none := []wire.StreamsGroupHeartbeatRequestTaskIDs{}
-		r.RebalanceTimeoutMs, r.ProcessID, r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = 30_000, wire.Str(member[:1]), none, none, none
+		r.RebalanceTimeoutMs = 30_000
+		r.ProcessID = wire.Str(member[:1])
+		r.ActiveTasks = none
+		r.StandbyTasks = none
+		r.WarmupTasks = none
 		r.Topology = &wire.StreamsGroupHeartbeatRequestTopology{Subtopologies: []wire.StreamsGroupHeartbeatRequestSubtopology{
 			{SubtopologyID: "0", SourceTopics: []string{"in"}, StateChangelogTopics: []wire.StreamsGroupHeartbeatRequestTopicInfo{{Name: "log"}}}}}
 	}
@@ -92,7 +96,8 @@ func (a *application) beat(member, want string, edits ...streamsEdit) {
 		a.shard.StreamsHeartbeat(a.now, &Client{ID: "c", Host: "/h"}, r, resp)
 	}
 	var got []string
-	if a.epochs[member] = cmp.Or(resp.MemberEpoch, a.epochs[member]); resp.ErrorCode != wire.None {
+	a.epochs[member] = cmp.Or(resp.MemberEpoch, a.epochs[member])
+	if resp.ErrorCode != wire.None {
 		got = append(got, resp.ErrorCode.String())
 	} else if resp.ActiveTasks != nil {
 		got = append(got, fmt.Sprintf("active %v standby %v", resp.ActiveTasks, resp.StandbyTasks))
@@ -242,11 +247,13 @@ func TestStreamsEndpoints(t *testing.T) {
 	version := a.last.EndpointInformationEpoch
 	knows := func(r *streamsRequest) { r.EndpointInformationEpoch = version }
 	a.failOver(a.shard.TakeRecords())
-	if a.beat("b", "", knows); a.last.PartitionsByUserEndpoint != nil {
+	a.beat("b", "", knows)
+	if a.last.PartitionsByUserEndpoint != nil {
 		t.Error("unchanged endpoints are sent again")
 	}
 	a.beat("a", "", withEpoch(leaveEpoch))
-	if a.beat("b", "active [0] standby []", knows); a.last.PartitionsByUserEndpoint == nil || len(a.last.PartitionsByUserEndpoint) > 0 {
+	a.beat("b", "active [0] standby []", knows)
+	if a.last.PartitionsByUserEndpoint == nil || len(a.last.PartitionsByUserEndpoint) > 0 {
 		t.Errorf("the endpoints without their member are %v", a.last.PartitionsByUserEndpoint)
 	}
 }

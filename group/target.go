@@ -25,7 +25,7 @@ const (
 
 // assign gives the members targets for the group epoch, at once or by a worker.
 func (g *epochGroup[D]) assign(now int64) {
-	if g.targetEpoch >= g.epoch || g.assigning || now < g.assignedAt+g.assignmentInterval() || g.obstacle.Code != wire.None && now < g.retryAt {
+	if g.targetEpoch >= g.epoch || g.assigning || now < g.assignedAt+g.assignmentInterval() || (g.obstacle.Code != wire.None && now < g.retryAt) {
 		return
 	}
 	s, p := g.shard, g.rules.plan()
@@ -44,7 +44,8 @@ func (g *epochGroup[D]) assign(now int64) {
 	var targets []slots
 	g.assigning = true
 	s.inBackground(now, func() { targets = p.compute() }, func(now int64) {
-		if g.assigning = false; !g.released && epoch > g.targetEpoch {
+		g.assigning = false
+		if !g.released && epoch > g.targetEpoch {
 			g.writeTargets(now, epoch, members, targets)
 		}
 	})

@@ -116,7 +116,9 @@ func (t *topicLists) topicsHash(im *meta.Image) uint64 {
 	if t.hashed && t.hashedAt == im.TopicsChangedAt() {
 		return t.hash
 	}
-	t.hash, t.hashed, t.hashedAt = 0, true, im.TopicsChangedAt()
+	t.hash = 0
+	t.hashed = true
+	t.hashedAt = im.TopicsChangedAt()
 	for name := range t.wanted {
 		if topic := im.TopicByName(name); topic != nil {
 			t.hash += hashOf(uint64(len(topic.Partitions)), name, topicSet(topic.ID))

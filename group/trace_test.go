@@ -127,7 +127,10 @@ func (tr *tracer) fresh(w *words) {
 	if w == nil {
 		w = &words{}
 	}
-	tr.now, tr.ids, tr.requests, tr.log = 100000, 0, 0, nil
+	tr.now = 100000
+	tr.ids = 0
+	tr.requests = 0
+	tr.log = nil
 	tr.options = Options{
 		MaxSize: int(tr.number(w, "maxsize", 0)), MaxMetadataBytes: int(tr.number(w, "maxmetadata", 0)),
 		MaxRecordBytes: int(tr.number(w, "maxrecord", 0)), MaxGroupBytes: int(tr.number(w, "maxgroup", 0)), Members: memory(tr.number(w, "maxbytes", 0)), Offsets: memory(tr.number(w, "maxoffsets", 0)),
@@ -176,7 +179,9 @@ func subscription(topics ...string) []byte {
 
 func (tr *tracer) line(w words) {
 	tr.requests++
-	s, out, n := tr.shard, &tr.out, tr.requests
+	s := tr.shard
+	out := &tr.out
+	n := tr.requests
 	switch group := w.arg(1); w.arg(0) {
 	case "options":
 		tr.fresh(&w)

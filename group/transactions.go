@@ -89,14 +89,16 @@ func (g *group) takeUnstable(producerID int64, topic string, partition int32) *c
 	s, partitions := g.shard, g.unstable[topic]
 	c := partitions[partition][producerID]
 	s.offsets.Charge(-unstableBytes(topic, c))
-	if delete(partitions[partition], producerID); len(partitions[partition]) == 0 {
+	delete(partitions[partition], producerID)
+	if len(partitions[partition]) == 0 {
 		delete(partitions, partition)
 	}
 	if len(partitions) == 0 {
 		delete(g.unstable, topic)
 	}
 	of := s.transactions[producerID]
-	if delete(of, offsetID{g.id, topic, partition}); len(of) == 0 {
+	delete(of, offsetID{g.id, topic, partition})
+	if len(of) == 0 {
 		delete(s.transactions, producerID)
 	}
 	return c

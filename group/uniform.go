@@ -68,7 +68,8 @@ func (a *assignment) fillQuotas() {
 	byRack := map[string]turns{}
 	for i := range a.members {
 		if a.load[i] < quotas[i] {
-			if everyone = append(everyone, int32(i)); a.members[i].rack.Valid {
+			everyone = append(everyone, int32(i))
+			if a.members[i].rack.Valid {
 				byRack[a.members[i].rack.Value] = append(byRack[a.members[i].rack.Value], int32(i))
 			}
 		}
@@ -145,7 +146,8 @@ type turns []int32
 func (q *turns) next(hasRoom func(int32) bool) int32 {
 	for len(*q) > 0 {
 		m := (*q)[0]
-		if *q = (*q)[1:]; hasRoom(m) {
+		*q = (*q)[1:]
+		if hasRoom(m) {
 			*q = append(*q, m)
 			return m
 		}
@@ -236,7 +238,7 @@ func (h *loadHeap) update(key int) {
 func (h loadHeap) Len() int { return len(h) }
 
 func (h loadHeap) Less(i, j int) bool {
-	return h[i].key < h[j].key || h[i].key == h[j].key && h[i].member < h[j].member
+	return h[i].key < h[j].key || (h[i].key == h[j].key && h[i].member < h[j].member)
 }
 
 func (h loadHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }

@@ -38,7 +38,9 @@ type file struct {
 }
 
 func (f *file) init(fs vfs.FS, path string, base int64, entrySize int) {
-	f.fs, f.base, f.entrySize = vfs.OrOS(fs), base, entrySize
+	f.fs = vfs.OrOS(fs)
+	f.base = base
+	f.entrySize = entrySize
 	f.path.Store(&path)
 }
 
@@ -163,7 +165,9 @@ func (f *file) Widen(entries int) error {
 func (f *file) remap(h vfs.File, limit int) error {
 	n := f.n.Load()
 	err := f.Close()
-	f.mapping, f.b, f.limit = nil, nil, 0
+	f.mapping = nil
+	f.b = nil
+	f.limit = 0
 	f.n.Store(0)
 	if err != nil {
 		return err
@@ -172,7 +176,9 @@ func (f *file) remap(h vfs.File, limit int) error {
 	if err != nil {
 		return err
 	}
-	f.mapping, f.b, f.limit = m, m.Bytes(), limit
+	f.mapping = m
+	f.b = m.Bytes()
+	f.limit = limit
 	f.n.Store(n)
 	return nil
 }

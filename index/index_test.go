@@ -152,10 +152,14 @@ func TestLookupsAgreeWithALinearSearch(t *testing.T) {
 	for range 200 {
 		const base = 77
 		var offsets, times []byte
-		offset, position, ts := int64(base), int64(0), int64(100)
+		offset := int64(base)
+		position := int64(0)
+		ts := int64(100)
 		n := r.IntN(60)
 		for range n {
-			offset, position, ts = offset+1+r.Int64N(5), position+100+r.Int64N(50), ts+1+r.Int64N(4)
+			offset = offset + 1 + r.Int64N(5)
+			position = position + 100 + r.Int64N(50)
+			ts = ts + 1 + r.Int64N(4)
 			var e [OffsetEntrySize]byte
 			appendOffset(e[:], uint32(offset-base), uint32(position))
 			offsets = append(offsets, e[:]...)
@@ -234,7 +238,7 @@ func TestCheckNamesTheFirstBadEntry(t *testing.T) {
 		{"beyond the end", times(5, 10).Check(20), 0},
 	} {
 		var bad *CheckError
-		if c.bad < 0 && c.err != nil || c.bad >= 0 && (!errors.As(c.err, &bad) || bad.Entry != c.bad) {
+		if (c.bad < 0 && c.err != nil) || (c.bad >= 0 && (!errors.As(c.err, &bad) || bad.Entry != c.bad)) {
 			t.Errorf("%s: %v", c.what, c.err)
 		}
 	}

@@ -27,7 +27,9 @@ func TimesInMemory(x Times) *TimeFile {
 }
 
 func (f *file) hold(base int64, entrySize int, entries []byte) {
-	f.inMemory, f.base, f.entrySize = true, base, entrySize
+	f.inMemory = true
+	f.base = base
+	f.entrySize = entrySize
 	f.b, f.limit = bytes.Clone(entries), len(entries)/entrySize
 	f.n.Store(int32(f.limit))
 	f.room.Store(int32(f.limit))

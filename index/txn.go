@@ -70,7 +70,7 @@ func OpenTxn(fs vfs.FS, path string) (*Txn, error) {
 	t.mu.rewrite = len(b)%TxnEntrySize != 0
 	for i := 0; len(b) >= TxnEntrySize; i, b = i+1, b[TxnEntrySize:] {
 		a, err := parseAborted(b)
-		if err == nil && (a.FirstOffset < 0 || a.FirstOffset >= a.LastOffset || i > 0 && a.LastOffset <= t.mu.entries[i-1].LastOffset) {
+		if err == nil && (a.FirstOffset < 0 || a.FirstOffset >= a.LastOffset || (i > 0 && a.LastOffset <= t.mu.entries[i-1].LastOffset)) {
 			// all zeros are impossible, too, because a marker follows its transaction
 			err = fmt.Errorf("%+v cannot be", a)
 		}
@@ -109,7 +109,10 @@ func (t *Txn) TruncateTo(offset int64) {
 	// All may have returned the old array, so the next Append copies it.
 	t.mu.entries = t.mu.entries[:n:n]
 	if t.mu.written > n {
-		t.mu.written, t.mu.synced, t.mu.rewrite = n, -1, true // The shorter file is not durable either.
+		// The shorter file is not durable either.
+		t.mu.written = n
+		t.mu.synced = -1
+		t.mu.rewrite = true
 	}
 }
 
@@ -125,7 +128,9 @@ func (t *Txn) ReplaceBelow(offset int64, entries []Aborted) {
 		later = later[1:]
 	}
 	t.mu.entries = slices.Concat(entries, later)
-	t.mu.written, t.mu.synced, t.mu.rewrite = 0, -1, true
+	t.mu.written = 0
+	t.mu.synced = -1
+	t.mu.rewrite = true
 }
 
 // All returns the entries. The caller must not change them.
@@ -140,7 +145,10 @@ func (t *Txn) Flush(sync bool) error {
 	t.flushing.Lock()
 	defer t.flushing.Unlock()
 	t.mu.Lock()
-	entries, from, rewrite, synced := t.mu.entries, t.mu.written, t.mu.rewrite, t.mu.synced
+	entries := t.mu.entries
+	from := t.mu.written
+	rewrite := t.mu.rewrite
+	synced := t.mu.synced
 	t.mu.Unlock()
 	if len(entries) == from && !rewrite && (!sync || synced == len(entries)) {
 		return nil

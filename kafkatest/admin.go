@@ -17,7 +17,9 @@ func (k *Cluster) CreateTopic(name string, partitions int, settings ...string) {
 	q := newest(kmsg.NewPtrCreateTopicsRequest())
 	q.TimeoutMillis = int32(patience.Milliseconds())
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, int32(partitions), -1
+	t.Topic = name
+	t.NumPartitions = int32(partitions)
+	t.ReplicationFactor = -1
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
 		if !ok {

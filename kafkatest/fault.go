@@ -135,7 +135,7 @@ func (s *faults) intercept(r *broker.Request) (fate broker.Fate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, f := range s.list {
-		if int16(f.api) != r.Key || f.only > 0 && f.seen >= f.only {
+		if int16(f.api) != r.Key || (f.only > 0 && f.seen >= f.only) {
 			continue
 		}
 		if f.seen++; f.seen < f.only {
@@ -149,7 +149,8 @@ func (s *faults) intercept(r *broker.Request) (fate broker.Fate) {
 			if response == nil {
 				continue
 			}
-			if fate.Response = response; !reaches {
+			fate.Response = response
+			if !reaches {
 				return fate
 			}
 		}

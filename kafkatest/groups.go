@@ -129,7 +129,9 @@ func (k *Cluster) takeAndRelease(n *node, group string) error {
 		return err
 	}
 	q := newest(kmsg.NewPtrConsumerGroupHeartbeatRequest())
-	q.Group, q.MemberID, q.RebalanceTimeoutMillis = group, "kafkatest-"+rand.Text(), int32(patience.Milliseconds())
+	q.Group = group
+	q.MemberID = "kafkatest-" + rand.Text()
+	q.RebalanceTimeoutMillis = int32(patience.Milliseconds())
 	q.SubscribedTopicNames, q.SubscribedTopicRegex = append([]string{}, g.Members[0].SubscribedTopics...), g.Members[0].SubscribedTopicRegex
 	q.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	heartbeat := func() error {
@@ -236,7 +238,9 @@ func (k *Cluster) WaitForGroup(group, topic string) {
 func committedBy(n *node, group string, t *kmsg.MetadataResponseTopic) (map[int32]int64, error) {
 	q := newest(kmsg.NewPtrOffsetFetchRequest())
 	g, qt := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroupTopic()
-	g.Group, qt.Topic, qt.TopicID = group, *t.Topic, t.TopicID
+	g.Group = group
+	qt.Topic = *t.Topic
+	qt.TopicID = t.TopicID
 	for i := range t.Partitions {
 		qt.Partitions = append(qt.Partitions, t.Partitions[i].Partition)
 	}

@@ -74,7 +74,9 @@ func Start(t testing.TB, options ...Option) *Cluster {
 	k.voters = strings.Join(voters, ",")
 	for _, n := range k.nodes {
 		b := kmsg.NewMetadataResponseBroker()
-		b.NodeID, b.Host, b.Port = int32(n.id), loopback, int32(n.client.Addr.Port())
+		b.NodeID = int32(n.id)
+		b.Host = loopback
+		b.Port = int32(n.client.Addr.Port())
 		k.faults.brokers = append(k.faults.brokers, b)
 	}
 	k.start(k.nodes)

@@ -44,7 +44,10 @@ func (k *Cluster) produce(topic string, partition int, records []Record) error {
 		return err
 	}
 	q := kmsg.NewPtrProduceRequest()
-	q.Version, q.Acks, q.TimeoutMillis = 12, -1, int32(patience.Milliseconds()) // Version 13 would need the ID of the topic.
+	// Version 13 would need the ID of the topic.
+	q.Version = 12
+	q.Acks = -1
+	q.TimeoutMillis = int32(patience.Milliseconds())
 	qt, qp := kmsg.NewProduceRequestTopic(), kmsg.NewProduceRequestTopicPartition()
 	if qp.Records, err = encode(records); err != nil {
 		return permanent{err}
@@ -212,7 +215,9 @@ const (
 func offsetAt(leader *node, topic string, partition int32, timestamp int64) (int64, error) {
 	q := newest(kmsg.NewPtrListOffsetsRequest())
 	qt, qp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
-	qt.Topic, qp.Partition, qp.Timestamp = topic, partition, timestamp
+	qt.Topic = topic
+	qp.Partition = partition
+	qp.Timestamp = timestamp
 	qt.Partitions = append(qt.Partitions, qp)
 	q.Topics = append(q.Topics, qt)
 	r, err := ask[*kmsg.ListOffsetsResponse](leader, q)
@@ -245,7 +250,8 @@ func appendRecords(leader *node, topic string, partition int32, offset int64, is
 		return all, offset, 0, err
 	}
 	for _, b := range batches {
-		if next = b.NextOffset(); b.Control() || b.Aborted {
+		next = b.NextOffset()
+		if b.Control() || b.Aborted {
 			continue
 		}
 		if err := b.Iterate(record.Limits{}, func(r record.Record) error {

@@ -33,7 +33,9 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 			at.Topic, at.TopicID = t.Topic, t.TopicID
 			for _, p := range t.Partitions {
 				ap := kmsg.NewProduceResponseTopicPartition()
-				ap.Partition, ap.ErrorCode, ap.BaseOffset = p.Partition, code, -1
+				ap.Partition = p.Partition
+				ap.ErrorCode = code
+				ap.BaseOffset = -1
 				at.Partitions = append(at.Partitions, ap)
 			}
 			a.Topics = append(a.Topics, at)
@@ -53,7 +55,9 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 			at.Topic, at.TopicID = t.Topic, t.TopicID
 			for _, p := range t.Partitions {
 				ap := kmsg.NewFetchResponseTopicPartition()
-				ap.Partition, ap.ErrorCode, ap.HighWatermark = p.Partition, code, -1
+				ap.Partition = p.Partition
+				ap.ErrorCode = code
+				ap.HighWatermark = -1
 				at.Partitions = append(at.Partitions, ap)
 			}
 			if a.ErrorCode == 0 {
@@ -68,7 +72,9 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 		a.Brokers, a.ControllerID = s.brokers, s.brokers[0].NodeID
 		for _, t := range q.Topics {
 			at := kmsg.NewMetadataResponseTopic()
-			at.Topic, at.TopicID, at.ErrorCode = t.Topic, t.TopicID, code
+			at.Topic = t.Topic
+			at.TopicID = t.TopicID
+			at.ErrorCode = code
 			a.Topics = append(a.Topics, at)
 		}
 	case *kmsg.ListOffsetsRequest:
@@ -130,10 +136,16 @@ func (s *faults) refuse(r *broker.Request, code int16) (body []byte, reaches boo
 		}
 	case *kmsg.FindCoordinatorRequest:
 		a := resp.(*kmsg.FindCoordinatorResponse)
-		a.ErrorCode, a.NodeID, a.Port = code, -1, -1 // The versions up to 3 have these fields.
+		// The versions up to 3 have these fields.
+		a.ErrorCode = code
+		a.NodeID = -1
+		a.Port = -1
 		for _, key := range q.CoordinatorKeys {
 			ac := kmsg.NewFindCoordinatorResponseCoordinator()
-			ac.Key, ac.ErrorCode, ac.NodeID, ac.Port = key, code, -1, -1
+			ac.Key = key
+			ac.ErrorCode = code
+			ac.NodeID = -1
+			ac.Port = -1
 			a.Coordinators = append(a.Coordinators, ac)
 		}
 	case *kmsg.CreateTopicsRequest:

@@ -67,7 +67,7 @@ func TestInvalidACLsAreRefusedOneByOne(t *testing.T) {
 		t.Fatalf("%d records, %v", len(rs), err)
 	}
 	for i, r := range results {
-		if valid := i == len(acls)-1; valid != (r.Code == wire.None) || !valid && (r.Code != wire.InvalidRequest || r.Message == "") {
+		if valid := i == len(acls)-1; valid != (r.Code == wire.None) || (!valid && (r.Code != wire.InvalidRequest || r.Message == "")) {
 			t.Errorf("%s: %v", &acls[i], r)
 		}
 	}
@@ -91,10 +91,26 @@ func TestFilterSelectsLikeKafka(t *testing.T) {
 		{"everything", all, 5},
 		{"topics", with(func(f *ACLFilter) { f.Resource = ACLTopic }), 4},
 		{"this name, any pattern", with(func(f *ACLFilter) { f.Resource, f.Name = ACLTopic, name }), 2},
-		{"what covers the name", with(func(f *ACLFilter) { f.Resource, f.Name, f.Pattern = ACLTopic, name, MatchPattern }), 4},
-		{"what covers a shorter name", with(func(f *ACLFilter) { f.Resource, f.Name, f.Pattern = ACLTopic, wire.Str("orde"), MatchPattern }), 2},
-		{"literal", with(func(f *ACLFilter) { f.Resource, f.Name, f.Pattern = ACLTopic, name, LiteralPattern }), 1},
-		{"prefixed", with(func(f *ACLFilter) { f.Resource, f.Name, f.Pattern = ACLTopic, name, PrefixedPattern }), 1},
+		{"what covers the name", with(func(f *ACLFilter) {
+			f.Resource = ACLTopic
+			f.Name = name
+			f.Pattern = MatchPattern
+		}), 4},
+		{"what covers a shorter name", with(func(f *ACLFilter) {
+			f.Resource = ACLTopic
+			f.Name = wire.Str("orde")
+			f.Pattern = MatchPattern
+		}), 2},
+		{"literal", with(func(f *ACLFilter) {
+			f.Resource = ACLTopic
+			f.Name = name
+			f.Pattern = LiteralPattern
+		}), 1},
+		{"prefixed", with(func(f *ACLFilter) {
+			f.Resource = ACLTopic
+			f.Name = name
+			f.Pattern = PrefixedPattern
+		}), 1},
 		{"all literal ones", with(func(f *ACLFilter) { f.Pattern = LiteralPattern }), 3},
 		{"a principal", with(func(f *ACLFilter) { f.Principal = wire.Str("User:a") }), 3},
 		{"a host", with(func(f *ACLFilter) { f.Host = wire.Str("10.0.0.1") }), 1},
@@ -208,7 +224,7 @@ func TestInvalidQuotasAreRefusedOneByOne(t *testing.T) {
 		t.Fatalf("records %v, %v", rs, err)
 	}
 	for i, r := range results {
-		if valid := i == len(changes)-1; valid != (r.Code == wire.None) || !valid && r.Message == "" {
+		if valid := i == len(changes)-1; valid != (r.Code == wire.None) || (!valid && r.Message == "") {
 			t.Errorf("%s: %v", &changes[i].Entity, r)
 		}
 	}

@@ -120,7 +120,10 @@ func (c *change) completeReassignment() {
 		return
 	}
 	done := *c
-	done.replicas, done.isr, done.adding, done.removing = stay, inSync, nil, nil
+	done.replicas = stay
+	done.isr = inSync
+	done.adding = nil
+	done.removing = nil
 	if keep := len(inSync) + len(done.eligible()); keep >= min(done.minISR(), len(c.was.ISR)+len(c.was.ELR)) {
 		*c = done
 	}
@@ -160,7 +163,7 @@ func (c *change) lastKnown(leader int32) []int32 {
 	case c.was.Leader != NoLeader:
 		last = []int32{c.was.Leader}
 	}
-	outdated := c.wiped || c.restored && len(c.replicas) > 1
+	outdated := c.wiped || (c.restored && len(c.replicas) > 1)
 	return pick(last, func(id int32) bool { return slices.Contains(c.replicas, id) && !(outdated && id == c.lost) })
 }
 
@@ -171,7 +174,7 @@ func (c *change) dirs() []wire.UUID {
 	for i, id := range c.replicas {
 		at := slices.Index(c.was.Replicas, id)
 		switch {
-		case at < 0 || c.wiped && id == c.lost:
+		case at < 0 || (c.wiped && id == c.lost):
 			dirs[i] = c.directory(id)
 		case len(c.was.Dirs) > 0:
 			dirs[i] = c.was.Dirs[at]

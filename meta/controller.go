@@ -259,7 +259,9 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.Code = wire.UnknownTopicOrPartition
 			case ids[t.ID] > 0:
 				ids[t.ID] = -1
-				r.ID, r.Code, r.Message = t.ID, wire.InvalidRequest, "The provided topic name maps to an ID that was already supplied."
+				r.ID = t.ID
+				r.Code = wire.InvalidRequest
+				r.Message = "The provided topic name maps to an ID that was already supplied."
 			default:
 				r.ID = t.ID
 				ids[t.ID] = -1
@@ -277,7 +279,10 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.Code = wire.UnknownTopicID
 			case names[t.Name] > 0:
 				names[t.Name] = 0
-				r.Name, r.Named, r.Code, r.Message = t.Name, true, wire.InvalidRequest, "The provided topic name maps to an ID that was already supplied."
+				r.Name = t.Name
+				r.Named = true
+				r.Code = wire.InvalidRequest
+				r.Message = "The provided topic name maps to an ID that was already supplied."
 			default:
 				r.Name, r.Named = t.Name, true
 				records = append(records, RemoveTopicRecord{t.ID})

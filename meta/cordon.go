@@ -25,7 +25,7 @@ func (im *Image) DynamicCordon(id int32) *string {
 }
 
 // SameCordon reports whether two results of DynamicCordon are equal.
-func SameCordon(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func SameCordon(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 func cordonsAll(setting *string) bool {
 	return setting != nil && strings.TrimSpace(*setting) == AllDirectories
@@ -35,7 +35,7 @@ func cordonsAll(setting *string) bool {
 // are cordoned. It keeps the replicas that it has.
 func (im *Image) Cordoned(id int32) bool {
 	b := im.Broker(id)
-	return cordonsAll(im.DynamicCordon(id)) || b != nil && len(b.Cordoned) > 0 && len(b.uncordoned()) == 0
+	return cordonsAll(im.DynamicCordon(id)) || (b != nil && len(b.Cordoned) > 0 && len(b.uncordoned()) == 0)
 }
 
 // uncordoned returns the working directories that take new replicas.
@@ -71,7 +71,8 @@ func ChangeCordons(im *Image, r *CordonReport) []Record {
 		return nil
 	}
 	now := *b
-	if now.Cordoned = nil; len(r.Directories) > 0 {
+	now.Cordoned = nil
+	if len(r.Directories) > 0 {
 		now.Cordoned = slices.Clone(r.Directories)
 	}
 	return append(rs, BrokerRegistrationRecord{now})

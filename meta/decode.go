@@ -41,14 +41,20 @@ func (d *decoder) record(k kind, version byte) Record {
 		if version >= 1 {
 			p := &r.Partition
 			p.Reassignment = reassignment(d.ids(), d.ids())
-			p.Dirs, p.LastUncleanEpoch, p.Recovering = d.uuids(), d.int32(), d.flag()
+			p.Dirs = d.uuids()
+			p.LastUncleanEpoch = d.int32()
+			p.Recovering = d.flag()
 		}
 		return r
 	case kindPartitionChange:
 		r := PartitionChangeRecord{TopicID: d.uuid(), Number: d.int32(), Leader: d.int32(),
 			Replicas: d.ids(), ISR: d.ids(), ELR: d.ids(), LastKnownELR: d.ids()}
 		if version >= 1 {
-			r.Adding, r.Removing, r.Dirs, r.Unclean, r.Recovered = d.ids(), d.ids(), d.uuids(), d.flag(), d.flag()
+			r.Adding = d.ids()
+			r.Removing = d.ids()
+			r.Dirs = d.uuids()
+			r.Unclean = d.flag()
+			r.Recovered = d.flag()
 		}
 		return r
 	case kindRemoveTopic:
@@ -66,7 +72,9 @@ func (d *decoder) record(k kind, version byte) Record {
 			b.ShutdownOffset, b.Directories = d.int64(), d.uuids()
 		}
 		if version >= 2 {
-			b.InterBroker, b.Defaults, b.Cordoned = d.string(), d.settings(), d.uuids()
+			b.InterBroker = d.string()
+			b.Defaults = d.settings()
+			b.Cordoned = d.uuids()
 		}
 		return BrokerRegistrationRecord{b}
 	case kindControllerRegistration:
@@ -223,7 +231,7 @@ func (d *decoder) float64() float64 {
 
 func (d *decoder) quotaName() QuotaName {
 	n := QuotaName{Kind: QuotaNameKind(d.byte()), Name: d.string()}
-	if n.Kind > QuotaNamed || n.Kind != QuotaNamed && n.Name != "" {
+	if n.Kind > QuotaNamed || (n.Kind != QuotaNamed && n.Name != "") {
 		d.fail(errRange)
 	}
 	return n

@@ -11,7 +11,10 @@ import (
 // in a failed directory get other leaders until the broker restarts with the directory. A missing
 // directory keeps its replicas, and a removed one does not.
 func TestDirectoriesOfABroker(t *testing.T) {
-	a, b, other, third := wire.UUID{1, 15: 200}, wire.UUID{2, 15: 200}, wire.UUID{3, 15: 200}, wire.UUID{4, 15: 200}
+	a := wire.UUID{1, 15: 200}
+	b := wire.UUID{2, 15: 200}
+	other := wire.UUID{3, 15: 200}
+	third := wire.UUID{4, 15: 200}
 	rules := &Rules{Partitions: 1, ReplicationFactor: 2}
 	sessions := NewSessions(1000, 0)
 	im := Empty()

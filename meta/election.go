@@ -60,7 +60,7 @@ func (c *change) canLead(id int32) bool { return c.mayLead(id) && !c.im.Offline(
 
 // canLeadCleanly reports whether the replica may lead without a loss of acknowledged records.
 func (c *change) canLeadCleanly(id int32) bool {
-	return c.canLead(id) && (slices.Contains(c.isr, id) || len(c.isr) == 0 && slices.Contains(c.elr, id))
+	return c.canLead(id) && (slices.Contains(c.isr, id) || (len(c.isr) == 0 && slices.Contains(c.elr, id)))
 }
 
 // canLeadWithRoom is canLeadCleanly for a replica whose disk accepts the records of producers.

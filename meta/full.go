@@ -40,7 +40,8 @@ func (s *Sessions) noteFull(id int32, directories []wire.UUID) {
 	}
 	next := FullDisks{}
 	maps.Copy(next, old)
-	if next[id] = slices.Clone(directories); len(directories) == 0 {
+	next[id] = slices.Clone(directories)
+	if len(directories) == 0 {
 		delete(next, id)
 	}
 	s.full.Store(&next)

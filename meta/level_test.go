@@ -88,17 +88,20 @@ func TestLevelsRiseWithTheOldestRelease(t *testing.T) {
 	features := func() []int16 {
 		return []int16{im.Level(), im.Feature(TransactionVersionFeature), im.Feature(GroupVersionFeature), im.Feature(ShareVersionFeature), im.Feature(StreamsVersionFeature)}
 	}
-	if raise(3, 2, 3); !slices.Equal(features(), []int16{2, 2, 0, 0, 0}) {
+	raise(3, 2, 3)
+	if !slices.Equal(features(), []int16{2, 2, 0, 0, 0}) {
 		t.Errorf("%v with a node of level 2", features())
 	}
 	if _, err := UpdateFeatures(im, []FeatureUpdate{{GroupVersionFeature, 1, Upgrade}}, 0); err == nil {
 		t.Error("consumer groups are turned on before all nodes know them")
 	}
 	im = mustApply(t, im, []Record{FeatureLevelRecord{TransactionVersionFeature, 1}})
-	if raise(3, 3, 3); !slices.Equal(features(), []int16{3, 1, 1, 2, 1}) {
+	raise(3, 3, 3)
+	if !slices.Equal(features(), []int16{3, 1, 1, 2, 1}) {
 		t.Errorf("%v after the upgrade", features())
 	}
-	if im = mustApply(t, levelCluster(t), RaiseLevelAlone(Empty())); !slices.Equal(features(), []int16{3, 2, 1, 2, 1}) {
+	im = mustApply(t, levelCluster(t), RaiseLevelAlone(Empty()))
+	if !slices.Equal(features(), []int16{3, 2, 1, 2, 1}) {
 		t.Errorf("%v after an upgrade from level 1", features())
 	}
 }

@@ -57,7 +57,9 @@ func (l *life) heartbeat(n *node) {
 	l.must(err)
 	l.decide("heartbeat", rs)
 	if a.ShutDown {
-		n.up, n.stopping, n.intact = false, false, true
+		n.up = false
+		n.stopping = false
+		n.intact = true
 		l.happened["shutdown"]++
 	}
 }
@@ -68,7 +70,9 @@ func (l *life) crash() {
 	if n == nil {
 		return
 	}
-	n.up, n.stopping, n.intact = false, false, true
+	n.up = false
+	n.stopping = false
+	n.intact = true
 	switch l.r.IntN(6) {
 	case 0, 1:
 		l.happened["power cut"]++
@@ -86,7 +90,10 @@ func (l *life) crash() {
 		} else if n.copy != nil {
 			l.happened["disk restored"]++
 			n.damage = noDisk
-			n.logs, n.synced, n.disk, n.dir = maps.Clone(n.copy.logs), maps.Clone(n.copy.synced), n.copy.disk, n.copy.dir
+			n.logs = maps.Clone(n.copy.logs)
+			n.synced = maps.Clone(n.copy.synced)
+			n.disk = n.copy.disk
+			n.dir = n.copy.dir
 		}
 	case 3:
 		n.copy = &node{logs: maps.Clone(n.logs), synced: maps.Clone(n.synced), disk: n.disk, dir: n.dir}
@@ -118,7 +125,10 @@ func (l *life) start(n *node) {
 	}
 	l.forgiveUnproven(n, reg)
 	l.decide("join", rs)
-	n.up, n.epoch, n.leads, n.seen = true, l.im.Broker(n.id).Epoch, map[partitionID]*leadership{}, len(l.versions)-1
+	n.up = true
+	n.epoch = l.im.Broker(n.id).Epoch
+	n.leads = map[partitionID]*leadership{}
+	n.seen = len(l.versions) - 1
 	if l.r.IntN(20) == 0 { // it crashes before it has stored its epoch
 		n.up = false
 		return

@@ -176,7 +176,7 @@ func (l *life) checkEpochs(was, is *Topic) {
 		old := &was.Partitions[i]
 		same := old.String() == p.String()
 		if p.LeaderEpoch < old.LeaderEpoch || p.PartitionEpoch < old.PartitionEpoch || p.LastUncleanEpoch < old.LastUncleanEpoch ||
-			!same && p.PartitionEpoch == old.PartitionEpoch || p.Leader != old.Leader && p.LeaderEpoch == old.LeaderEpoch {
+			(!same && p.PartitionEpoch == old.PartitionEpoch) || (p.Leader != old.Leader && p.LeaderEpoch == old.LeaderEpoch) {
 			l.fail("epochs: the epochs of %v: %s, then %s", id, old, p)
 		}
 	}
@@ -214,7 +214,7 @@ func (l *life) checkPartition(id partitionID, p *Partition, of TopicRules) {
 		bad = "enough are in sync, and somebody else is eligible"
 	case p.Leader == NoLeader && len(p.ISR) == 0 && slices.ContainsFunc(p.ELR, l.im.active):
 		bad = "nobody leads, although an eligible one could"
-	case p.Leader != NoLeader && len(p.LastKnownELR) > 0 || len(p.LastKnownELR) > 1:
+	case (p.Leader != NoLeader && len(p.LastKnownELR) > 0) || len(p.LastKnownELR) > 1:
 		bad = "who led last is remembered without need"
 	case p.Reassignment != nil && len(minus(slices.Concat(p.Reassignment.Adding, p.Reassignment.Removing), p.Replicas...)) > 0:
 		bad = "who is no replica is added or removed"
@@ -244,7 +244,7 @@ func (l *life) checkRecords(id partitionID, p *Partition, of TopicRules) {
 	committed := l.committed[id]
 	for _, m := range slices.Concat(p.ISR, p.ELR) {
 		n := l.nodes[m-1]
-		if n.damage == noDisk || n.damage == tail && !(of.Fsync && l.im.Broker(m).Epoch > l.im.durableSince) {
+		if n.damage == noDisk || (n.damage == tail && !(of.Fsync && l.im.Broker(m).Epoch > l.im.durableSince)) {
 			continue // the controller will receive the report before that node may lead
 		}
 		if have := common(n.logs[id], committed); have < len(committed) {

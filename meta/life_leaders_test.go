@@ -84,7 +84,9 @@ func (l *life) fetch() {
 	}
 	f.logs[id] = slices.Clip(log[:same+l.r.IntN(len(log)-same+1)])
 	f.sync(l, id)
-	lead.acked[f.id], lead.synced[f.id], lead.life[f.id] = len(f.logs[id]), f.synced[id], f.epoch
+	lead.acked[f.id] = len(f.logs[id])
+	lead.synced[f.id] = f.synced[id]
+	lead.life[f.id] = f.epoch
 	l.advance(n, id, lead)
 }
 
@@ -218,7 +220,9 @@ func (l *life) deliver() {
 		return
 	}
 	if r.PartitionEpoch > lead.part.PartitionEpoch {
-		lead.part.ISR, lead.part.PartitionEpoch, lead.part.Recovering = r.ISR, r.PartitionEpoch, r.Recovering
+		lead.part.ISR = r.ISR
+		lead.part.PartitionEpoch = r.PartitionEpoch
+		lead.part.Recovering = r.Recovering
 		lead.floor, lead.proposed = r.MinISR, nil
 	}
 }

@@ -99,7 +99,9 @@ func newLife(t *testing.T, seed uint64) *life {
 // format gives the node an empty disk.
 func (n *node) format(l *life) {
 	n.dir = wire.UUID{byte(l.r.Uint64()), byte(l.r.Uint64()), byte(l.r.Uint64()), byte(l.r.Uint64()), byte(l.r.Uint64()), byte(l.r.Uint64()), 7, byte(n.id)}
-	n.logs, n.synced, n.disk = map[partitionID][]int{}, map[partitionID]int{}, -1
+	n.logs = map[partitionID][]int{}
+	n.synced = map[partitionID]int{}
+	n.disk = -1
 }
 
 // pick returns a random node for which f holds, or nil.
@@ -118,7 +120,9 @@ func (l *life) partition() (t *Topic, number int32, ok bool) {
 	i := l.r.IntN(max(1, l.im.PartitionCount()))
 	l.im.EachTopic(func(of *Topic) bool {
 		if i < len(of.Partitions) {
-			t, number, ok = of, int32(i), true
+			t = of
+			number = int32(i)
+			ok = true
 			return false
 		}
 		i -= len(of.Partitions)

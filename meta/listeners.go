@@ -19,7 +19,7 @@ func IsListenerSetting(name string) bool { return slices.Contains(listenerSettin
 func (c *ResourceChange) onlyDeletesListeners() bool {
 	return !c.Replace && slices.ContainsFunc(c.Changes, func(one ConfigChange) bool { return IsListenerSetting(one.Name) }) &&
 		!slices.ContainsFunc(c.Changes, func(one ConfigChange) bool {
-			return one.Op != DeleteConfig || !IsListenerSetting(one.Name) && !strings.HasPrefix(one.Name, "listener.name.")
+			return one.Op != DeleteConfig || (!IsListenerSetting(one.Name) && !strings.HasPrefix(one.Name, "listener.name."))
 		})
 }
 

@@ -62,7 +62,10 @@ func (s *listPool) shareDirs(l []wire.UUID) []wire.UUID {
 
 // sharePartition returns p with shared lists.
 func (s *listPool) sharePartition(p Partition) Partition {
-	p.Replicas, p.ISR, p.ELR, p.LastKnownELR = s.share(p.Replicas), s.share(p.ISR), s.share(p.ELR), s.share(p.LastKnownELR)
+	p.Replicas = s.share(p.Replicas)
+	p.ISR = s.share(p.ISR)
+	p.ELR = s.share(p.ELR)
+	p.LastKnownELR = s.share(p.LastKnownELR)
 	p.Dirs = s.shareDirs(p.Dirs)
 	if p.Reassignment != nil {
 		p.Reassignment = reassignment(s.share(p.Reassignment.Adding), s.share(p.Reassignment.Removing))

@@ -84,7 +84,10 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 			return nil, refused(wire.InvalidRegistration,
 				"Broker %d has other directories than when its incarnation %s registered. Restart the broker to change them", b.ID, b.Incarnation)
 		}
-		b.Epoch, b.Fenced, b.ShutdownOffset, b.Cordoned = was.Epoch, was.Fenced, was.ShutdownOffset, was.Cordoned
+		b.Epoch = was.Epoch
+		b.Fenced = was.Fenced
+		b.ShutdownOffset = was.ShutdownOffset
+		b.Cordoned = was.Cordoned
 		if was.sameAs(&b) {
 			return nil, nil
 		}
@@ -178,7 +181,7 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 			}
 		}
 		doubted := r.Copied && len(minus(c.was.ISR, b.ID))+len(minus(c.was.ELR, b.ID)) > 0
-		if c.wiped || !same || doubted || !r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince) {
+		if c.wiped || !same || doubted || (!r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince)) {
 			c.lost = b.ID
 		}
 	})

@@ -146,7 +146,9 @@ func (e *edit) putList(l *RemoteList) {
 		s.lists = s.lists.remove(key)
 		return
 	}
-	s.lists, s.segments, s.drops = s.lists.put(key, l), s.segments+l.count, s.drops+len(l.Drops)
+	s.lists = s.lists.put(key, l)
+	s.segments = s.segments + l.count
+	s.drops = s.drops + len(l.Drops)
 }
 
 // listOf returns the list of an existing partition. It is empty if the image has none.
@@ -236,7 +238,7 @@ var errRemoteSegment = errors.New("the offsets, the size or the leader epochs of
 
 // checkNext returns an error if a segment cannot be added to the list.
 func (l *RemoteList) checkNext(s RemoteSegment, epochs []RemoteEpoch) error {
-	if end := l.End(); s.Base < end || s.Base > end && l.count > 0 {
+	if end := l.End(); s.Base < end || (s.Base > end && l.count > 0) {
 		return fmt.Errorf("a remote segment at offset %d cannot follow a list that ends at %d", s.Base, end)
 	}
 	if !s.valid() || !validEpochs(epochs, s.Base, s.End) {
@@ -267,7 +269,7 @@ func validEpochs(epochs []RemoteEpoch, base, end int64) bool {
 // valid reports whether a decoded list has the properties on which its methods rely.
 func (l *RemoteList) valid() bool {
 	for i := range l.count {
-		if s := l.At(i); !s.valid() || i > 0 && s.Base != l.At(i-1).End {
+		if s := l.At(i); !s.valid() || (i > 0 && s.Base != l.At(i-1).End) {
 			return false
 		}
 	}

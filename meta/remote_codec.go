@@ -68,7 +68,8 @@ func (d *decoder) remoteList() *RemoteList {
 	for n := d.length(5); n > 0 && d.err == nil; n-- {
 		l.Drops = append(l.Drops, RemoteDrop{d.int32(), d.int64(), d.int64(), d.int64(), d.int64()})
 	}
-	if l.setSegments(string(d.take(d.length(segmentSize) * segmentSize))); !l.valid() {
+	l.setSegments(string(d.take(d.length(segmentSize) * segmentSize)))
+	if !l.valid() {
 		d.fail(errRemoteList)
 	}
 	return l

@@ -173,7 +173,10 @@ func (l *RemoteList) EpochEnd(epoch int32) (found int32, end int64, ok bool) {
 // gives it to a new cluster, which deletes nothing in the folders of the old one.
 func (l *RemoteList) Until(end int64) *RemoteList {
 	c := *l
-	c.Drops, c.chunks, c.count, c.bytes = nil, nil, 0, 0
+	c.Drops = nil
+	c.chunks = nil
+	c.count = 0
+	c.bytes = 0
 	c.local = nil
 	var packed []byte
 	for i := range l.Find(end) {
@@ -181,7 +184,8 @@ func (l *RemoteList) Until(end int64) *RemoteList {
 		packed = s.append(packed)
 	}
 	c.setSegments(string(packed))
-	if end = c.End(); c.count == 0 {
+	end = c.End()
+	if c.count == 0 {
 		end = math.MinInt64
 	}
 	c.Epochs = slices.DeleteFunc(slices.Clone(l.Epochs), func(e RemoteEpoch) bool { return e.Start >= end })
@@ -231,7 +235,11 @@ func (l *RemoteList) from(start int64) *RemoteList {
 	c.Start = start
 	dropped := l.Find(start)
 	if dropped == l.count {
-		c.chunks, c.count, c.bytes, c.Epochs, c.Writers = nil, 0, 0, nil, nil
+		c.chunks = nil
+		c.count = 0
+		c.bytes = 0
+		c.Epochs = nil
+		c.Writers = nil
 		if dropped > 0 {
 			c.drop(start, l.bytes)
 		}
@@ -269,7 +277,12 @@ func (l *RemoteList) retired() *RemoteList {
 	if start, known := l.LocalStart(AllReplicas); known {
 		c.Start, c.local = start, nil
 	}
-	c.chunks, c.count, c.bytes, c.Epochs, c.Writers, c.droppedTo = nil, 0, 0, nil, nil, 0
+	c.chunks = nil
+	c.count = 0
+	c.bytes = 0
+	c.Epochs = nil
+	c.Writers = nil
+	c.droppedTo = 0
 	c.drop(math.MaxInt64, l.bytes)
 	c.Generation, c.droppedTo = l.Generation+1, 0
 	return &c

@@ -125,8 +125,12 @@ func TestOnlyTheLeaderContinuesAList(t *testing.T) {
 	x := newTiered(t)
 	first := x.addition(5, 10)
 	x.must(RemoteChange{Add: first})
-	stale, otherBucket, rival := x.addition(10, 20), x.addition(10, 20), x.addition(5, 10)
-	stale.LeaderEpoch, otherBucket.Mark, rival.Segment.Name = 1, "test/mark-1", 99
+	stale := x.addition(10, 20)
+	otherBucket := x.addition(10, 20)
+	rival := x.addition(5, 10)
+	stale.LeaderEpoch = 1
+	otherBucket.Mark = "test/mark-1"
+	rival.Segment.Name = 99
 	for name, c := range map[string]struct {
 		a    *RemoteAddition
 		want error
@@ -171,7 +175,8 @@ func TestDropsWaitUntilTheyAreForgotten(t *testing.T) {
 	}
 	want := func(drops ...RemoteDrop) {
 		t.Helper()
-		if x.checkSnapshot(); !slices.Equal(x.list().Drops, drops) {
+		x.checkSnapshot()
+		if !slices.Equal(x.list().Drops, drops) {
 			t.Fatalf("drops %v, want %v", x.list().Drops, drops)
 		}
 	}
@@ -217,7 +222,8 @@ func TestMarkOfABucketWithSegmentsStays(t *testing.T) {
 	a.Mark = "test/a"
 	x.must(RemoteChange{Add: a})
 	x.must(RemoteChange{Mark: &BucketMarkChange{"test/a", "test/c"}})
-	if x.checkSnapshot(); x.im.BucketMark() != "test/a" {
+	x.checkSnapshot()
+	if x.im.BucketMark() != "test/a" {
 		t.Errorf("mark %s", x.im.BucketMark())
 	}
 }

@@ -171,7 +171,9 @@ func AlterScramCredentials(im *Image, deletions []ScramDeletion, upsertions []Sc
 		if at, again := places[user]; again {
 			// The first error stands.
 			if d := &decisions[at]; d.Code == wire.None {
-				d.Code, d.Message, d.record = wire.DuplicateResource, "A user credential cannot be altered twice in the same request", nil
+				d.Code = wire.DuplicateResource
+				d.Message = "A user credential cannot be altered twice in the same request"
+				d.record = nil
 			}
 			return
 		}

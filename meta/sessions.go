@@ -56,7 +56,10 @@ func (s *Sessions) Touch(im *Image, h *Heartbeat, now int64) {
 	if x.expired > 0 && now-x.expired < flapWithin {
 		x.timeout = max(x.timeout, min(2*x.timeout, flapTimeout))
 	}
-	x.contact, x.offset, x.level, x.expired = now, h.Offset, h.Level, 0
+	x.contact = now
+	x.offset = h.Offset
+	x.level = h.Level
+	x.expired = 0
 	s.noteFull(b.ID, h.Full)
 }
 

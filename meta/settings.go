@@ -29,7 +29,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	durable := false
 	im.EachTopic(func(t *Topic) bool {
 		is := after(next.TopicByID(t.ID))
-		durable = durable || is.Fsync && !before(t).Fsync
+		durable = durable || (is.Fsync && !before(t).Fsync)
 		for i := range t.Partitions {
 			if len(t.Partitions[i].ELR) == 0 {
 				continue

@@ -30,7 +30,7 @@ func TestSortedIsAMapInOrder(t *testing.T) {
 	var history []version
 	for i := range 20_000 {
 		k := fmt.Sprintf("k%d", r.IntN(700))
-		if i > 15_000 && i%3 != 0 || i%7 == 0 {
+		if (i > 15_000 && i%3 != 0) || i%7 == 0 {
 			now.s = now.s.remove(k)
 			delete(now.model, k)
 		} else {

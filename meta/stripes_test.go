@@ -38,7 +38,9 @@ func TestStripesGoRoundRacksAndBrokers(t *testing.T) {
 func TestStripesKeepTheirPromises(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 8))
 	for range 300 {
-		active, fenced, rackOf := map[string][]int32{}, map[string][]int32{}, map[int32]string{}
+		active := map[string][]int32{}
+		fenced := map[string][]int32{}
+		rackOf := map[int32]string{}
 		brokers, up := 1+r.IntN(9), 0
 		even := true
 		for id := range int32(brokers) {

@@ -7,7 +7,7 @@ package meta
 // not change the map.
 func (im *Image) EachSubscription(f func(name string, settings map[string]string) bool) {
 	im.settings.each(func(r Resource, settings map[string]string) bool {
-		return r.Type < SubscriptionResource || r.Type == SubscriptionResource && f(r.Name, settings)
+		return r.Type < SubscriptionResource || (r.Type == SubscriptionResource && f(r.Name, settings))
 	})
 }
 

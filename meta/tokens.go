@@ -60,7 +60,9 @@ func (d *decoder) token() Token {
 	for n := d.length(1); n > 0 && d.err == nil; n-- {
 		t.Renewers = append(t.Renewers, d.string())
 	}
-	t.Issued, t.Expires, t.Max = d.int64(), d.int64(), d.int64()
+	t.Issued = d.int64()
+	t.Expires = d.int64()
+	t.Max = d.int64()
 	return t
 }
 

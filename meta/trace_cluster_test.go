@@ -148,7 +148,8 @@ func (tr *tracer) clusterLine(words []string, fields map[string]string, rules *R
 		r.Broker = Broker{ID: int32(id), Rack: fields["rack"], Incarnation: traceLife(1), Directories: []wire.UUID{traceDir(id)},
 			Endpoints: []Endpoint{{Name: "PLAINTEXT", Host: "b" + words[1], Port: 9092}}}
 		if v, ok := fields["life"]; ok {
-			if r.Broker.Incarnation = traceLife(tr.number(v)); v == "0" {
+			r.Broker.Incarnation = traceLife(tr.number(v))
+			if v == "0" {
 				r.Broker.Incarnation = wire.UUID{}
 			}
 		}

@@ -159,7 +159,7 @@ func (c *Conn) wait(need int64) {
 func (c *Conn) granted(need int64, token bool) {
 	b := &c.loop.server.budget
 	// The connection may have closed, or half-closed so that the rest of the frame will not come.
-	if c.dead || need > 0 && c.in.needs() == 0 {
+	if c.dead || (need > 0 && c.in.needs() == 0) {
 		c.waiting = false
 		b.give(need)
 		if token {

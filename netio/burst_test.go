@@ -28,7 +28,7 @@ func TestStormOver(t *testing.T) {
 				over = append(over, tick)
 			}
 		}
-		if len(over) != len(tc.over) || len(over) > 0 && over[0] != tc.over[0] || len(over) > 1 && over[1] != tc.over[1] {
+		if len(over) != len(tc.over) || (len(over) > 0 && over[0] != tc.over[0]) || (len(over) > 1 && over[1] != tc.over[1]) {
 			t.Errorf("%s: over at %v, want %v", tc.name, over, tc.over)
 		}
 	}

@@ -326,7 +326,10 @@ func TestRepliesKeepOrderAndBytesInChaos(t *testing.T) {
 		{"sendfile alone", vfs.OS, false, nil},
 		{"no descriptor", vfs.NewMem(), false, nil},
 		{"small limits", vfs.OS, true, func(o *Options) {
-			o.Loops, o.MaxQueued, o.flushBudget, o.maxQueuedBytes = 1, 3, 64<<10, 256
+			o.Loops = 1
+			o.MaxQueued = 3
+			o.flushBudget = 64 << 10
+			o.maxQueuedBytes = 256
 		}},
 		{"small budget", vfs.OS, true, func(o *Options) { o.Budget = 12 << 20 }},
 	} {

@@ -111,7 +111,8 @@ func (c *Conn) Unhold() {
 // a power of two. 0 is the limit of the server. While there is a limit, the buffer of a frame is at
 // most twice as large as the bytes that have arrived, or 1 KiB. Loop only.
 func (c *Conn) LimitFrame(n int) {
-	if c.limit = 0; n > 0 {
+	c.limit = 0
+	if n > 0 {
 		c.limit = int8(bits.Len(uint(n - 1)))
 	}
 }

@@ -33,7 +33,7 @@ func TestAFileThatIsCutCostsOneConnection(t *testing.T) {
 			c, other := dial(t, s), dial(t, s)
 			c.send([]byte("file"))
 			c.expectClosed()
-			if err := <-why; err == nil || !strings.Contains(err.Error(), "cut") && !strings.Contains(err.Error(), "EOF") {
+			if err := <-why; err == nil || (!strings.Contains(err.Error(), "cut") && !strings.Contains(err.Error(), "EOF")) {
 				t.Errorf("closed: %v", err)
 			}
 			other.send([]byte("there"))

@@ -13,7 +13,7 @@ const maxLoads = 32
 
 // evicted reports whether sending a slice from position off on would wait for the disk.
 func (c *Conn) evicted(in *insert, off int) bool {
-	if c.out.stalls == 0 || off < in.loaded && in.loadedAt == c.out.stalls {
+	if c.out.stalls == 0 || (off < in.loaded && in.loadedAt == c.out.stalls) {
 		return false
 	}
 	n := min(in.slice.Length-off, loadStep)

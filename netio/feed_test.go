@@ -124,7 +124,7 @@ func checkFeed(t testing.TB, stream []byte, piece func() int, maxFrame int) {
 		}
 	}
 	var fe *FrameSizeError
-	if bad != nil != errors.As(err, &fe) || bad != nil && *fe != *bad {
+	if bad != nil != errors.As(err, &fe) || (bad != nil && *fe != *bad) {
 		t.Fatalf("closed with %v, want %v", err, bad)
 	}
 }

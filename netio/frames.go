@@ -79,7 +79,8 @@ func (c *Conn) take(p []byte, more bool) {
 	p = c.parse(p)
 	for len(p) > 0 && c.out.full && !c.held && !c.waiting && !c.closing {
 		// The responses to these frames fill the queue. Sending them avoids a pause.
-		if c.flush(); c.blocked() {
+		c.flush()
+		if c.blocked() {
 			break
 		}
 		p = c.parse(p)
@@ -161,7 +162,9 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 	r := l.newReply(c)
 	c.traceArrival(r, len(frame))
 	l.looked = 0
-	r.Frame, r.frame, r.token = frame, own, token
+	r.Frame = frame
+	r.frame = own
+	r.token = token
 	c.out.append(c, r)
 	l.counters.frames++
 	l.server.handler.Frame(c, r)
@@ -199,8 +202,12 @@ func poison(b []byte) {
 
 func (c *Conn) dispatchGathered() {
 	a := c.in.parts
-	frame, need, token := a.frame, a.need, a.token
-	a.frame, a.need, a.token = nil, 0, false
+	frame := a.frame
+	need := a.need
+	token := a.token
+	a.frame = nil
+	a.need = 0
+	a.token = false
 	if a.granted > 0 {
 		granted := a.granted
 		a.granted = 0
@@ -284,7 +291,9 @@ func (c *Conn) stash(p []byte) {
 		a.stash, a.stashAt = append(b, p...), 0
 		l.putBuffer(old)
 	} else {
-		a.stash, a.stashAt, a.stashedAt = append(l.getBuffer(len(p)), p...), 0, l.began
+		a.stash = append(l.getBuffer(len(p)), p...)
+		a.stashAt = 0
+		a.stashedAt = l.began
 	}
 	if c.muted {
 		a.stashedAt = 0

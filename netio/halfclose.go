@@ -46,7 +46,9 @@ func (c *Conn) linger() error {
 		c.fd = old
 		return err
 	}
-	c.half, c.paused, c.since = true, false, c.loop.tick
+	c.half = true
+	c.paused = false
+	c.since = c.loop.tick
 	if !c.in.pending() {
 		c.in.drop(c) // the rest of the frame will not come
 	}

@@ -28,7 +28,8 @@ func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 	request := func(moreAreReady bool) {
 		sockets.ready = moreAreReady
 		l.beginEvent(nil)
-		if requests++; !pending {
+		requests++
+		if !pending {
 			pending = s.AfterReads(func() { flushes, pending = append(flushes, requests), false })
 		}
 		l.end()
@@ -58,7 +59,9 @@ func TestAfterReadsComesOnceBehindTheReadySockets(t *testing.T) {
 
 // Requests arrive on three sockets while the loop is busy. The first one asks for a flush.
 func TestOneFlushFollowsTheRequestsOfAllReadySockets(t *testing.T) {
-	busy, release, flushes := make(chan struct{}), make(chan struct{}), make(chan int, 1)
+	busy := make(chan struct{})
+	release := make(chan struct{})
+	flushes := make(chan int, 1)
 	requests := 0
 	s, _ := serve(t, funcs{frame: func(c *Conn, r *Reply) {
 		switch string(r.Frame) {

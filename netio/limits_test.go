@@ -328,7 +328,7 @@ func TestASlowReaderCostsNoCPUAndBoundedMemory(t *testing.T) {
 	<-time.After(time.Second)
 	passes, cpu = s.Stats().Passes-passes, cpuTime(t)-cpu
 	t.Logf("stuck for 1 s: %d passes of the loop, %v of CPU", passes, cpu)
-	if passes > 5 || effort.Full() && cpu > 100*time.Millisecond {
+	if passes > 5 || (effort.Full() && cpu > 100*time.Millisecond) {
 		t.Errorf("a stuck reader costs %d passes and %v of CPU in a second", passes, cpu)
 	}
 	for range 100 {
@@ -391,7 +391,12 @@ func TestBudgetLetsManyBigFramesThroughOneAfterTheOther(t *testing.T) {
 			return
 		}
 		echo(c, r)
-	}}, func(o *Options) { o.Loops, o.Budget, o.MaxFrame, o.pressureTime = 1, 8<<20, size, time.Hour })
+	}}, func(o *Options) {
+		o.Loops = 1
+		o.Budget = 8 << 20
+		o.MaxFrame = size
+		o.pressureTime = time.Hour
+	})
 	var group sync.WaitGroup
 	for i := range clients {
 		c := dial(t, s)
@@ -422,7 +427,11 @@ func TestBudgetLetsManyBigFramesThroughOneAfterTheOther(t *testing.T) {
 }
 
 func TestBudgetBoundsManySmallUnfinishedFrames(t *testing.T) {
-	const clients, size, budget = 40, 60 << 10, 1 << 20
+	const (
+		clients = 40
+		size    = 60 << 10
+		budget  = 1 << 20
+	)
 	s, _ := serve(t, funcs{}, func(o *Options) { o.Budget, o.pressureTime = budget, time.Hour })
 	var conns []*client
 	frame := frameOf(bytes.Repeat([]byte("s"), size))
@@ -464,7 +473,7 @@ func TestBudgetGrantedToAFrameThatWillNotCome(t *testing.T) {
 	s.budget.add(64 << 10) // as grant has done it
 	s.budget.mu.token = true
 	c.granted(64<<10, true)
-	if used := s.budget.used.Load(); used != 0 || s.budget.mu.token || c.waiting || c.in.parts != nil && c.in.parts.token {
+	if used := s.budget.used.Load(); used != 0 || s.budget.mu.token || c.waiting || (c.in.parts != nil && c.in.parts.token) {
 		t.Errorf("%d bytes are in use, token %v", used, s.budget.mu.token)
 	}
 }
@@ -644,7 +653,7 @@ func emfileChild(t *testing.T) {
 	}
 	old.send([]byte("during"))
 	old.expect([]byte("during"))
-	if served == 0 || refused == 0 || !log.has("open files") && !log.has("too many") {
+	if served == 0 || refused == 0 || (!log.has("open files") && !log.has("too many")) {
 		t.Errorf("%d served, %d refused", served, refused)
 	}
 	for _, fd := range fds {

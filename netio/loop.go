@@ -213,7 +213,9 @@ func (l *loop) openPass() {
 	l.counters.passes++
 	l.tick = l.server.tick.Load()
 	now := time.Now() // one reading for both clocks
-	l.began, l.woken, l.looked = recorder.At(now), now, 0
+	l.began = recorder.At(now)
+	l.woken = now
+	l.looked = 0
 	l.lastLook = l.began
 	l.inbox.Lock()
 	l.inbox.awake = true
@@ -333,7 +335,8 @@ func (l *loop) runDueWork() {
 		if len(l.dirty)+len(l.ready) > 0 {
 			continue // finished responses leave before any connection closes
 		}
-		if l.closeSome(); len(l.dirty)+len(l.ready) == 0 {
+		l.closeSome()
+		if len(l.dirty)+len(l.ready) == 0 {
 			return
 		}
 	}
@@ -346,7 +349,7 @@ func (l *loop) closeSome() {
 	var later []*Conn
 	for i := 0; i < len(l.closing); i++ {
 		c := l.closing[i]
-		if (l.away || l.event && c != l.current) && c.sock != nil {
+		if (l.away || (l.event && c != l.current)) && c.sock != nil {
 			later = append(later, c)
 			continue
 		}
@@ -378,7 +381,10 @@ func (l *loop) finished(r *Reply) {
 		}
 	}
 	if err != nil || r.outcome == aborted {
-		r.done, r.left, r.outcome = true, 0, aborted // Later responses are not sent.
+		// Later responses are not sent.
+		r.done = true
+		r.left = 0
+		r.outcome = aborted
 		c.Close(err)
 		c.setDirty()
 		return
@@ -399,7 +405,9 @@ func (l *loop) addConn(c *Conn) {
 func (l *loop) removeConn(c *Conn) {
 	end := len(l.conns) - 1
 	last := l.conns[end]
-	last.place, l.conns[c.place], l.conns[end] = c.place, last, nil
+	last.place = c.place
+	l.conns[c.place] = last
+	l.conns[end] = nil
 	l.conns = l.conns[:end]
 }
 
@@ -432,8 +440,22 @@ func (l *loop) recycle(r *Reply) {
 	if cap(buf) > keepReplyBuf || cap(buf) < sizeBytes {
 		buf = make([]byte, 0, 256)
 	}
-	r.Frame, r.Buf, r.Context, r.Took, r.conn, r.next, r.err, r.frame = nil, buf, nil, nil, nil, nil, nil, nil
-	r.inserts, r.outcome, r.kept, r.lost, r.token, r.done, r.left, r.pos = inserts, sent, false, false, false, false, 0, position{}
+	r.Frame = nil
+	r.Buf = buf
+	r.Context = nil
+	r.Took = nil
+	r.conn = nil
+	r.next = nil
+	r.err = nil
+	r.frame = nil
+	r.inserts = inserts
+	r.outcome = sent
+	r.kept = false
+	r.lost = false
+	r.token = false
+	r.done = false
+	r.left = 0
+	r.pos = position{}
 	r.Trace = recorder.Trace{}
 	if len(l.replies) < maxFreeReplies {
 		l.replies = append(l.replies, r)

@@ -98,7 +98,7 @@ func (r *Reply) Keep() {
 // Insert puts bytes of a file between Buf[:at] and Buf[at:]. Positions must ascend. The Reply owns
 // s from now on and releases it once.
 func (r *Reply) Insert(at int, s vfs.Slice) {
-	if n := len(r.inserts); at < sizeBytes || n > 0 && at < r.inserts[n-1].at || s.Length < 0 {
+	if n := len(r.inserts); at < sizeBytes || (n > 0 && at < r.inserts[n-1].at) || s.Length < 0 {
 		panic(fmt.Sprintf("netio: Insert of %d bytes at %d out of order", s.Length, at))
 	}
 	r.inserts = append(r.inserts, insert{at: at, slice: s})
@@ -158,7 +158,10 @@ func (r *Reply) seal() error {
 	if size < 0 || size > 1<<31-1 {
 		return fmt.Errorf("a response of %d bytes does not fit a frame", size)
 	}
-	r.Buf[0], r.Buf[1], r.Buf[2], r.Buf[3] = byte(size>>24), byte(size>>16), byte(size>>8), byte(size)
+	r.Buf[0] = byte(size >> 24)
+	r.Buf[1] = byte(size >> 16)
+	r.Buf[2] = byte(size >> 8)
+	r.Buf[3] = byte(size)
 	return nil
 }
 

@@ -151,7 +151,7 @@ func (c *Conn) settleQueue() {
 	}
 	if c.draining {
 		c.drained()
-	} else if c.half || c.tls != nil && c.tls.ended {
+	} else if c.half || (c.tls != nil && c.tls.ended) {
 		c.lingered()
 	}
 }

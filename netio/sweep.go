@@ -54,7 +54,8 @@ func (s *Server) runTicker() {
 			if l.idle.Load() {
 				continue
 			}
-			if needed = true; !l.sweeping.Swap(true) {
+			needed = true
+			if !l.sweeping.Swap(true) {
 				l.push(item{f: l.sweepFunc})
 			}
 		}
@@ -134,7 +135,7 @@ func (c *Conn) overdue() error {
 		c.in.mark(c)
 	}
 	// ours is set while the client waits for the server. A stalled connection waits for its client.
-	ours := c.waiting || c.out.slots > 0 && !c.out.stalled
+	ours := c.waiting || (c.out.slots > 0 && !c.out.stalled)
 	if s.options.IdleTimeout > 0 && !ours && now-c.active > s.ticks(s.options.IdleTimeout) {
 		return ErrIdle
 	}
@@ -166,7 +167,7 @@ func (c *Conn) sitsOn() int64 {
 // noteClosed logs the reason for which a connection has closed, unless it is a usual one.
 func (l *loop) noteClosed(c *Conn, err error) {
 	s := l.server
-	if quiet(err) || s.options.Expected != nil && s.options.Expected(c.RemoteAddr(), err) {
+	if quiet(err) || (s.options.Expected != nil && s.options.Expected(c.RemoteAddr(), err)) {
 		return
 	}
 	s.noise.warn("connection closed", "client", c.RemoteAddr(), "listener", c.listener.name, "err", err)

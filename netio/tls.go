@@ -215,7 +215,7 @@ func (c *Conn) unseal(p []byte) {
 // decrypted straight into it.
 func (c *Conn) gathering() []byte {
 	a := c.in.parts
-	if a == nil || a.need == 0 || a.need-len(a.frame) < maxRecord || c.dead || c.closing || c.blocked() || len(a.frame) == cap(a.frame) && !c.grow() {
+	if a == nil || a.need == 0 || a.need-len(a.frame) < maxRecord || c.dead || c.closing || c.blocked() || (len(a.frame) == cap(a.frame) && !c.grow()) {
 		return nil
 	}
 	return a.frame[len(a.frame):min(cap(a.frame), a.need)]
@@ -240,7 +240,8 @@ func (c *Conn) unsealed(err error) {
 	case t.ended || c.dead || c.closing:
 	case errors.Is(err, io.EOF):
 		// The client may still read, as after a half-close.
-		if t.ended = true; !c.owes() {
+		t.ended = true
+		if !c.owes() {
 			c.Close(io.EOF)
 		}
 	default:
@@ -252,7 +253,9 @@ func (c *Conn) unsealed(err error) {
 // sendSealed encrypts up to about budget bytes of the responses that may leave, and sends them. n
 // counts encrypted bytes.
 func (c *Conn) sendSealed(budget int) (n int, again bool, err error) {
-	t, l, o := c.tls, c.loop, &c.out
+	t := c.tls
+	l := c.loop
+	o := &c.out
 	if t.unsent != nil {
 		return c.sendRest()
 	}

@@ -6,7 +6,10 @@ package netio
 // traceArrival sets the marks before the handler.
 func (c *Conn) traceArrival(r *Reply, size int) {
 	t, l := &r.Trace, c.loop
-	t.Read, t.Woken, t.Begun, t.BytesIn = l.began, l.began, l.lastLook, int32(size)
+	t.Read = l.began
+	t.Woken = l.began
+	t.Begun = l.lastLook
+	t.BytesIn = int32(size)
 	if c.in.stashed() && c.in.parts.stashedAt != 0 {
 		t.Read = c.in.parts.stashedAt
 	}
@@ -15,7 +18,9 @@ func (c *Conn) traceArrival(r *Reply, size int) {
 // traceDeparture records the oldest request of the connection, whose response has left.
 func (c *Conn) traceDeparture(r *Reply) {
 	t := &r.Trace
-	t.Ready, t.Left, t.Stalled = max(t.Ready, t.Handled, t.Finished), c.loop.now(), c.out.stalls > 0
+	t.Ready = max(t.Ready, t.Handled, t.Finished)
+	t.Left = c.loop.now()
+	t.Stalled = c.out.stalls > 0
 	if r.next != nil {
 		r.next.Trace.Ready = t.Ready // the next response could not leave before
 	}
@@ -35,7 +40,10 @@ func (c *Conn) traceStall() {
 		return
 	}
 	t := &r.Trace
-	t.Ready, t.Left, t.Stalled, t.Unfinished = max(t.Ready, t.Handled, t.Finished), c.loop.now(), true, true
+	t.Ready = max(t.Ready, t.Handled, t.Finished)
+	t.Left = c.loop.now()
+	t.Stalled = true
+	t.Unfinished = true
 	record(c, t)
 	t.Unfinished = false
 }

@@ -181,14 +181,16 @@ func TestSoonIsForWhoIsAtWork(t *testing.T) {
 	if !s.Soon(f) || done != 0 {
 		t.Errorf("%d done in the middle of a pass", done)
 	}
-	if busy.end(); done != 1 {
+	busy.end()
+	if done != 1 {
 		t.Errorf("%d done after the pass", done)
 	}
 	v.Begin()
 	if !s.Soon(f) || done != 1 {
 		t.Errorf("%d done before the visitor is", done)
 	}
-	if v.End(); done != 2 || alarm.woken != 0 {
+	v.End()
+	if done != 2 || alarm.woken != 0 {
 		t.Errorf("%d done after the visitor was, woken %d times", done, alarm.woken)
 	}
 }

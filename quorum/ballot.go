@@ -122,7 +122,9 @@ func (f *ballotFile) open() error {
 	for slot := range ballotSlots {
 		sequence, b, ok := parseBallot(page[slot*ballotPage : (slot+1)*ballotPage])
 		if ok && sequence > f.sequence {
-			f.sequence, f.ballot, f.known = sequence, b, true
+			f.sequence = sequence
+			f.ballot = b
+			f.known = true
 		}
 	}
 	if !f.known {
@@ -130,7 +132,7 @@ func (f *ballotFile) open() error {
 	}
 	f.file = file
 	origin, identity := f.ballot.origin, f.originIn(file)
-	f.copied = origin&copyMark != 0 || origin != 0 && identity != 0 && origin != identity
+	f.copied = origin&copyMark != 0 || (origin != 0 && identity != 0 && origin != identity)
 	return nil
 }
 
@@ -189,7 +191,11 @@ func (f *ballotFile) create(b ballot, sequence uint64) error {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	f.file, f.sequence, f.ballot, f.known, f.renew = file, sequence, b, true, false
+	f.file = file
+	f.sequence = sequence
+	f.ballot = b
+	f.known = true
+	f.renew = false
 	return nil
 }
 
@@ -238,7 +244,9 @@ func parseBallot(page []byte) (sequence uint64, b ballot, ok bool) {
 		return 0, b, false
 	}
 	sequence = binary.BigEndian.Uint64(covered)
-	b.term, b.vote, b.commit = binary.BigEndian.Uint64(covered[8:]), binary.BigEndian.Uint64(covered[16:]), binary.BigEndian.Uint64(covered[24:])
+	b.term = binary.BigEndian.Uint64(covered[8:])
+	b.vote = binary.BigEndian.Uint64(covered[16:])
+	b.commit = binary.BigEndian.Uint64(covered[24:])
 	list := covered[ballotFixed:]
 	if count := binary.BigEndian.Uint32(covered[32:]); int(count)*ballotVoter != len(list) {
 		return 0, b, false

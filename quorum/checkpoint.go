@@ -29,7 +29,7 @@ func (v *voter) raftSnapshot() (*raftpb.Snapshot, error) {
 // applied. So snapshots never cost more than they save. The caller writes the snapshot, on any
 // goroutine, and passes the result to snapshotWritten.
 func (v *voter) snapshotDue() (s snapshot, due bool) {
-	due = v.since.bytes >= max(v.o.SnapshotBytes, v.snapshotBytes) || v.since.records >= v.o.SnapshotRecords && v.since.bytes >= v.snapshotBytes
+	due = v.since.bytes >= max(v.o.SnapshotBytes, v.snapshotBytes) || (v.since.records >= v.o.SnapshotRecords && v.since.bytes >= v.snapshotBytes)
 	if !due || v.snapshotting || v.dead != nil {
 		return s, false
 	}
@@ -38,7 +38,9 @@ func (v *voter) snapshotDue() (s snapshot, due bool) {
 		v.die(err)
 		return s, false
 	}
-	v.since.bytes, v.since.records, v.snapshotting = 0, 0, true
+	v.since.bytes = 0
+	v.since.records = 0
+	v.snapshotting = true
 	return s, true
 }
 
@@ -84,8 +86,12 @@ func (v *voter) install(rd *raft.Ready) error {
 	}
 	rd.Snapshot = nil // do not install it again if a later step fails
 	old := v.image
-	v.image, v.applied, v.snapshotBytes = s.image, uint64(s.next), size
-	v.since.bytes, v.since.records, v.hashPoint = 0, 0, hashPoint{}
+	v.image = s.image
+	v.applied = uint64(s.next)
+	v.snapshotBytes = size
+	v.since.bytes = 0
+	v.since.records = 0
+	v.hashPoint = hashPoint{}
 	v.publish(old)
 	return nil
 }

@@ -102,7 +102,9 @@ func (v *voter) changeRole(rd *raft.Ready) {
 		// Raft has appended the entry that begins the term. It is the last one, because only decide
 		// appends more.
 		v.last = rd.Entries[len(rd.Entries)-1].GetIndex()
-		v.termStart, v.tail, v.changedAt = v.last, nil, 0
+		v.termStart = v.last
+		v.tail = nil
+		v.changedAt = 0
 		v.contacts = map[uint64]*contact{}
 		v.ticked = v.now
 	}
@@ -124,7 +126,7 @@ func (v *voter) decide() bool {
 	case !v.leads && !v.sole && len(v.inbox) > 0:
 		v.refuse(&NotLeaderError{nodeID(v.leader)})
 		return true
-	case !v.leads || v.applied+1 < v.termStart || len(v.inbox) == 0 && !v.hashDue:
+	case !v.leads || v.applied+1 < v.termStart || (len(v.inbox) == 0 && !v.hashDue):
 		return false // nothing to do, or entries of earlier terms are not applied yet
 	case v.handingOver():
 		return false // Raft accepts no entries during a handover
@@ -132,7 +134,9 @@ func (v *voter) decide() bool {
 	if v.tail == nil {
 		v.tail = v.image
 	}
-	now, began, bytes := v.o.Now(), v.clock(), v.uncommitted
+	now := v.o.Now()
+	began := v.clock()
+	bytes := v.uncommitted
 	n, stated := 0, v.hashDue
 	if stated {
 		v.stateHash(now)
@@ -289,7 +293,11 @@ func (v *voter) respond() {
 // abandonDecisions fails all open decisions of this voter after it has lost the leadership.
 func (v *voter) abandonDecisions() {
 	list := v.waiting
-	v.decided, v.waiting, v.tail, v.uncommitted, v.hashDue = nil, nil, nil, 0, false
+	v.decided = nil
+	v.waiting = nil
+	v.tail = nil
+	v.uncommitted = 0
+	v.hashDue = false
 	for _, w := range list {
 		w.done(v.image, ErrLeadershipLost)
 	}

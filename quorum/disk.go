@@ -194,7 +194,9 @@ func nextBatch(p []byte, offset int64) (b record.Batch, rest []byte, err error) 
 // later ones are removed. Nothing is durable before flush. After engine.ErrDiskFull nothing has
 // changed.
 func (d *disk) append(e *raftpb.Entry, now int64) (err error) {
-	offset, term, data := int64(e.GetIndex())-1, e.GetTerm(), e.GetData()
+	offset := int64(e.GetIndex()) - 1
+	term := e.GetTerm()
+	data := e.GetData()
 	switch {
 	case e.GetType() == raftpb.EntryConfChange:
 		data, err = d.encoder.members(data)
@@ -245,7 +247,9 @@ func (d *disk) flush() error {
 // covers only entries that survive a power cut.
 func (d *disk) vote(term, vote, commit uint64) error {
 	b := d.ballot.ballot
-	b.term, b.vote, b.commit = term, vote, max(b.commit, min(commit, d.flushed()))
+	b.term = term
+	b.vote = vote
+	b.commit = max(b.commit, min(commit, d.flushed()))
 	return d.ballot.save(b)
 }
 
@@ -276,7 +280,9 @@ func (d *disk) install(s snapshot) (size int64, err error) {
 	if err := d.log.ResetTo(s.next); err != nil {
 		return 0, err
 	}
-	d.first, d.firstTerm, d.known = uint64(s.next), s.term, uint64(s.next)
+	d.first = uint64(s.next)
+	d.firstTerm = s.term
+	d.known = uint64(s.next)
 	return size, nil
 }
 

@@ -46,7 +46,9 @@ func TestNodesFoundOneQuorum(t *testing.T) {
 			case calm:
 				n.up = true
 			case kind == 0: // the node stops and loses everything that it has not stored
-				n.up, n.me.Sees, n.answers = false, nil, make([]*Introduction, named)
+				n.up = false
+				n.me.Sees = nil
+				n.answers = make([]*Introduction, named)
 			case kind == 1 && quorum == nil: // it also loses its disk
 				n.up, n.me = false, Introduction{Node: n.me.Node, Directory: disk()}
 				n.answers, wiped = make([]*Introduction, named), true

@@ -62,7 +62,9 @@ func parseMessage(b []byte) (r received, err error) {
 	if len(b) < messageHeader || record.CRC32C(b[4:]) != binary.BigEndian.Uint32(b) {
 		return r, errors.New("quorum: a message whose checksum does not match")
 	}
-	r.from, r.to, r.message = wire.UUID(b[4:20]), wire.UUID(b[20:messageHeader]), &raftpb.Message{}
+	r.from = wire.UUID(b[4:20])
+	r.to = wire.UUID(b[20:messageHeader])
+	r.message = &raftpb.Message{}
 	if err := proto.Unmarshal(b[messageHeader:], r.message); err != nil {
 		return r, fmt.Errorf("quorum: %w", err)
 	}
@@ -109,7 +111,7 @@ func checkEntry(e *raftpb.Entry) error {
 		return err
 	}
 	kind, _, err := kindOf(b)
-	if err == nil && (kind != decisionEntry && kind != hashEntry || len(rest) > 0) {
+	if err == nil && ((kind != decisionEntry && kind != hashEntry) || len(rest) > 0) {
 		err = errors.New("a batch that is not an entry")
 	}
 	return err
@@ -131,7 +133,7 @@ func (v *voter) sendMessage(m *raftpb.Message) {
 // even lead, since the last entry that this voter has.
 func (v *voter) receive(r received) {
 	m := r.message
-	if m.GetTo() != v.id || v.dead != nil || v.sole || !r.to.IsZero() && r.to != v.o.Dir.ID() {
+	if m.GetTo() != v.id || v.dead != nil || v.sole || (!r.to.IsZero() && r.to != v.o.Dir.ID()) {
 		return
 	}
 	if known := v.members[m.GetFrom()].Directory; !known.IsZero() && known != r.from {

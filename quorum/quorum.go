@@ -361,8 +361,12 @@ func (q *Quorum) run() {
 func (q *Quorum) round() (closed bool) {
 	q.mu.Lock()
 	closed = q.mu.closed
-	messages, died, calls := q.mu.received, q.mu.died, q.mu.calls
-	q.mu.received, q.mu.died, q.mu.calls = nil, nil, nil
+	messages := q.mu.received
+	died := q.mu.died
+	calls := q.mu.calls
+	q.mu.received = nil
+	q.mu.died = nil
+	q.mu.calls = nil
 	q.mu.Unlock()
 	v := q.voter
 	if !v.sole {

@@ -68,7 +68,10 @@ func startBooted(t testing.TB, fs *vfs.Mem, boot int64, o Options) (*node, error
 		return nil, err
 	}
 	n.dir = dir
-	o.Dir, o.FS, o.Path, o.Log = dir, fs, dataDir, logger
+	o.Dir = dir
+	o.FS = fs
+	o.Path = dataDir
+	o.Log = logger
 	o.Now = func() int64 { return 1_700_000_000_000 }
 	o.Opened = func(q *Quorum) { n.q = q }
 	o.OnImage = func(old, new *meta.Image) {
@@ -658,7 +661,7 @@ func TestSnapshotNames(t *testing.T) {
 		"x.checkpoint":                                    0,
 	} {
 		n, ok := parseSnapshotName(name)
-		if ok != (want > 0) || ok && n.next != want || ok && n.String() != name {
+		if ok != (want > 0) || (ok && n.next != want) || (ok && n.String() != name) {
 			t.Errorf("%s: %v %t", name, n, ok)
 		}
 	}

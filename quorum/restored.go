@@ -46,7 +46,7 @@ var aheadContext = []byte("ahead")
 type entryID struct{ term, index uint64 }
 
 func (e entryID) before(other entryID) bool {
-	return e.term < other.term || e.term == other.term && e.index < other.index
+	return e.term < other.term || (e.term == other.term && e.index < other.index)
 }
 
 // lastEntry returns the last entry of this voter's log. A disk error stops the voter.
@@ -190,7 +190,8 @@ func (v *voter) leaveTerm(term uint64) {
 func (v *voter) remember() error {
 	v.remembered = true
 	v.disk.ballot.ownEnd = v.image.Index() + 1
-	if v.removeCopyMark(); v.disk.ballot.copied {
+	v.removeCopyMark()
+	if v.disk.ballot.copied {
 		return v.saveCommit()
 	}
 	return v.noteCommit()
@@ -237,7 +238,7 @@ func (v *voter) screen(m *raftpb.Message) bool {
 		return false
 	case asksForVote:
 		return v.mayElect(end)
-	case v.recovery != nil && (kind == raftpb.MsgTimeoutNow || v.listening() && !v.heardAll()):
+	case v.recovery != nil && (kind == raftpb.MsgTimeoutNow || (v.listening() && !v.heardAll())):
 		return false
 	case m.GetTerm() < v.raft.BasicStatus().GetTerm():
 	case kind == raftpb.MsgHeartbeat && v.hasForgotten(m):
@@ -274,7 +275,7 @@ func (v *voter) isBeyondLog(m *raftpb.Message) bool {
 // hasForgotten reports whether a heartbeat proves that this voter has lost an acknowledgement. The
 // commit index in a heartbeat is at most the index that its receiver has acknowledged in that term.
 func (v *voter) hasForgotten(m *raftpb.Message) bool {
-	return m.GetCommit() > v.disk.last() || m.GetCommit() > 0 && m.GetTerm() > v.raft.BasicStatus().GetTerm()
+	return m.GetCommit() > v.disk.last() || (m.GetCommit() > 0 && m.GetTerm() > v.raft.BasicStatus().GetTerm())
 }
 
 // contradictsApplied reports whether the leader has another entry than one that this voter has

@@ -25,7 +25,9 @@ func (n *simNode) backup() *vfs.Mem { return n.fs.CrashClone(n.s.rand, 100) }
 // snapshot of the volume cannot.
 func (n *simNode) restore(backup *vfs.Mem, asFiles bool) {
 	n.s.note("node %d is restored", n.id)
-	n.fs, n.seen, n.restored = backup, 0, true
+	n.fs = backup
+	n.seen = 0
+	n.restored = true
 	if asFiles {
 		n.copies++
 	}

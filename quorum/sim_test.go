@@ -102,7 +102,7 @@ type simEvents []simEvent
 
 func (e simEvents) Len() int { return len(e) }
 func (e simEvents) Less(i, j int) bool {
-	return e[i].at < e[j].at || e[i].at == e[j].at && e[i].order < e[j].order
+	return e[i].at < e[j].at || (e[i].at == e[j].at && e[i].order < e[j].order)
 }
 func (e simEvents) Swap(i, j int) { e[i], e[j] = e[j], e[i] }
 func (e *simEvents) Push(x any)   { *e = append(*e, x.(simEvent)) }
@@ -253,7 +253,12 @@ func (n *simNode) start() {
 	}
 	n.boot++
 	n.life++
-	n.jobs, n.inbox, n.busy, n.off, n.ops, n.ticks = nil, nil, 0, false, 0, 0
+	n.jobs = nil
+	n.inbox = nil
+	n.busy = 0
+	n.off = false
+	n.ops = 0
+	n.ticks = 0
 	n.fs.SetHook(n.operation)
 	dir, err := openDir(n)
 	if err != nil {
@@ -442,7 +447,9 @@ func (n *simNode) crash(why string) {
 
 // check checks all properties that must hold after every step.
 func (n *simNode) check() {
-	s, v, ops := n.s, n.v, n.ops
+	s := n.s
+	v := n.v
+	ops := n.ops
 	n.ops = 0 // the file operations of this check cause no crash
 	defer func() { n.ops = ops }()
 	s.note("node %d term %d leader %d applied %d last %d", n.id, v.term, nodeID(v.leader), v.applied, v.disk.last())
@@ -463,7 +470,8 @@ func (n *simNode) check() {
 		}
 		h := fnv.New64a()
 		h.Write(binary.BigEndian.AppendUint64(nil, list[0].GetTerm()))
-		if data := list[0].GetData(); list[0].GetType() == raftpb.EntryConfChange {
+		data := list[0].GetData()
+		if list[0].GetType() == raftpb.EntryConfChange {
 			h.Write(data)
 		} else if len(data) > 0 {
 			h.Write(record.Batch(data).Records())
@@ -511,7 +519,9 @@ func (s *sim) propose(n *simNode, done func(err error)) {
 		return
 	}
 	s.proposed++
-	name, value, life := fmt.Sprintf("key-%d", s.proposed%97), fmt.Sprint(s.proposed), n.life
+	name := fmt.Sprintf("key-%d", s.proposed%97)
+	value := fmt.Sprint(s.proposed)
+	life := n.life
 	n.inbox = append(n.inbox, proposal{
 		decide: func(im *meta.Image, now int64) ([]meta.Record, error) {
 			return []meta.Record{meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: name, Value: value}}, nil
@@ -588,7 +598,9 @@ func (s *sim) fault() {
 		s.note("cut off %d", n.at)
 	default:
 		clear(s.cut)
-		s.drop, s.duplicate, s.late = r.IntN(100), r.IntN(100), r.IntN(60)
+		s.drop = r.IntN(100)
+		s.duplicate = r.IntN(100)
+		s.late = r.IntN(60)
 		s.note("healed; %d %d %d", s.drop, s.duplicate, s.late)
 	}
 	s.after(r.Int64N(1200), s.fault)
@@ -628,7 +640,10 @@ func (s *sim) operate() {
 		lost := voters[s.rand.IntN(len(voters))]
 		n := s.nodes[lost.ID]
 		s.note("the disk of node %d is lost", n.id)
-		s.replacing, n.out, n.v, n.seen = true, true, nil, 0
+		s.replacing = true
+		n.out = true
+		n.v = nil
+		n.seen = 0
 		n.life++
 		directory := n.newDisk()
 		s.lost++
@@ -691,7 +706,9 @@ func (s *sim) vote(n meta.Node, votes bool, then func()) {
 func (s *sim) heal() {
 	s.faults = false
 	clear(s.cut)
-	s.drop, s.duplicate, s.late = 0, 0, 0
+	s.drop = 0
+	s.duplicate = 0
+	s.late = 0
 	for _, n := range s.nodes {
 		n.ops = 0
 		n.fs.SetCapacity(0)
@@ -776,8 +793,14 @@ func TestSimulatedQuorums(t *testing.T) {
 	var acked, deaths, snapshots, terms, joined, promoted, demoted, lost int
 	for seed := uint64(1); seed <= seeds && !t.Failed(); seed++ {
 		s := simulate(t, seed, 3+2*int(seed%2), ms)
-		acked, deaths, snapshots, terms = acked+len(s.acked), deaths+s.deaths, snapshots+s.snapshots, terms+len(s.leaders)
-		joined, promoted, demoted, lost = joined+s.joined, promoted+s.promoted, demoted+s.demoted, lost+s.lost
+		acked = acked + len(s.acked)
+		deaths = deaths + s.deaths
+		snapshots = snapshots + s.snapshots
+		terms = terms + len(s.leaders)
+		joined = joined + s.joined
+		promoted = promoted + s.promoted
+		demoted = demoted + s.demoted
+		lost = lost + s.lost
 	}
 	t.Logf("%d quorums, %d s of theirs each, in %s: %d acknowledged, %d crashes, %d leaders, %d snapshots installed; %d joined, %d came to vote, %d no more, %d lost their disks",
 		seeds, ms/1000, time.Since(began).Round(time.Millisecond), acked, deaths, terms, snapshots, joined, promoted, demoted, lost)

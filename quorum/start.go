@@ -40,7 +40,9 @@ func (v *voter) start() error {
 	if err := v.alignLog(newest, damage); err != nil {
 		return err
 	}
-	v.image, v.applied, v.snapshotBytes = newest.image, uint64(newest.next), size
+	v.image = newest.image
+	v.applied = uint64(newest.next)
+	v.snapshotBytes = size
 	if d.log.FlushedTo() < d.log.LogEnd() {
 		// The node acts on the replayed entries, so they must survive the next crash.
 		if _, err := d.log.Flush(); err != nil {
@@ -52,7 +54,7 @@ func (v *voter) start() error {
 		return err
 	}
 	committed := min(max(d.ballot.ballot.commit, uint64(newest.next), old), d.last())
-	if v.sole || d.ballot.ballot.term == 0 && len(d.ballot.ballot.initialVoters()) == 1 && d.ballot.ballot.initialVoters()[0].Raft == v.id {
+	if v.sole || (d.ballot.ballot.term == 0 && len(d.ballot.ballot.initialVoters()) == 1 && d.ballot.ballot.initialVoters()[0].Raft == v.id) {
 		committed = d.last() // a voter that has never asked for votes was alone
 	}
 	if committed, err = v.provenCommit(committed); err != nil {
@@ -110,7 +112,9 @@ func (v *voter) identify(empty bool) error {
 // snapshot.
 func (v *voter) alignLog(newest snapshot, damage []error) error {
 	d := v.disk
-	begin, end, next := d.log.LogStart(), d.log.LogEnd(), newest.next
+	begin := d.log.LogStart()
+	end := d.log.LogEnd()
+	next := newest.next
 	if begin > next {
 		err := fmt.Errorf("the snapshot ends at offset %d, but the log has offsets %d to %d", next, begin, end)
 		if next == 0 {
@@ -153,7 +157,7 @@ func (v *voter) startRaft(committed uint64) error {
 		b.term, b.vote = max(b.term, max(lastTerm, 1)-1), 0
 	case b.term >= lastTerm:
 	// A single voter does not store its terms, and a new one has no ballot yet.
-	case only && (d.ballot.known || v.image.ClusterID() != "" && v.image.BrokerCount() <= 1):
+	case only && (d.ballot.known || (v.image.ClusterID() != "" && v.image.BrokerCount() <= 1)):
 		b.term, b.vote = lastTerm, v.id
 	case v.o.TrustCopy && d.ballot.known: // an operator has put in the newer log of another node
 		b.term, b.vote = lastTerm, v.id

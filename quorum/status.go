@@ -100,10 +100,14 @@ func (v *voter) replicas() ([]Replica, error) {
 	for _, m := range v.membersOf(v.image) {
 		r := Replica{Node: m.ID, Directory: m.Directory, Votes: m.Votes, Heard: -1, CaughtUp: -1}
 		if c := v.contacts[m.Raft]; c != nil {
-			r.LogEnd, r.Heard, r.CaughtUp = int64(c.end), inWallTime(c.heard), inWallTime(c.caughtUp)
+			r.LogEnd = int64(c.end)
+			r.Heard = inWallTime(c.heard)
+			r.CaughtUp = inWallTime(c.caughtUp)
 		}
 		if m.ID == v.o.NodeID {
-			r.LogEnd, r.Heard, r.CaughtUp = int64(v.disk.last()), wall, wall
+			r.LogEnd = int64(v.disk.last())
+			r.Heard = wall
+			r.CaughtUp = wall
 		}
 		list = append(list, r)
 	}

@@ -221,7 +221,8 @@ func (v *voter) finish() {
 	if !v.sole && !(v.image.SameNodes(old) && v.image.SameScramUsers(old)) {
 		// The next start then knows the present members and their addresses. It also knows the
 		// users with which they log in, without which no leader can be elected.
-		if _ = v.noteCommit(); v.dead != nil { // on a full disk the start finds the members in the log
+		_ = v.noteCommit()
+		if v.dead != nil { // on a full disk the start finds the members in the log
 			return
 		}
 	}

@@ -246,7 +246,10 @@ func openOn(t *testing.T, fs *vfs.Mem, o Options) (*voter, error) {
 		return nil, err
 	}
 	n.dir = dir
-	o.Dir, o.FS, o.Path, o.Rand = dir, fs, dataDir, n.rand.Uint64
+	o.Dir = dir
+	o.FS = fs
+	o.Path = dataDir
+	o.Rand = n.rand.Uint64
 	o = o.withDefaults()
 	return openVoter(&o, environment{await: n.await, send: n.Send, takeProposals: n.take, clock: func() int64 { return 0 }})
 }

@@ -26,7 +26,7 @@ func firstBatch(log *engine.Log, at *peer.Position) (start, first int64, err err
 	if at.LastFetchedEpoch < 0 && at.LogEnd < end {
 		first = max(start, at.LogEnd)
 	}
-	if first == 0 || first == end || at.LastFetchedEpoch >= 0 && at.LogEnd > start {
+	if first == 0 || first == end || (at.LastFetchedEpoch >= 0 && at.LogEnd > start) {
 		return start, first, nil
 	}
 	s, err := log.Read(first, end, 0, true, true)
@@ -97,7 +97,7 @@ func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches [
 	var u record.Upgrader
 	for {
 		entry, more, err := record.NextLegacy(rest)
-		if err != nil || len(batches) > 0 && len(batches)+len(entry) > room {
+		if err != nil || (len(batches) > 0 && len(batches)+len(entry) > room) {
 			return batches, base, end, nil // the end, another format, or an incomplete entry
 		}
 		if err := entry.CheckSum(); err != nil {
@@ -116,6 +116,8 @@ func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches [
 		if len(batches) == 0 {
 			base = b.BaseOffset()
 		}
-		batches, end, rest = out, b.NextOffset(), more
+		batches = out
+		end = b.NextOffset()
+		rest = more
 	}
 }

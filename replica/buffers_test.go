@@ -161,10 +161,12 @@ func TestDuplicateWaitsForTheNewMode(t *testing.T) {
 	x.settle()
 	x.apply(durability("fsync"))
 	done := send()
-	if x.exchangeStalled(); *done {
+	x.exchangeStalled()
+	if *done {
 		t.Fatal("the batch is acknowledged in the mode fsync before a flush")
 	}
-	if x.settle(); !*done {
+	x.settle()
+	if !*done {
 		t.Fatal("the batch is not acknowledged after the flushes")
 	}
 }

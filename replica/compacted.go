@@ -125,9 +125,13 @@ func (p *Partition) addCompactionLocked(f *follower, c *compactionCheck, respons
 	case c.outdated && (p.mu.leading.inMaximalISR(f.id) || slices.Contains(m.ELR, f.id) || m.Recovering || p.Log().Damaged()):
 		response.Kind, response.Code = peer.Compacted, wire.ReplicaNotAvailable
 	case c.outdated:
-		response.Kind, response.Code, response.BaseOffset = peer.Compacted, wire.OffsetOutOfRange, response.LogStart
+		response.Kind = peer.Compacted
+		response.Code = wire.OffsetOutOfRange
+		response.BaseOffset = response.LogStart
 	case c.change:
-		response.Kind, response.LogStart, response.HighWatermark = peer.Compacted, c.marks.RemovedTo, c.marks.CompactedTo
+		response.Kind = peer.Compacted
+		response.LogStart = c.marks.RemovedTo
+		response.HighWatermark = c.marks.CompactedTo
 	default:
 		if c.reported {
 			response.Detail = peer.CompactionChecked

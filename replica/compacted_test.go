@@ -140,7 +140,10 @@ func (x *trio) copy(id int32, batches int) {
 		x.receiver.Tick()
 		for _, f := range x.split(x.receiver.Next(nil), nil) {
 			if f.h.Kind == peer.Subscribe && (n.old || x.nodes[x.leader].old) {
-				f.h.BaseOffset, f.h.HighWatermark, f.h.LogStart, f.h.Detail = 0, 0, 0, 0
+				f.h.BaseOffset = 0
+				f.h.HighWatermark = 0
+				f.h.LogStart = 0
+				f.h.Detail = 0
 			}
 			if f.h.Kind != peer.Hello {
 				x.check(n.sender.Receive(&f.h, f.body, x.now))
@@ -203,7 +206,8 @@ func (x *trio) put(producer int64, key, value string) {
 	_, batch, err := b.Build(nil)
 	x.check(err)
 	x.write(batch)
-	if x.open[producer] = append(x.open[producer], [2]string{key, value}); producer == 0 {
+	x.open[producer] = append(x.open[producer], [2]string{key, value})
+	if producer == 0 {
 		x.note(0, true)
 	}
 }
@@ -247,7 +251,7 @@ func (x *trio) compare(id int32) {
 	x.t.Helper()
 	log, leader := x.partition(id).Log(), x.partition(x.leader).Log()
 	end := leader.LogEnd()
-	if log.LogEnd() != end || len(x.open) == 0 && log.LastStable(end) != end {
+	if log.LogEnd() != end || (len(x.open) == 0 && log.LastStable(end) != end) {
 		x.t.Fatalf("broker %d ends at %d and is stable up to %d, the leader ends at %d", id, log.LogEnd(), log.LastStable(end), end)
 	}
 	shown, open := map[string]string{}, map[int64][][2]string{}
@@ -258,7 +262,9 @@ func (x *trio) compare(id int32) {
 		x.check(err)
 		b, _, err := record.Next(bytes)
 		x.check(err)
-		producer, ends, commit := b.ProducerID(), !b.Transactional(), true
+		producer := b.ProducerID()
+		ends := !b.Transactional()
+		commit := true
 		if m, err := record.ParseControl(b); b.Control() && err == nil {
 			ends, commit = true, m.Commit
 		} else if b.Count() > 0 {

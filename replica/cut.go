@@ -121,7 +121,7 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 	switch {
 	case p.mu.cutting || p.removed():
 		return false
-	case m.Leader == self || slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self) || f != nil && f.known:
+	case m.Leader == self || slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self) || (f != nil && f.known):
 		return true
 	case f == nil:
 		return false // without a leader nobody has the records

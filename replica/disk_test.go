@@ -205,7 +205,8 @@ func TestFollowerWithAFullDiskLeavesTheISR(t *testing.T) {
 		t.Fatalf("the leader asks for %v, want an ISR of itself", x.changes)
 	}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: meta.LeaderUnchanged, ISR: []int32{1}})
-	if x.settle(); !*done {
+	x.settle()
+	if !*done {
 		t.Error("not acknowledged")
 	}
 	for range 3 * longPause {

@@ -14,7 +14,10 @@ func (p *Partition) hasBuffered() bool { return p.Log().LogEnd() > p.Log().Writt
 // unflushedLocked starts a flush if a durable topic has records that are not flushed, or any topic
 // has records in buffers. If it returns true, the caller queues the flush after unlock.
 func (p *Partition) unflushedLocked(c *config.TopicConfig) bool {
-	if !p.opened.Load() || !p.leads() && p.mu.following == nil || c.Durability != config.Fsync && !p.hasBuffered() || p.Log().FlushedTo() >= p.Log().LogEnd() {
+	if !p.opened.Load() || (!p.leads() && p.mu.following == nil) {
+		return false
+	}
+	if (c.Durability != config.Fsync && !p.hasBuffered()) || p.Log().FlushedTo() >= p.Log().LogEnd() {
 		return false
 	}
 	return p.mu.flush.request()

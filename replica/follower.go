@@ -140,7 +140,9 @@ func (f *following) subscribed(h *peer.Header) {
 	}
 	flush := false
 	if f.isCurrentLocked(h, asked) {
-		f.state, f.outdated, f.pendingReset = streaming, false, 0
+		f.state = streaming
+		f.outdated = false
+		f.pendingReset = 0
 		f.followLocked(h.HighWatermark, h.LogStart, &wake)
 		f.ackLocked()
 		flush = p.flushForLeaderLocked(h, p.Topic.Config())
@@ -196,7 +198,9 @@ func checkData(h *peer.Header, body []byte) error {
 		case b.LeaderEpoch() < epoch || b.LeaderEpoch() > h.LeaderEpoch:
 			return fmt.Errorf("batch of epoch %d after %d from the leader of epoch %d", b.LeaderEpoch(), epoch, h.LeaderEpoch)
 		}
-		next, epoch, body = b.NextOffset(), b.LeaderEpoch(), rest
+		next = b.NextOffset()
+		epoch = b.LeaderEpoch()
+		body = rest
 	}
 	if next != h.BaseOffset+int64(h.Detail) {
 		return fmt.Errorf("batches up to %d, the header says %d", next, h.BaseOffset+int64(h.Detail))
@@ -408,7 +412,8 @@ func (f *following) trim() {
 		// These records were below the high watermark of an earlier leader.
 		p.publishHighWatermarkLocked(start, &wake)
 		on := to > start && p.mu.following == f && f.state == streaming
-		if f.trimming = on; !on && p.mu.following == f && f.state == streaming {
+		f.trimming = on
+		if !on && p.mu.following == f && f.state == streaming {
 			p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), &wake)
 		}
 		p.mu.Unlock()
@@ -420,7 +425,8 @@ func (f *following) trim() {
 			p.table.o.Log.Error("cannot delete the records that the leader has deleted", "topic", p.Topic.Name, "partition", p.Index, "offset", to, "err", err)
 			p.mu.Lock()
 			// The response to a new subscription tries again. An idle leader sends no other frame.
-			if f.trimming = false; p.mu.following == f && f.state == streaming {
+			f.trimming = false
+			if p.mu.following == f && f.state == streaming {
 				f.state, f.failedTwice = waiting, true
 				f.held, f.heldBytes = nil, 0
 				f.receiver.retry(f)

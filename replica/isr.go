@@ -139,7 +139,7 @@ func (l *leading) tick(now, end int64, c *config.TopicConfig, lagMax, askMax int
 	for i := range l.followers {
 		f := &l.followers[i]
 		f.refused = false
-		if f.subscribed && f.progress(c) >= end || f.caughtUp == 0 {
+		if (f.subscribed && f.progress(c) >= end) || f.caughtUp == 0 {
 			f.caughtUp = now
 		}
 	}

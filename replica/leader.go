@@ -69,7 +69,11 @@ func (sub *subscription) subscribe(at *peer.Position, start, first, now int64) (
 	if ok {
 		f := p.mu.leading.follower(sub.sender.o.Follower)
 		// The follower acknowledges the response at once, and tells then how much it has written.
-		f.sub, f.subscribed, f.logEnd, f.writtenTo, f.flushedTo = sub, true, at.LogEnd, at.FlushedTo, at.FlushedTo
+		f.sub = sub
+		f.subscribed = true
+		f.logEnd = at.LogEnd
+		f.writtenTo = at.FlushedTo
+		f.flushedTo = at.FlushedTo
 		f.updateLag(p.Log().LogEnd(), c, now)
 		p.extendISRLocked(c, &wake)
 		done = p.advanceLocked(c, &wake)
@@ -115,7 +119,9 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	f.subscribed = false
 	response.LogStart = logStartOf(p.RemoteList(), start)
 	response.HighWatermark = p.highWatermark.Load()
-	empty, found, end := at.LastFetchedEpoch < 0, at.LastFetchedEpoch, p.Log().LogEnd()
+	empty := at.LastFetchedEpoch < 0
+	found := at.LastFetchedEpoch
+	end := p.Log().LogEnd()
 	if !empty {
 		found, end, err = endOfEpoch(p.Log(), at.LastFetchedEpoch)
 	}
@@ -130,9 +136,11 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	switch verdict, to := p.placeInList(at, start); {
 	case verdict == isPrefix:
 	case verdict == mustReset:
-		response.Kind, response.Code, response.BaseOffset = peer.OutOfRange, wire.OffsetMovedToTieredStorage, to
+		response.Kind = peer.OutOfRange
+		response.Code = wire.OffsetMovedToTieredStorage
+		response.BaseOffset = to
 		return response, false, nil
-	case at.LogEnd < first || at.LogEnd == first && !empty || at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty:
+	case at.LogEnd < first || (at.LogEnd == first && !empty) || (at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty):
 		// The log no longer has any of its records, so they may be of another history. Or it has no
 		// records and its log ends inside a batch, after an unclean election.
 		response.Kind, response.BaseOffset = peer.OutOfRange, first
@@ -140,10 +148,14 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	case at.LogEnd > first && at.LogEnd <= start:
 		// Its log ends inside a batch of this log, so its last batch is a different one. The epochs
 		// in this log do not go back that far.
-		response.Kind, response.BaseOffset, response.Detail = peer.Diverge, first, max(at.LastFetchedEpoch, 0)
+		response.Kind = peer.Diverge
+		response.BaseOffset = first
+		response.Detail = max(at.LastFetchedEpoch, 0)
 		return response, false, nil
 	case found < at.LastFetchedEpoch || end < at.LogEnd:
-		response.Kind, response.BaseOffset, response.Detail = peer.Diverge, end, max(found, 0)
+		response.Kind = peer.Diverge
+		response.BaseOffset = end
+		response.Detail = max(found, 0)
 		if found < at.LastFetchedEpoch && end <= sub.compaction.compactedTo {
 			response.Code = wire.OffsetOutOfRange
 		}
@@ -152,7 +164,9 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	if !p.addCompactionLocked(f, &sub.compaction, &response) {
 		return response, false, nil
 	}
-	response.Kind, response.Code, response.BaseOffset = peer.Subscribed, flushCode(p.Topic.Config()), p.mu.epochStart
+	response.Kind = peer.Subscribed
+	response.Code = flushCode(p.Topic.Config())
+	response.BaseOffset = p.mu.epochStart
 	return response, true, nil
 }
 

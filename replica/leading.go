@@ -144,7 +144,7 @@ func (l *leading) follower(id int32) *follower {
 // inMaximalISR reports whether a replica is in the ISR, or would be if a change that was asked for
 // has succeeded (KIP-497). The high watermark waits for all these replicas.
 func (l *leading) inMaximalISR(id int32) bool {
-	return l.inSync(id) || l.change != nil && l.change.has(id) || slices.ContainsFunc(l.doubts, func(d doubt) bool { return d.change.has(id) })
+	return l.inSync(id) || (l.change != nil && l.change.has(id)) || slices.ContainsFunc(l.doubts, func(d doubt) bool { return d.change.has(id) })
 }
 
 func (l *leading) inSync(id int32) bool {
@@ -156,7 +156,8 @@ func (l *leading) inSync(id int32) bool {
 // reported its progress in this leader epoch. slowest is the follower that is furthest behind the
 // leader, or NoFollower. l is nil without followers.
 func (l *leading) replicatedTo(own int64, c *config.TopicConfig) (to int64, slowest int32) {
-	if to, slowest = own, NoFollower; l == nil {
+	to, slowest = own, NoFollower
+	if l == nil {
 		return to, slowest
 	}
 	for i := range l.followers {
@@ -229,7 +230,7 @@ func (l *leading) preferred(im *meta.Image, rack string, offset int64) int32 {
 		if b == nil || b.Rack != rack || b.Fenced || b.ShutdownOffset != 0 || !f.subscribed || f.logEnd < offset || !l.inSync(f.id) {
 			continue
 		}
-		if best == nil || f.logEnd > best.logEnd || f.logEnd == best.logEnd && f.caughtUp > best.caughtUp {
+		if best == nil || f.logEnd > best.logEnd || (f.logEnd == best.logEnd && f.caughtUp > best.caughtUp) {
 			best = f
 		}
 	}

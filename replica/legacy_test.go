@@ -86,7 +86,7 @@ func TestFollowerOfALogOfOldFormats(t *testing.T) {
 					if r.Offset < 20 {
 						timestamp = record.NoTimestamp
 					}
-					if r.Offset != next || r.Offset < 40 && (string(r.Key) != fmt.Sprint("k", r.Offset) || r.Timestamp != timestamp || len(r.Value) != 5000) {
+					if r.Offset != next || (r.Offset < 40 && (string(r.Key) != fmt.Sprint("k", r.Offset) || r.Timestamp != timestamp || len(r.Value) != 5000)) {
 						return fmt.Errorf("record %d has offset %d, key %q, timestamp %d", next, r.Offset, r.Key, r.Timestamp)
 					}
 					next++

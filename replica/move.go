@@ -39,7 +39,8 @@ func (p *Partition) onCurrentLog(change func() error) error {
 func (p *Partition) removeCurrentLog() error {
 	for {
 		log := p.Log()
-		if err := log.Remove(); p.Log() == log {
+		err := log.Remove()
+		if p.Log() == log {
 			return err
 		}
 	}

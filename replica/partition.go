@@ -221,7 +221,7 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	done := p.advanceLocked(c, &wake)
 	// A duplicate may be below the high watermark of an earlier mode, and not yet where this mode
 	// promises.
-	if o.All && (a.LastOffset >= p.highWatermark.Load() || a.Duplicate && a.LastOffset >= p.storedToLocked(c)) {
+	if o.All && (a.LastOffset >= p.highWatermark.Load() || (a.Duplicate && a.LastOffset >= p.storedToLocked(c))) {
 		w.end = a.LastOffset + 1
 		p.mu.acks.push(w)
 		pending = true
@@ -308,7 +308,7 @@ func (p *Partition) enterEpochLocked() {
 // topic that is the flushed part of the log. The same is true on a `replicated` topic while its
 // disk is slow and no other replica is in sync.
 func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
-	if c.Durability == config.Fsync || c.Durability == config.Replicated && p.mu.flush.behind && len(p.mu.state.ISR) == 1 {
+	if c.Durability == config.Fsync || (c.Durability == config.Replicated && p.mu.flush.behind && len(p.mu.state.ISR) == 1) {
 		return p.Log().FlushedTo()
 	}
 	return p.Log().WrittenTo() // below the end only just after a change from fsync

@@ -84,7 +84,7 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 	if o.Offset < r.LogStart || o.Offset > p.Log().LogEnd() {
 		return wire.OffsetOutOfRange
 	}
-	if o.Offset >= r.Bound || o.MaxBytes <= 0 && !o.MinOne {
+	if o.Offset >= r.Bound || (o.MaxBytes <= 0 && !o.MinOne) {
 		return nil
 	}
 	var err error
@@ -157,7 +157,11 @@ func (p *Partition) wakeReadersLocked(wake *woken) {
 	highWatermark := p.highWatermark.Load()
 	lastStable := p.Log().LastStable(highWatermark)
 	// The range measured last: most fetches wait at the same offset.
-	var from, to, bytes int64 = -1, -1, 0
+	var (
+		from  int64 = -1
+		to    int64 = -1
+		bytes int64 = 0
+	)
 	for w := p.mu.reads.First(); w != nil; {
 		next := w.link.Next()
 		bound := highWatermark
@@ -168,7 +172,9 @@ func (p *Partition) wakeReadersLocked(wake *woken) {
 			need := w.Parked.need.Load()
 			if need > 1 {
 				if w.seen != from || bound != to {
-					from, to, bytes = w.seen, bound, p.bytesBetween(w.seen, bound)
+					from = w.seen
+					to = bound
+					bytes = p.bytesBetween(w.seen, bound)
 				}
 				need = w.Parked.need.Add(-bytes)
 				w.seen = bound

@@ -116,7 +116,8 @@ func (r *Receiver) retry(f *following) {
 	defer r.mu.Unlock()
 	if !f.later && r.mu.wake != nil { // the next stream subscribes to all partitions
 		f.later = true
-		if f.pause = 1; f.failedTwice {
+		f.pause = 1
+		if f.failedTwice {
 			f.pause = longPause
 		}
 		r.mu.later = append(r.mu.later, f)
@@ -174,7 +175,9 @@ func (r *Receiver) ack(f *following, logEnd, flushedTo int64, buffered bool) {
 	if r.mu.handles[f.handle] != f {
 		return
 	}
-	f.logEnd, f.flushedTo, f.buffered = logEnd, min(flushedTo, logEnd), buffered
+	f.logEnd = logEnd
+	f.flushedTo = min(flushedTo, logEnd)
+	f.buffered = buffered
 	if !f.ackQueued {
 		f.ackQueued = true
 		r.mu.acks = append(r.mu.acks, f)

@@ -108,7 +108,9 @@ func (p *Partition) readRemote(l *meta.RemoteList, o *ReadOptions, r *ReadResult
 	r.Remote, r.downloads = true, p.remote.Load().downloads.Load()
 	options := *o // an argument of an interface escapes, and a local read must not allocate
 	got, err := p.table.o.Remote.Read(p, l, &options, r.Bound)
-	r.Slice, r.remoteEnd, r.remoteTxns = got.Slice, got.End, got.Txns
+	r.Slice = got.Slice
+	r.remoteEnd = got.End
+	r.remoteTxns = got.Txns
 	r.downloading = errors.Is(err, ErrRemote)
 	return err
 }
@@ -195,7 +197,8 @@ func (p *Partition) findTime(timestamp int64, block bool) (at Located, err error
 	l := p.RemoteList()
 	remote := 0 // the number of segments with records below the local start
 	if l.Len() > 0 && l.Start < local {
-		if remote = min(l.Find(local-1)+1, l.Len()); p.table.o.Remote == nil {
+		remote = min(l.Find(local-1)+1, l.Len())
+		if p.table.o.Remote == nil {
 			return nowhere, errNoBucket
 		}
 	}
@@ -278,7 +281,9 @@ func withRemoteEpochs(l *meta.RemoteList, epoch, found int32, end int64) (int32,
 // retainTiered is the part of Retain for a partition with a list. It deletes local records that the
 // list has dropped, and for a tiered topic those that local retention does not keep.
 func (p *Partition) retainTiered(l *meta.RemoteList, now int64) (deleted int, err error) {
-	log, c, highWatermark := p.Log(), p.Topic.Config(), p.highWatermark.Load()
+	log := p.Log()
+	c := p.Topic.Config()
+	highWatermark := p.highWatermark.Load()
 	if l != nil && min(l.Start, highWatermark) > log.LogStart() {
 		if err := log.DeleteBefore(min(l.Start, highWatermark)); err != nil && !errors.Is(err, wire.OffsetOutOfRange) {
 			return 0, err

@@ -59,7 +59,8 @@ func (f *following) followFromRemote(offset int64) error {
 		offset = f.pendingReset
 	}
 	err := f.p.resetToRemote(offset)
-	if f.pendingReset = 0; errors.Is(err, errNotYet) {
+	f.pendingReset = 0
+	if errors.Is(err, errNotYet) {
 		f.pendingReset = offset
 	}
 	return err
@@ -131,7 +132,7 @@ func (p *Partition) contradicts(l *meta.RemoteList) (bool, error) {
 		return log.LogEnd() < end, nil
 	}
 	local, err := log.EpochAt(max(start, end-1))
-	return local >= 0 && (local < listed || local > listed && start < end), err
+	return local >= 0 && (local < listed || (local > listed && start < end)), err
 }
 
 // adoptList replaces the log of a leader by an empty one at the end of the list. It blocks.

@@ -257,7 +257,8 @@ func TestLeaderThatContradictsTheListWaitsForTheBucket(t *testing.T) {
 			x.work()
 			x.wantLog(2, 3, 3)
 			done := x.appendAt(2, 10)
-			if x.work(); !*done || !x.knowsListedProducer(2) || p.HighWatermark() != 4 {
+			x.work()
+			if !*done || !x.knowsListedProducer(2) || p.HighWatermark() != 4 {
 				t.Errorf("acknowledged %v, high watermark %d, knows the producer %v", *done, p.HighWatermark(), x.knowsListedProducer(2))
 			}
 		})

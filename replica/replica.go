@@ -249,7 +249,9 @@ func (e *edits) add(tp *Topic) {
 	if e.ids[j] == nil {
 		e.ids[j] = map[wire.UUID]*Topic{}
 	}
-	e.names[i][tp.Name], e.ids[j][tp.ID], e.any = tp, tp, true
+	e.names[i][tp.Name] = tp
+	e.ids[j][tp.ID] = tp
+	e.any = true
 }
 
 func (e *edits) publish(t *Table) {
@@ -366,7 +368,7 @@ func (t *Table) Tick(now int64) {
 	var damaged []meta.Replica
 	for _, p := range all {
 		p.tick(now)
-		counted := (p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID) || p.isOutdatedAndCounted(t.o.NodeID)
+		counted := ((p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID)) || p.isOutdatedAndCounted(t.o.NodeID)
 		if counted && len(damaged) < maxDamaged {
 			damaged = append(damaged, meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: p.LeaderEpoch()})
 		}

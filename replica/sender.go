@@ -93,7 +93,7 @@ type subscription struct {
 // its broker epoch and handle.
 func (sub *subscription) newer(brokerEpoch int64, handle uint32) bool {
 	life := sub.sender.o.BrokerEpoch
-	return life > brokerEpoch || life == brokerEpoch && sub.handle > handle
+	return life > brokerEpoch || (life == brokerEpoch && sub.handle > handle)
 }
 
 // readyQueue is a list of subscriptions that uses its memory again.
@@ -207,7 +207,9 @@ func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
 		return
 	}
 	s.mu.Lock()
-	sub.next, sub.sentHighWatermark, sub.sentLogStart = at.LogEnd, response.HighWatermark, response.LogStart
+	sub.next = at.LogEnd
+	sub.sentHighWatermark = response.HighWatermark
+	sub.sentLogStart = response.LogStart
 	s.mu.Unlock()
 	s.respond(&response, sub)
 }
@@ -285,7 +287,8 @@ func (s *Sender) Tick() {
 	var wake woken
 	s.mu.Lock()
 	for _, sub := range s.mu.due {
-		if sub.due = false; sub.sentHighWatermark < sub.p.HighWatermark() {
+		sub.due = false
+		if sub.sentHighWatermark < sub.p.HighWatermark() {
 			s.queueLocked(sub)
 		}
 	}
@@ -401,7 +404,9 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			s.markLocked(sub)
 			continue
 		}
-		room, next, alone := min(partitionWindow-sub.inFlight, streamWindow-s.mu.inFlight), sub.next, sub.inFlight == 0
+		room := min(partitionWindow-sub.inFlight, streamWindow-s.mu.inFlight)
+		next := sub.next
+		alone := sub.inFlight == 0
 		if !wait {
 			room, alone = min(room, smallData), false
 		}
@@ -437,7 +442,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			s.mu.Lock()
 			continue
 		}
-		if !wait && (errors.Is(err, segment.ErrCold) || err == nil && h.Length == 0 && next < sub.p.Log().LogEnd()) {
+		if !wait && (errors.Is(err, segment.ErrCold) || (err == nil && h.Length == 0 && next < sub.p.Log().LogEnd())) {
 			s.queueLocked(sub)
 			return dst, vfs.Slice{}, true
 		}
@@ -454,7 +459,9 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 			s.markLocked(sub)
 			continue
 		}
-		sub.next, sub.sentHighWatermark, sub.sentLogStart = h.BaseOffset+int64(h.Detail), h.HighWatermark, h.LogStart
+		sub.next = h.BaseOffset + int64(h.Detail)
+		sub.sentHighWatermark = h.HighWatermark
+		sub.sentLogStart = h.LogStart
 		sub.ahead = append(sub.ahead, sent{sub.next, h.Length})
 		sub.inFlight += h.Length
 		s.mu.inFlight += h.Length
@@ -482,7 +489,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 func (s *Sender) markLocked(sub *subscription) {
 	highWatermark := sub.p.highWatermark.Load()
 	logStart := min(sub.p.LogStart(), highWatermark)
-	if epoch, leads := sub.p.Leads(); !leads || epoch != sub.leaderEpoch || highWatermark <= sub.sentHighWatermark && logStart <= sub.sentLogStart {
+	if epoch, leads := sub.p.Leads(); !leads || epoch != sub.leaderEpoch || (highWatermark <= sub.sentHighWatermark && logStart <= sub.sentLogStart) {
 		return
 	}
 	sub.sentHighWatermark, sub.sentLogStart = highWatermark, logStart
@@ -519,7 +526,10 @@ func (s *Sender) Close() {
 		subs = append(subs, sub)
 	}
 	clear(s.mu.handles)
-	s.mu.ready, s.mu.due, s.mu.marks, s.mu.out = readyQueue{}, nil, nil, nil
+	s.mu.ready = readyQueue{}
+	s.mu.due = nil
+	s.mu.marks = nil
+	s.mu.out = nil
 	s.mu.Unlock()
 	for _, sub := range subs {
 		sub.leave()
@@ -551,7 +561,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 			slice.Length = length
 		}
 		// The next records were deleted. If all were, no later batch may come that would show it.
-		if err == nil && from < start && (start >= end || length > 0 && base > from) {
+		if err == nil && from < start && (start >= end || (length > 0 && base > from)) {
 			err = wire.OffsetOutOfRange
 		}
 		if c := &sub.compaction; err == nil && c.reported && p.Log().RemovedSince(c.version, from) {

@@ -467,7 +467,9 @@ func TestFollowerOfAContradictoryLeaderSaysWhy(t *testing.T) {
 	if len(answer) == 0 || answer[0].h.Kind != peer.Subscribed {
 		t.Fatalf("the leader answers %+v", answer)
 	}
-	answer[0].h.Kind, answer[0].h.BaseOffset, answer[0].h.Detail = peer.Diverge, 7, 0
+	answer[0].h.Kind = peer.Diverge
+	answer[0].h.BaseOffset = 7
+	answer[0].h.Detail = 0
 	x.toFollower(answer[:1])
 	said := x.logged[2].String()
 	if p := x.partition(2); p.Log().LogEnd() != 1 || p.mu.following.state != halted || !strings.Contains(said, "beyond the end") || strings.Contains(said, "acknowledged") {
@@ -788,7 +790,8 @@ func TestNewEpochWithoutTheOthers(t *testing.T) {
 		t.Fatal("acknowledged without the follower")
 	}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: 1, ISR: []int32{1}})
-	if x.work(); !*done {
+	x.work()
+	if !*done {
 		t.Error("not acknowledged")
 	}
 }
@@ -883,7 +886,8 @@ func TestAFollowerFlushesForItsLeader(t *testing.T) {
 	x.connect()
 	x.settle()
 	done := x.append(100)
-	if x.settle(); !*done || x.partition(2).Log().FlushedTo() != 0 {
+	x.settle()
+	if !*done || x.partition(2).Log().FlushedTo() != 0 {
 		t.Fatalf("with os: acknowledged %t, the follower has flushed up to %d", *done, x.partition(2).Log().FlushedTo())
 	}
 
@@ -891,11 +895,13 @@ func TestAFollowerFlushesForItsLeader(t *testing.T) {
 	x.receiver.Disconnected()
 	setMode(1, "fsync")
 	x.connect()
-	if x.settle(); x.partition(2).Log().FlushedTo() != 1 {
+	x.settle()
+	if x.partition(2).Log().FlushedTo() != 1 {
 		t.Error("the follower has not flushed the record that it had before its subscription")
 	}
 	done = x.append(100)
-	if x.settle(); !*done || x.partition(2).Log().FlushedTo() != 2 {
+	x.settle()
+	if !*done || x.partition(2).Log().FlushedTo() != 2 {
 		t.Errorf("with fsync: acknowledged %t, the follower has flushed up to %d", *done, x.partition(2).Log().FlushedTo())
 	}
 }

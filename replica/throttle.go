@@ -154,7 +154,9 @@ func planThrottle(im *meta.Image, self int32, previous *throttlePlan) *throttleP
 
 // limits reports which of the two rates apply to a subscription.
 func (plan *throttlePlan) limits(sub *subscription) (leader, follower bool) {
-	id, index, to := sub.p.Topic.ID, sub.p.Index, sub.sender.o.Follower
+	id := sub.p.Topic.ID
+	index := sub.p.Index
+	to := sub.sender.o.Follower
 	if l, listed := plan.leading[id]; listed && plan.leader < unlimited {
 		leader = l.has(index, sub.p.table.o.NodeID)
 	}
@@ -184,7 +186,7 @@ func (t *throttle) holds(sub *subscription) (wait, charged bool) {
 		return false, false
 	}
 	leader, follower := plan.limits(sub)
-	if !leader && !follower || sub.p.inMaximalISR(sub.sender.o.Follower) {
+	if (!leader && !follower) || sub.p.inMaximalISR(sub.sender.o.Follower) {
 		return false, false
 	}
 	t.mu.Lock()

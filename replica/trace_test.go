@@ -324,7 +324,9 @@ func (tr *tracer) end(p *Partition, list []string) {
 	ms, errs := make([]engine.Marker, len(list)), make([]error, len(list))
 	for i, text := range list {
 		fields := strings.Split(text, "/")
-		ms[i].ProducerID, ms[i].ProducerEpoch, ms[i].Commit = number(fields[0], 0), int16(number(fields[1], 0)), fields[2] == "commit"
+		ms[i].ProducerID = number(fields[0], 0)
+		ms[i].ProducerEpoch = int16(number(fields[1], 0))
+		ms[i].Commit = fields[2] == "commit"
 	}
 	name := fmt.Sprint("w", len(tr.acks)+1)
 	w := &AckWaiter{Done: func(_ *AckWaiter, err error) { tr.printf("%s done %s", name, text(err)) }}

@@ -47,7 +47,10 @@ type ackQueue struct {
 }
 
 func (q *ackQueue) push(w *AckWaiter) {
-	w.next, w.err, w.queued, w.Times = nil, nil, true, AckTimes{}
+	w.next = nil
+	w.err = nil
+	w.queued = true
+	w.Times = AckTimes{}
 	if q.unflushed == nil {
 		q.unflushed = w
 	}
@@ -72,7 +75,9 @@ func (q *ackQueue) noteFlush(flushedTo int64, clock func() int64) {
 
 // endWait marks a waiter that is about to leave the queue.
 func (q *ackQueue) endWait(w *AckWaiter, now int64) {
-	w.queued, w.Times.Ended, w.Times.Follower = false, now, q.slowest
+	w.queued = false
+	w.Times.Ended = now
+	w.Times.Follower = q.slowest
 	if q.unflushed == w {
 		q.unflushed = w.next
 	}

@@ -109,7 +109,8 @@ func TestFailedFlushIsRepeated(t *testing.T) {
 	x.settle()
 	p.endFlush(wire.KafkaStorageError)
 	x.tables[2].Tick(1000)
-	if x.settle(); !*done {
+	x.settle()
+	if !*done {
 		t.Error("not acknowledged")
 	}
 }

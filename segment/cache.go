@@ -269,7 +269,7 @@ func (c *Cache) addReadLocked(p pages) {
 // for its files after it was closed, and compaction gives the name of a retired file to another
 // one.
 func (s *Segment) hasFileOf(p pages) bool {
-	return p.s == s || p.s.o.Cache == s.o.Cache && p.s.base == s.base && !s.retired.Load() && !p.s.retired.Load()
+	return p.s == s || (p.s.o.Cache == s.o.Cache && p.s.base == s.base && !s.retired.Load() && !p.s.retired.Load())
 }
 
 // retirePages lets the counted pages of the log file follow it to its new name.

@@ -21,7 +21,8 @@ func TestAReaderBesideAStreamIsServedFromMemory(t *testing.T) {
 			slow.grow(4 * largeBatch)
 			fast.grow(streamed)
 			slice, err := slow.Slice(4*round, math.MaxInt64, mib, true, false)
-			if slice.Release(); err == ErrCold {
+			slice.Release()
+			if err == ErrCold {
 				fromDisk++
 				slow.read(4*round, mib)
 			} else if err != nil {
@@ -66,7 +67,8 @@ func TestReadAheadStaysInTheBudget(t *testing.T) {
 	if n := cached(); n > 2*mib || n > before {
 		t.Errorf("%d bytes were read ahead, and %d are counted in all", n, before)
 	}
-	if c.Tick(1000 + readerMemory); cached() > 0 || c.Stats().Pages > before-2*mib {
+	c.Tick(1000 + readerMemory)
+	if cached() > 0 || c.Stats().Pages > before-2*mib {
 		t.Errorf("%d bytes stay for readers that have gone; %d are counted, %d before", cached(), c.Stats().Pages, before)
 	}
 }

@@ -126,7 +126,8 @@ func (r *readers) lowest(now int64) (number int64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cursors = slices.DeleteFunc(r.cursors, func(c cursor) bool { return now >= c.knownTo })
-	if r.followed.Store(len(r.cursors) > 0); len(r.cursors) == 0 {
+	r.followed.Store(len(r.cursors) > 0)
+	if len(r.cursors) == 0 {
 		return 0, false
 	}
 	return r.cursors[0].from, true

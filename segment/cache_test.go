@@ -61,7 +61,8 @@ func (s *stream) add(size int, forFlush bool) {
 func (s *stream) grow(bytes int64) {
 	s.t.Helper()
 	for n := bytes / largeBatch; n > 0; n-- {
-		if s.add(largeBatch, true); n%16 != 1 {
+		s.add(largeBatch, true)
+		if n%16 != 1 {
 			continue
 		}
 		if _, err := s.Flush(); err != nil {
@@ -147,7 +148,8 @@ func TestWhatEndsTheDirectPath(t *testing.T) {
 			}
 		},
 		"a pause": func(s *stream) {
-			if s.Tick(1000); !s.Waiting() {
+			s.Tick(1000)
+			if !s.Waiting() {
 				s.t.Error("the first tick has ended the direct path")
 			}
 			s.Tick(1000 + longestPause)
@@ -163,14 +165,17 @@ func TestWhatEndsTheDirectPath(t *testing.T) {
 				s.grow(3 * mib)
 				s.read(s.NextOffset()-4, mib)
 				s.add(100, true)
-				if s.add(largeBatch, true); !s.Waiting() {
+				s.add(largeBatch, true)
+				if !s.Waiting() {
 					t.Fatal("a reader at the end or one small batch has ended the direct path")
 				}
-				if end(s); s.Waiting() || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
+				end(s)
+				if s.Waiting() || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
 					t.Fatal("the file lacks batches")
 				}
 				s.grow(9 * mib)
-				if s.add(largeBatch, true); !s.Waiting() {
+				s.add(largeBatch, true)
+				if !s.Waiting() {
 					t.Error("the direct path does not begin again")
 				}
 				s.read(0, 64*mib)
@@ -199,7 +204,8 @@ func TestWithoutDirectWritesThePageCacheIsUsed(t *testing.T) {
 		return nil
 	})
 	s := newStream(t, w, c, true)
-	if s.grow(2 * mib); c.Stats().Direct != 0 || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
+	s.grow(2 * mib)
+	if c.Stats().Direct != 0 || !bytes.HasPrefix(readFile(t, w.fs, s.name()), s.bytes()) {
 		t.Errorf("%d bytes were written directly, or the file differs", c.Stats().Direct)
 	}
 }
@@ -229,7 +235,8 @@ func TestALaggingReaderKeepsItsPagesWithinTheBudget(t *testing.T) {
 	s := newStream(t, worlds(t)[1], c, false)
 	held := func(now, want int64) {
 		t.Helper()
-		if c.Tick(now); c.Stats().Pages < want-mib || c.Stats().Pages > want+mib {
+		c.Tick(now)
+		if c.Stats().Pages < want-mib || c.Stats().Pages > want+mib {
 			t.Fatalf("%d bytes are held, want about %d", c.Stats().Pages, want)
 		}
 	}
@@ -252,7 +259,8 @@ func TestAReaderThatPausesAtTheEndKeepsItsPages(t *testing.T) {
 	s.grow(mib)
 	s.read(s.NextOffset()-1, 100)
 	s.grow(20 * mib)
-	if c.Tick(1000); c.Stats().Pages < 20*mib {
+	c.Tick(1000)
+	if c.Stats().Pages < 20*mib {
 		t.Errorf("%d bytes are held for a reader that is 20 MiB behind", c.Stats().Pages)
 	}
 }
@@ -262,12 +270,14 @@ func TestAFollowerKeepsPagesOnlyForReaders(t *testing.T) {
 	s := newStream(t, worlds(t)[1], c, false)
 	s.o.Cache.SetFollower(true)
 	s.grow(4 * mib)
-	if c.Tick(1000); c.Stats().Pages > followerBytes+countStep {
+	c.Tick(1000)
+	if c.Stats().Pages > followerBytes+countStep {
 		t.Errorf("a follower without readers holds %d bytes", c.Stats().Pages)
 	}
 	s.read(s.NextOffset()-1, 100)
 	s.grow(4 * mib)
-	if c.Tick(2000); c.Stats().Pages < 4*mib {
+	c.Tick(2000)
+	if c.Stats().Pages < 4*mib {
 		t.Errorf("a follower with a reader holds %d bytes", c.Stats().Pages)
 	}
 }
@@ -278,7 +288,8 @@ func TestAReaderOfOldDataReadsAheadAndLeavesTheWindow(t *testing.T) {
 	s.grow(40 * mib)
 	c.Tick(1000)
 	window := s.Size() - 6*mib
-	if s.read(0, mib); s.kept(mib, 3*mib) < 2*mib {
+	s.read(0, mib)
+	if s.kept(mib, 3*mib) < 2*mib {
 		t.Errorf("only %d bytes were read ahead", s.kept(mib, 3*mib))
 	}
 	for offset := int64(16); offset < 16*20; offset += 16 {
@@ -295,7 +306,8 @@ func TestTheJournalNeverGetsZerosForBatchesInBuffers(t *testing.T) {
 	s.grow(mib)
 	s.add(largeBatch, true)
 	f := s.open.Load()
-	if f.markCold(largeBatch); f.coldBelow.Load() != s.Size() {
+	f.markCold(largeBatch)
+	if f.coldBelow.Load() != s.Size() {
 		t.Errorf("the pages from %d on count as cached, although direct writes end at %d", f.coldBelow.Load(), s.Size())
 	}
 	f.coldBelow.Store(0)
@@ -311,15 +323,18 @@ func TestTicksWriteTheBatchesThatHaveWaited(t *testing.T) {
 	s.grow(mib)
 	s.Tick(1000)
 	s.add(largeBatch, true)
-	if s.Tick(2000); !s.Waiting() {
+	s.Tick(2000)
+	if !s.Waiting() {
 		t.Fatal("a tick has written a new batch")
 	}
 	waited := s.bytes()
 	s.add(largeBatch, true)
-	if s.Tick(3000); !bytes.HasPrefix(readFile(t, s.o.FS, s.name()), waited) {
+	s.Tick(3000)
+	if !bytes.HasPrefix(readFile(t, s.o.FS, s.name()), waited) {
 		t.Error("the file lacks a batch after two ticks")
 	}
-	if s.add(largeBatch, true); !s.Waiting() {
+	s.add(largeBatch, true)
+	if !s.Waiting() {
 		t.Error("the ticks have ended the direct path")
 	}
 }
@@ -331,7 +346,8 @@ func TestAQuietSegmentDoesNotKeepOthersOutOfTheBuffers(t *testing.T) {
 	busy.grow(mib)
 	quiet.add(largeBatch, true)
 	before := c.Stats().Direct
-	if busy.grow(4 * mib); quiet.Waiting() || c.Stats().Direct-before < 4*mib {
+	busy.grow(4 * mib)
+	if quiet.Waiting() || c.Stats().Direct-before < 4*mib {
 		t.Errorf("%d bytes of 4 MiB were written directly; the quiet segment waits: %v", c.Stats().Direct-before, quiet.Waiting())
 	}
 }
@@ -388,7 +404,8 @@ func TestARetiredFileGivesItsPagesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.o.Cache.SetFollower(true)
-	if c.Tick(2 * readerMemory); slice.Part(mib, 1).Resident() {
+	c.Tick(2 * readerMemory)
+	if slice.Part(mib, 1).Resident() {
 		t.Error("the pages stay in the page cache")
 	}
 }
@@ -414,7 +431,8 @@ func TestAPauseOrARollEndsTheTrustInTheHotRange(t *testing.T) {
 		t.Helper()
 		m.checks = 0
 		slice, err := s.Slice(offset, math.MaxInt64, mib, true, false)
-		if slice.Release(); err != want || (m.checks > 0) != (want != nil) {
+		slice.Release()
+		if err != want || (m.checks > 0) != (want != nil) {
 			t.Errorf("%s: %v after %d checks, want %v", when, err, m.checks, want)
 		}
 	}

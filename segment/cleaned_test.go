@@ -85,7 +85,7 @@ func TestCleanedSegments(t *testing.T) {
 				t.Errorf("%s, rebuilt %v: largest timestamp %d, %v", test.name, rebuilt, ts, err)
 			}
 			f, ok, err := s.OffsetForTime(300, 0, true)
-			if err != nil || ok != (test.found >= 0) || ok && f.Offset != test.found {
+			if err != nil || ok != (test.found >= 0) || (ok && f.Offset != test.found) {
 				t.Errorf("%s, rebuilt %v: found %+v, %v, %v", test.name, rebuilt, f, ok, err)
 			}
 			sl, err := s.Slice(4, 1000, 1<<20, true, true)

@@ -65,7 +65,9 @@ func (s *Segment) writeOut(f *files) error {
 // appendDirect puts a batch into the buffers if the segment is on the direct path. If it returns
 // false without an error, the batch goes to the page cache. It is a call of the appender.
 func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlush bool) (done bool, err error) {
-	sh, c, end := s.o.Cache, s.o.Cache.cache, position+int64(len(b))
+	sh := s.o.Cache
+	c := s.o.Cache.cache
+	end := position + int64(len(b))
 	var lagged int64
 	if sh.readers.lagged.Load() > 0 {
 		lagged = sh.readers.lagged.Swap(0)
@@ -139,7 +141,8 @@ func (s *Segment) changePath(f *files) error {
 		_ = s.writeOut(f) // the next append returns the error, or ends the direct path
 	case pathStopping:
 		if err := f.direct.Stop(); err != nil {
-			if err = s.fail(err); s.Err() == nil && f.direct.Waiting() {
+			err = s.fail(err)
+			if s.Err() == nil && f.direct.Waiting() {
 				return err
 			}
 		}

@@ -88,7 +88,7 @@ func (s *Segment) finishLocked() error {
 
 // completeLocked makes the trimmed files durable, as a start after a clean stop expects them.
 func (s *Segment) completeLocked() error {
-	if s.files.synced || s.files.complete && s.flushedTo.Load() == s.next.Load() {
+	if s.files.synced || (s.files.complete && s.flushedTo.Load() == s.next.Load()) {
 		return nil
 	}
 	f, err := s.openLocked()

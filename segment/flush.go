@@ -12,7 +12,9 @@ func (s *Segment) Flush() (int64, error) {
 	if err := s.Err(); err != nil {
 		return s.flushedTo.Load(), err
 	}
-	size, next, sealed := s.size.Load(), s.next.Load(), s.sealed.Load()
+	size := s.size.Load()
+	next := s.next.Load()
+	sealed := s.sealed.Load()
 	f, err := s.beginFlush(next, sealed)
 	if f == nil || err != nil {
 		return s.flushedTo.Load(), err

@@ -28,7 +28,9 @@ func TestReadersBesideTheAppender(t *testing.T) {
 	everywhere(t, func(t *testing.T, w world) {
 		var jobs threads
 		o := w.options()
-		o.Go, o.MaxBytes, o.IndexInterval = jobs.Go, 1<<22, 4096
+		o.Go = jobs.Go
+		o.MaxBytes = 1 << 22
+		o.IndexInterval = 4096
 		s, err := Create(w.dir, 0, o)
 		if err != nil {
 			t.Fatal(err)

@@ -58,7 +58,9 @@ func OpenSealed(dir string, base, next int64, o Options) (*Segment, error) {
 	s.next.Store(next)
 	s.flushedTo.Store(next)
 	s.sealed.Store(true)
-	s.files.trimmed, s.files.synced, s.files.dirSynced = true, true, true
+	s.files.trimmed = true
+	s.files.synced = true
+	s.files.dirSynced = true
 	return s, nil
 }
 
@@ -110,7 +112,9 @@ func (s *Segment) readEnd() (next int64, err error) {
 		s.idleTimes.Store(int32(times))
 	}
 	s.lastIndexed = position
-	s.stamps.known, s.stamps.max, s.stamps.offset = true, timestamp, offset
+	s.stamps.known = true
+	s.stamps.max = timestamp
+	s.stamps.offset = offset
 	next = s.base
 	err = s.withLog(func(r *reader) error {
 		return r.eachHeader(position, func(b record.Batch, at int64) error {
@@ -250,7 +254,9 @@ func (s *Segment) checkIndexes() error {
 	s.stamps.Lock()
 	defer s.stamps.Unlock()
 	if !s.stamps.known {
-		s.stamps.known, s.stamps.max, s.stamps.offset = true, timestamp, offset
+		s.stamps.known = true
+		s.stamps.max = timestamp
+		s.stamps.offset = offset
 	}
 	return nil
 }

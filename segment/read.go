@@ -318,7 +318,7 @@ func (r *reader) seek(offset int64) (int64, error) {
 		if fits && b.LastOffset() < last { // bytes inside a batch may look like a header, too
 			_, _, err = r.walk(position, r.limit, last)
 		}
-		if err == nil && fits || err != nil && !isCorrupt(err) {
+		if (err == nil && fits) || (err != nil && !isCorrupt(err)) {
 			return position, err
 		}
 		if !r.s.indexWarned.Swap(true) {

@@ -197,14 +197,20 @@ func (c *recovery) begin(distrust bool) (offsets index.Offsets, position int64, 
 		}
 		times.Entries = times.Entries[:keep*index.TimeEntrySize]
 		if times.Check(start) != nil {
-			offsets.Entries, times.Entries, position = nil, nil, 0
+			offsets.Entries = nil
+			times.Entries = nil
+			position = 0
 		}
 		if n := times.Len(); n > 0 {
 			timestamp, at = times.At(n - 1)
 		}
 		r := &reader{s: s, f: &files{log: c.log}, limit: c.size, block: true}
 		if offsets.Len() > 0 && r.checkLastTime(offsets, timestamp, at, position+1) != nil {
-			offsets.Entries, times.Entries, position, timestamp, at = nil, nil, 0, -1, s.base
+			offsets.Entries = nil
+			times.Entries = nil
+			position = 0
+			timestamp = -1
+			at = s.base
 		}
 		r.done()
 	}
@@ -387,7 +393,7 @@ func (c *recovery) follows(b record.Batch, next int64) bool {
 	if b.Magic() < 2 {
 		return at >= max(next, c.s.base)
 	}
-	return at == next || at >= c.s.base && (next < 0 || at > next && c.ro.Holes)
+	return at == next || (at >= c.s.base && (next < 0 || (at > next && c.ro.Holes)))
 }
 
 // invalidReason returns the reason why a batch after c.out.NextOffset is invalid, or "". raw is the

@@ -102,7 +102,9 @@ func newSegment(dir string, base int64, o Options) *Segment {
 	s.next.Store(base)
 	s.flushedTo.Store(base)
 	s.origin.Store(noOrigin)
-	s.stamps.max, s.stamps.offset, s.stamps.first = -1, base, -1
+	s.stamps.max = -1
+	s.stamps.offset = base
+	s.stamps.first = -1
 	s.work.s = s
 	s.work.run = s.work.loop
 	return s
@@ -210,7 +212,9 @@ func (s *Segment) append(b record.Batch, forFlush bool) error {
 	if s.sealed.Load() {
 		return ErrClosed
 	}
-	position, last, size := s.size.Load(), b.LastOffset(), b.Size()
+	position := s.size.Load()
+	last := b.LastOffset()
+	size := b.Size()
 	end := position + int64(len(b))
 	for size < len(b) {
 		more := b[size:]

@@ -29,7 +29,7 @@ func (s *Segment) OffsetForTime(timestamp, from int64, block bool) (found Found,
 	s.stamps.Lock()
 	known, largest := s.stamps.known, s.stamps.max
 	s.stamps.Unlock()
-	if size == 0 || known && timestamp > largest {
+	if size == 0 || (known && timestamp > largest) {
 		return Found{}, false, nil
 	}
 	r := reader{s: s, f: f, limit: size, block: block}

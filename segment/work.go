@@ -107,8 +107,12 @@ func (w *background) whenReady(f func()) {
 func (w *background) loop() {
 	for {
 		w.mu.Lock()
-		wants, closing, need := w.wants, w.closing, w.need
-		w.wants, w.closing, w.need = 0, nil, 0
+		wants := w.wants
+		closing := w.closing
+		need := w.need
+		w.wants = 0
+		w.closing = nil
+		w.need = 0
 		if wants == 0 && len(closing) == 0 {
 			w.running = false
 			waiters := w.waiters
@@ -157,7 +161,8 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr,
 		if err != nil && !f.stepFailed { // each refused append tries again
 			s.o.Log.Warn("allocating ahead failed", "path", s.name(), "room", f.room.Load(), "need", need, "err", err)
 		}
-		if f.stepFailed = err != nil; err != nil {
+		f.stepFailed = err != nil
+		if err != nil {
 			if need > f.room.Load() || f.offsets.Room() < 1 || f.times.Room() < 1 {
 				stepErr = fmt.Errorf("segment %s: %w", s.name(), err)
 			}

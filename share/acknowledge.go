@@ -22,11 +22,11 @@ type Ack struct {
 func ValidAcks(acks []Ack, renew bool) bool {
 	last := int64(-1)
 	for _, a := range acks {
-		if a.First <= last || a.First > a.Last || len(a.Types) == 0 || len(a.Types) > 1 && a.Last-a.First != int64(len(a.Types)-1) {
+		if a.First <= last || a.First > a.Last || len(a.Types) == 0 || (len(a.Types) > 1 && a.Last-a.First != int64(len(a.Types)-1)) {
 			return false
 		}
 		for _, t := range a.Types {
-			if t < AckGap || t > AckRenew || t == AckRenew && !renew {
+			if t < AckGap || t > AckRenew || (t == AckRenew && !renew) {
 				return false
 			}
 		}

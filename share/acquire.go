@@ -64,7 +64,9 @@ func (p *Partition) IsLastAttempt(d *Delivery) bool {
 
 func (a *acquisition) run(batches iter.Seq[Batch]) {
 	p := a.p
-	next, bytes, passed := p.firstAvailable, 0, 0
+	next := p.firstAvailable
+	bytes := 0
+	passed := 0
 	for b := range batches {
 		if b.Last >= maxOffset {
 			break
@@ -78,7 +80,8 @@ func (a *acquisition) run(batches iter.Seq[Batch]) {
 		}
 		next, bytes = max(next, b.Last+1), bytes+b.Bytes
 		if a.Records > before {
-			if a.To = bytes; before == 0 {
+			a.To = bytes
+			if before == 0 {
 				a.From = bytes - b.Bytes
 			}
 		} else {
@@ -119,11 +122,15 @@ func (a *acquisition) takeFrom(first, last int64) {
 			continue
 		}
 		n := a.allowance(s)
-		if a.full = n < s.size(); n <= 0 {
+		a.full = n < s.size()
+		if n <= 0 {
 			return
 		}
 		s = p.turned(s, Acquired)
-		s.Last, s.Deliveries, s.member, s.until = s.First+n-1, s.Deliveries+1, a.Member, a.until
+		s.Last = s.First + n - 1
+		s.Deliveries = s.Deliveries + 1
+		s.member = a.Member
+		s.until = a.until
 		p.changes = append(p.changes, s)
 		a.Ranges, a.Records = appendRange(a.Ranges, s.Range), a.Records+n
 		if a.full {
@@ -145,7 +152,9 @@ func (a *acquisition) allowance(s span) int64 {
 		if a.withheld = a.besideOthers && s.Deliveries >= p.Settings.DeliveryLimit-1; a.withheld {
 			return 0
 		}
-		a.suspect, a.Exact, a.MaxRecords = s.Deliveries, true, min(a.MaxRecords, p.suspectsAtOnce(s))
+		a.suspect = s.Deliveries
+		a.Exact = true
+		a.MaxRecords = min(a.MaxRecords, p.suspectsAtOnce(s))
 	}
 	if s.First >= p.end { // the window grows
 		room := p.start + p.Settings.MaxLocks - s.First

@@ -93,7 +93,8 @@ func (w *world) ask(op Op, arg State) (State, *Error) {
 	result, err := w.shard.Do(op, key, &arg)
 	end := len(w.stateLog)
 	checkpoint := w.shard.Checkpoint()
-	if w.stateLog = append(w.stateLog, w.shard.TakeRecords()...); checkpoint {
+	w.stateLog = append(w.stateLog, w.shard.TakeRecords()...)
+	if checkpoint {
 		w.stateLog = w.stateLog[end:]
 	}
 	return result, err
@@ -108,7 +109,9 @@ func (w *world) restartLeader() {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	w.p, w.write, w.responses = Load(stored, 0, w.settings), nil, nil
+	w.p = Load(stored, 0, w.settings)
+	w.write = nil
+	w.responses = nil
 	for _, h := range w.records {
 		h.holder = ""
 	}
@@ -157,7 +160,9 @@ func (w *world) fetch(member string) {
 			if r.Deliveries == w.settings.DeliveryLimit && got.Records > 1 {
 				w.t.Fatalf("the last attempt of record %d is one of %v", o, got.Ranges)
 			}
-			h.holder, h.until, h.acquired = member, w.now+w.settings.LockMs, r.Deliveries
+			h.holder = member
+			h.until = w.now + w.settings.LockMs
+			h.acquired = r.Deliveries
 		}
 	}
 	w.responses = append(w.responses, response{version: w.p.Version(), member: member, got: got.Ranges})
@@ -195,7 +200,10 @@ func (w *world) acknowledge(member string, kind func() int8) {
 			case AckRelease:
 				h.holder = ""
 			default:
-				h.holder, h.attempted, h.rejected, r.done = "", true, kind == AckReject, append(r.done, o)
+				h.holder = ""
+				h.attempted = true
+				h.rejected = kind == AckReject
+				r.done = append(r.done, o)
 			}
 		}
 	}
@@ -297,7 +305,7 @@ func (w *world) finish() {
 		switch {
 		case o >= w.logStart && !h.attempted && !exhausted:
 			w.t.Fatalf("record %d was skipped: %+v", o, h)
-		case w.settings.DeadLetters && !h.lettered && (h.confirmed && h.rejected || o >= w.logStart && !h.attempted):
+		case w.settings.DeadLetters && !h.lettered && ((h.confirmed && h.rejected) || (o >= w.logStart && !h.attempted)):
 			w.t.Fatalf("record %d has no dead letter: %+v", o, h)
 		}
 	}

@@ -157,7 +157,9 @@ func (p *Partition) released(s span) span {
 	if s.Deliveries >= p.Settings.DeliveryLimit {
 		return p.givenUp(s, false)
 	}
-	s.State, s.member, s.until = Available, "", 0
+	s.State = Available
+	s.member = ""
+	s.until = 0
 	return s
 }
 
@@ -174,7 +176,9 @@ func (p *Partition) givenUp(s span, rejected bool) span {
 // turned returns s in another state, marked for the next write.
 func (p *Partition) turned(s span, to RecordState) span {
 	s.State, s.version = to, p.taken+1
-	s.member, s.until, s.rejected = "", 0, false
+	s.member = ""
+	s.until = 0
+	s.rejected = false
 	return s
 }
 
@@ -223,7 +227,8 @@ func (p *Partition) apply() {
 		for ; len(rest) > 0 && rest[0].First < offset; rest = rest[1:] {
 			s := rest[0]
 			s.Last = min(s.Last, offset-1)
-			if out = p.join(out, s); rest[0].Last >= offset {
+			out = p.join(out, s)
+			if rest[0].Last >= offset {
 				return
 			}
 		}
@@ -240,7 +245,9 @@ func (p *Partition) apply() {
 		p.end, p.version = max(p.end, c.Last+1), max(p.version, c.version)
 	}
 	keepBelow(p.end)
-	p.spans, p.spare, p.changes = out, recycle(p.spans), recycle(p.changes)
+	p.spare = recycle(p.spans)
+	p.spans = out
+	p.changes = recycle(p.changes)
 	p.summarize()
 }
 
@@ -265,7 +272,7 @@ func (p *Partition) join(out []span, s span) []span {
 	last := &out[len(out)-1]
 	// Dead letters wait for the write of their own version, so later ones must not delay them.
 	if last.State != s.State || last.Deliveries != s.Deliveries || last.member != s.member || last.until != s.until ||
-		last.rejected != s.rejected || s.State == Archiving && last.version != s.version {
+		last.rejected != s.rejected || (s.State == Archiving && last.version != s.version) {
 		return append(out, s)
 	}
 	last.Last, last.version = s.Last, max(last.version, s.version)
@@ -274,7 +281,9 @@ func (p *Partition) join(out []span, s span) []span {
 
 // summarize computes the fields that are derived from the spans.
 func (p *Partition) summarize() {
-	p.firstAvailable, p.deadline, p.counts = p.end, -1, Counts{}
+	p.firstAvailable = p.end
+	p.deadline = -1
+	p.counts = Counts{}
 	for i := range p.spans {
 		switch s := &p.spans[i]; s.State {
 		case Available:

@@ -111,7 +111,8 @@ func (t *Sessions[S, P]) Close(s *Session[S, P]) {
 
 func (t *Sessions[S, P]) unbind(s *Session[S, P]) {
 	others := slices.DeleteFunc(t.byConnection[s.connection], func(x *Session[S, P]) bool { return x == s })
-	if t.byConnection[s.connection] = others; len(others) == 0 {
+	t.byConnection[s.connection] = others
+	if len(others) == 0 {
 		delete(t.byConnection, s.connection)
 	}
 }

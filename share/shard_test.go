@@ -67,7 +67,11 @@ func TestEpochsFenceOlderRequests(t *testing.T) {
 
 func TestRecordsHaveKafkasLayout(t *testing.T) {
 	e := &entry{State: State{1, 2, 3, 4, []Range{{5, 6, Acknowledged, 7}}}, snapshotEpoch: 8, created: 9}
-	const k, batches, complete = "000167" + "00000000000000000000000000000001" + "00000002", "02" + "0000000000000005" + "0000000000000006" + "02000700", "01000400000004"
+	const (
+		k        = "000167" + "00000000000000000000000000000001" + "00000002"
+		batches  = "02" + "0000000000000005" + "0000000000000006" + "02000700"
+		complete = "01000400000004"
+	)
 	for _, c := range []struct {
 		r          Record
 		key, value string
@@ -155,7 +159,7 @@ func TestMergeAgreesWithSingleOffsets(t *testing.T) {
 				first := random.Int64N(30)
 				r := Range{first, first + random.Int64N(10) - 1, RecordState(random.IntN(6)), int16(random.IntN(3))}
 				for o := max(r.First, start); o <= r.Last && r.possible(); o++ {
-					if w := want[o]; w == nil || r.Deliveries > w.Deliveries || r.Deliveries == w.Deliveries && r.State > w.State {
+					if w := want[o]; w == nil || r.Deliveries > w.Deliveries || (r.Deliveries == w.Deliveries && r.State > w.State) {
 						want[o] = &Range{o, o, r.State, r.Deliveries}
 					}
 				}

@@ -48,7 +48,8 @@ func (s *Shard) truncate(k Key, e *entry, end int64, leaderEpoch int32) {
 		if r.Last = min(r.Last, end-1); r.First > r.Last {
 			break
 		}
-		if next.Ranges = append(next.Ranges, r); r.State.final() {
+		next.Ranges = append(next.Ranges, r)
+		if r.State.final() {
 			next.Complete += int32(r.Last - r.First + 1)
 		}
 	}

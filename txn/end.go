@@ -126,7 +126,9 @@ func (s *Shard) finish(now int64, t *transaction) {
 	t.writing = nil
 	t.previousID = t.producerID
 	if t.nextID != -1 {
-		t.producerID, t.producerEpoch, t.nextID = t.nextID, 0, -1
+		t.producerID = t.nextID
+		t.producerEpoch = 0
+		t.nextID = -1
 	}
 	t.partitions = partitions{}
 	s.enter(now, t, complete(t.state == PrepareCommit))

@@ -22,7 +22,9 @@ func (s *Shard) InitProducerID(now int64, r *InitRequest) ProducerResponse {
 	if code != wire.None {
 		return refused(code)
 	}
-	t.timeoutMs, t.startedAt, t.partitions = r.TimeoutMs, -1, nil
+	t.timeoutMs = r.TimeoutMs
+	t.startedAt = -1
+	t.partitions = nil
 	s.enter(now, t, Empty)
 	return ProducerResponse{wire.None, t.producerID, t.producerEpoch}
 }
@@ -58,7 +60,9 @@ func (s *Shard) newProducer(id string) (*transaction, wire.Code) {
 		return nil, wire.CoordinatorLoadInProgress
 	}
 	t := s.create(id)
-	t.producerID, t.previousID, t.producerEpoch = producerID, producerID, 0
+	t.producerID = producerID
+	t.previousID = producerID
+	t.producerEpoch = 0
 	return t, wire.None
 }
 

@@ -281,7 +281,7 @@ func (m *model) produce(p *producer) {
 	case p.waits:
 	case p.repeat != nil:
 		p.repeat()
-	case p.pid == -1 || p.tx == 0 && m.r.IntN(40) == 0:
+	case p.pid == -1 || (p.tx == 0 && m.r.IntN(40) == 0):
 		m.init(p)
 	case p.ending:
 		m.finish(p)
@@ -361,7 +361,9 @@ func (m *model) partition(p Partition, id int64) *modelPartition {
 // write appends data of a transaction. The partition asks the coordinator before the first batch.
 // If a marker comes between the question and the batch, the batch is refused.
 func (m *model) write(p *producer, to Partition, r *PartitionsRequest) {
-	at, tx, epoch := m.partition(to, p.pid), p.tx, p.epoch
+	at := m.partition(to, p.pid)
+	tx := p.tx
+	epoch := p.epoch
 	if epoch == at.epoch && len(at.open) > 0 {
 		at.open = append(at.open, tx)
 		return
@@ -477,7 +479,9 @@ func (m *model) writeMarker(s sentMarker) wire.Code {
 	for _, tx := range at.open {
 		m.decide(tx, s.Commit, fmt.Sprintf("the marker of %v", to))
 	}
-	at.epoch, at.coordinatorEpoch, at.open = s.ProducerEpoch, s.epoch, nil
+	at.epoch = s.ProducerEpoch
+	at.coordinatorEpoch = s.epoch
+	at.open = nil
 	at.markers++
 	return wire.None
 }

@@ -35,7 +35,9 @@ func (s *Shard) AddPartitions(now int64, r *PartitionsRequest) wire.Code {
 	if t.state != Ongoing {
 		t.startedAt, t.began = s.wall(now), now
 	}
-	t.previousID, t.partitions, t.version = t.producerID, all, 0
+	t.previousID = t.producerID
+	t.partitions = all
+	t.version = 0
 	if r.Version >= 4 { // a broker adds the partition of a client that relies on it
 		t.version = epochPerTransaction
 	}

@@ -118,7 +118,9 @@ func TestRecordsAgainstKmsg(t *testing.T) {
 			}
 			want := v
 			if version == 0 {
-				want.previousID, want.nextID, want.version = -1, -1, 0
+				want.previousID = -1
+				want.nextID = -1
+				want.version = 0
 			}
 			encoded := theirs.AppendTo(nil)
 			got, err := decodeValue(encoded)

@@ -131,7 +131,11 @@ func (tr *tracer) partition(s string) (string, int32) {
 }
 
 func (tr *tracer) fresh(w *words) {
-	tr.now, tr.ids, tr.requests, tr.log, tr.markers = 100000, 0, 0, nil, map[string][]*Marker{}
+	tr.now = 100000
+	tr.ids = 0
+	tr.requests = 0
+	tr.log = nil
+	tr.markers = map[string][]*Marker{}
 	tr.version, tr.maxIDs = int16(tr.number(w, "version", 2)), tr.number(w, "ids", 1<<40)
 	tr.options = Options{MaxTimeoutMs: int32(tr.number(w, "maxtimeout", 0)), MaxRecordBytes: int(tr.number(w, "maxrecord", 0)),
 		Version: func() int16 { return tr.version },
@@ -189,7 +193,10 @@ func (tr *tracer) answer(what string, a ProducerResponse) {
 }
 
 func (tr *tracer) line(w *words) {
-	s, out, n, id := tr.shard, &tr.out, tr.requests, w.arg(1)
+	s := tr.shard
+	out := &tr.out
+	n := tr.requests
+	id := w.arg(1)
 	switch w.arg(0) {
 	case "options":
 		tr.fresh(w)

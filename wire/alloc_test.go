@@ -63,7 +63,11 @@ func TestFillingAResponseAgain(t *testing.T) {
 				if p.LogAppendTimeMs != -1 || p.LogStartOffset != -1 || p.ErrorCode != 0 || p.BaseOffset != 0 || len(p.RecordErrors) != 0 {
 					t.Fatalf("not the defaults: %+v", p)
 				}
-				p.Index, p.ErrorCode, p.BaseOffset, p.LogAppendTimeMs, p.LogStartOffset = int32(i), wire.InvalidRecord, 5, 6, 7
+				p.Index = int32(i)
+				p.ErrorCode = wire.InvalidRecord
+				p.BaseOffset = 5
+				p.LogAppendTimeMs = 6
+				p.LogStartOffset = 7
 				p.AddRecordError().BatchIndex = 3
 			}
 		}
@@ -146,7 +150,9 @@ func BenchmarkAppendFetchResponse(b *testing.B) {
 		t := r.AddTopic()
 		t.TopicID = wire.UUID{1}
 		p := t.AddPartition()
-		p.HighWatermark, p.LastStableOffset, p.RecordsSize = 10, 10, 1<<20
+		p.HighWatermark = 10
+		p.LastStableOffset = 10
+		p.RecordsSize = 1 << 20
 		dst, holes = r.Append(16, dst[:0], holes[:0])
 	}
 }

@@ -124,7 +124,7 @@ func TestGoldenFiles(t *testing.T) {
 	}
 	for _, s := range samples(t) {
 		m := s.message
-		if s.kind != "full" || s.version != m.Min && s.version != m.Max && s.version != flexible[m.Key] {
+		if s.kind != "full" || (s.version != m.Min && s.version != m.Max && s.version != flexible[m.Key]) {
 			continue
 		}
 		name := fmt.Sprintf("%02d_%s.txt", m.Key, strings.ToLower(m.Name))

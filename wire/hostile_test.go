@@ -113,7 +113,7 @@ func TestHostileLengthsEverywhere(t *testing.T) {
 		}
 	}
 	for _, s := range samples(t) {
-		if s.direction != "request" || s.kind != "full" || s.version != s.message.Min && s.version != flexible[s.message.Key] && s.version != s.message.Max {
+		if s.direction != "request" || s.kind != "full" || (s.version != s.message.Min && s.version != flexible[s.message.Key] && s.version != s.message.Max) {
 			continue
 		}
 		r := s.message.Request()
@@ -347,7 +347,9 @@ func TestStringsTooLongForTheProtocolAreCut(t *testing.T) {
 	for _, version := range []int16{2, 5} {
 		var r wire.CreateTopicsResponse
 		topic := r.AddTopic()
-		topic.Name, topic.ErrorMessage, topic.ErrorCode = "t", wire.Str(long), wire.InvalidConfig
+		topic.Name = "t"
+		topic.ErrorMessage = wire.Str(long)
+		topic.ErrorCode = wire.InvalidConfig
 		theirs := kmsg.NewPtrCreateTopicsResponse()
 		theirs.Version = version
 		if err := theirs.ReadFrom(r.Append(version, nil)); err != nil {
@@ -366,7 +368,9 @@ func TestLargeTaggedFields(t *testing.T) {
 		var r wire.FetchResponse
 		for i := range n {
 			e := r.AddNodeEndpoint()
-			e.NodeID, e.Host, e.Port = int32(i), "h", 9092
+			e.NodeID = int32(i)
+			e.Host = "h"
+			e.Port = 9092
 		}
 		out, _ := r.Append(16, []byte("before"), nil)
 		theirs := kmsg.NewPtrFetchResponse()

@@ -56,7 +56,8 @@ func TestPrimitives(t *testing.T) {
 		}
 		for n := range len(got) - 6 {
 			d := newDecoder(got[6 : 6+n])
-			if c.decode(&d); d.err == nil {
+			c.decode(&d)
+			if d.err == nil {
 				t.Errorf("%s is read from %d bytes", c.name, n)
 			}
 		}

@@ -88,7 +88,7 @@ func TestDirectReadsRequestsCutAnywhere(t *testing.T) {
 		all = append(all, requestOf(version, top.id, 9, small)...)
 		var cuts []int
 		for cut := 1; cut < len(all); cut++ {
-			if cut < 200 || cut > first-10 && cut < first+150 || cut%1009 == 0 || cut > len(all)-len(small)-150 {
+			if cut < 200 || (cut > first-10 && cut < first+150) || cut%1009 == 0 || cut > len(all)-len(small)-150 {
 				cuts = append(cuts, cut)
 			}
 		}
@@ -135,7 +135,9 @@ func TestDirectReadsRequestsCutAnywhere(t *testing.T) {
 					t.Fatalf("version %d, cut at %d: batch %d has offset %d or other bytes", version, cut, i, got.BaseOffset())
 				}
 			}
-			c.out.buf, c.out.pieces, c.out.mark = nil, nil, 0
+			c.out.buf = nil
+			c.out.pieces = nil
+			c.out.mark = 0
 		}
 	}
 }
@@ -167,7 +169,9 @@ func TestDirectReadsOverlap(t *testing.T) {
 		}
 	}
 	p := top.partitions[0]
-	x, y, z := batchOf(20_000, 'x'), batchOf(20_000, 'y'), batchOf(300, 'z')
+	x := batchOf(20_000, 'x')
+	y := batchOf(20_000, 'y')
+	z := batchOf(300, 'z')
 	of := func(b record.Batch) []byte { return requestOf(9, top.id, 1, b) }
 	send(a, peerA, of(x)[:10_000])
 	send(b, pair[1], of(y))

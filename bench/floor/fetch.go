@@ -84,7 +84,9 @@ func (l *loop) respondToFetch(c *conn, now time.Time) bool {
 			rp.ErrorCode, wrong = wire.OffsetOutOfRange, true
 			fallthrough
 		default:
-			rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = p.next, p.next, 0
+			rp.HighWatermark = p.next
+			rp.LastStableOffset = p.next
+			rp.LogStartOffset = 0
 			if rp.ErrorCode == wire.None && total < f.max {
 				n := 0
 				l.extents, n = p.read(l.extents, w.offset, min(w.most, f.max-total))

@@ -204,7 +204,7 @@ func (l *loop) respondToParked() {
 	now := time.Now()
 	l.again = append(l.again[:0], l.parked...)
 	for _, c := range l.again {
-		if !c.parked || !appended && now.Before(c.fetch.deadline) || !l.respondToFetch(c, now) {
+		if !c.parked || (!appended && now.Before(c.fetch.deadline)) || !l.respondToFetch(c, now) {
 			continue
 		}
 		l.removeParked(c)

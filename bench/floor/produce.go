@@ -133,7 +133,9 @@ func (l *loop) finishDirect(c *conn) {
 	rt := resp.AddTopic()
 	rt.Name, rt.TopicID = d.topic.name, d.topic.id
 	rp := rt.AddPartition()
-	rp.Index, rp.BaseOffset, rp.LogStartOffset = d.index, -1, 0
+	rp.Index = d.index
+	rp.BaseOffset = -1
+	rp.LogStartOffset = 0
 	b, code := checked(d.segment.bytes[d.position : d.position+d.length : d.position+d.length])
 	if code == wire.None && len(b) < d.length {
 		code = wire.CorruptMessage
@@ -141,7 +143,8 @@ func (l *loop) finishDirect(c *conn) {
 	if code == wire.None && d.partition.removed.Load() {
 		code = wire.UnknownTopicOrPartition
 	}
-	if rp.ErrorCode = code; code == wire.None {
+	rp.ErrorCode = code
+	if code == wire.None {
 		b.Stamp(d.partition.next, 0)
 		rp.BaseOffset = d.partition.publish(d.segment, d.position, b)
 		l.appended = true
@@ -188,7 +191,8 @@ func (l *loop) peek(data []byte, size int) (d direct, records int, ok bool) {
 	if empty := 0; d.trailer != empty && !(r.flexible && d.trailer == 3) {
 		return d, 0, false
 	}
-	if d.topic = l.topics[string(name)]; h.Version >= 13 {
+	d.topic = l.topics[string(name)]
+	if h.Version >= 13 {
 		d.topic = l.ids[id]
 	}
 	if d.topic == nil || d.index < 0 || int(d.index) >= len(d.topic.partitions) {

@@ -52,7 +52,10 @@ func (q *queue) flush(fd int, sendfile bool) (all bool, err error) {
 		}
 		q.advance(n)
 	}
-	q.buf, q.pieces, q.sent, q.mark = q.buf[:0], q.pieces[:0], 0, 0
+	q.buf = q.buf[:0]
+	q.pieces = q.pieces[:0]
+	q.sent = 0
+	q.mark = 0
 	return true, nil
 }
 
@@ -65,7 +68,7 @@ func (q *queue) send(fd int, sendfile bool) (int, error) {
 	q.views = q.views[:0]
 	flags := 0
 	for _, p := range q.pieces[q.sent:] {
-		if p.segment != nil && sendfile || len(q.views) == maxViews {
+		if (p.segment != nil && sendfile) || len(q.views) == maxViews {
 			flags = unix.MSG_MORE
 			break
 		}

@@ -63,7 +63,7 @@ func TestABenchmarkRuns(t *testing.T) {
 			{Mode: "kgo", Rate: 2000, Idempotent: true, Partitions: 3},
 			{Mode: "raw", BatchRecords: 64, Consume: "after"},
 		} {
-			if !effort.Full() && i != j || testing.Short() && spec.Rate == 0 {
+			if (!effort.Full() && i != j) || (testing.Short() && spec.Rate == 0) {
 				continue // the quick level runs each load on one variant
 			}
 			t.Run(fmt.Sprintf("%s/%s at rate %v", variant, spec.Mode, spec.Rate), func(t *testing.T) {

@@ -70,7 +70,9 @@ func (l *loop) setUp(c *conn, h wire.Header, body []byte) error {
 			func(_ *wire.DescribeClusterRequest, resp *wire.DescribeClusterResponse) {
 				resp.ClusterID, resp.ControllerID = clusterID, nodeID
 				b := resp.AddBroker()
-				b.BrokerID, b.Host, b.Port = nodeID, l.address.IP.String(), int32(l.address.Port)
+				b.BrokerID = nodeID
+				b.Host = l.address.IP.String()
+				b.Port = int32(l.address.Port)
 			})
 	}
 	return fmt.Errorf("the minimal reference broker does not serve API key %d", h.Key)
@@ -90,7 +92,9 @@ func (l *loop) apiVersions(c *conn, h wire.Header, body []byte) error {
 			version, resp.ErrorCode = 0, wire.UnsupportedVersion
 		}
 		k := resp.AddAPIKey()
-		k.Key, k.MinVersion, k.MaxVersion = a.Key, a.Served, a.Max
+		k.Key = a.Key
+		k.MinVersion = a.Served
+		k.MaxVersion = a.Max
 	}
 	c.out.respond(h, func(dst []byte) []byte { return resp.Append(version, dst) })
 	return nil
@@ -98,9 +102,11 @@ func (l *loop) apiVersions(c *conn, h wire.Header, body []byte) error {
 
 func (l *loop) metadata(version int16, req *wire.MetadataRequest, resp *wire.MetadataResponse) {
 	b := resp.AddBroker()
-	b.NodeID, b.Host, b.Port = nodeID, l.address.IP.String(), int32(l.address.Port)
+	b.NodeID = nodeID
+	b.Host = l.address.IP.String()
+	b.Port = int32(l.address.Port)
 	resp.ClusterID, resp.ControllerID = wire.Str(clusterID), nodeID
-	if req.Topics == nil || version == 0 && len(req.Topics) == 0 {
+	if req.Topics == nil || (version == 0 && len(req.Topics) == 0) {
 		for _, t := range l.topics {
 			t.appendTo(resp)
 		}
@@ -116,7 +122,9 @@ func (l *loop) metadata(version int16, req *wire.MetadataRequest, resp *wire.Met
 			continue
 		}
 		unknown := resp.AddTopic()
-		unknown.ErrorCode, unknown.Name, unknown.TopicID = wire.UnknownTopicOrPartition, asked.Name, asked.TopicID
+		unknown.ErrorCode = wire.UnknownTopicOrPartition
+		unknown.Name = asked.Name
+		unknown.TopicID = asked.TopicID
 		if !asked.Name.Valid {
 			unknown.ErrorCode = wire.UnknownTopicID
 		}
@@ -128,7 +136,9 @@ func (t *topic) appendTo(resp *wire.MetadataResponse) {
 	rt.Name, rt.TopicID = wire.Str(t.name), t.id
 	for i := range t.partitions {
 		p := rt.AddPartition()
-		p.Index, p.LeaderID, p.LeaderEpoch = int32(i), nodeID, 0
+		p.Index = int32(i)
+		p.LeaderID = nodeID
+		p.LeaderEpoch = 0
 		p.ReplicaNodes, p.ISRNodes = []int32{nodeID}, []int32{nodeID}
 	}
 }
@@ -153,7 +163,9 @@ func (l *loop) createTopics(req *wire.CreateTopicsRequest, resp *wire.CreateTopi
 				rt.ErrorCode, rt.ErrorMessage = wire.KafkaStorageError, wire.Str(err.Error())
 				continue
 			}
-			rt.TopicID, rt.NumPartitions, rt.ReplicationFactor = t.id, int32(count), 1
+			rt.TopicID = t.id
+			rt.NumPartitions = int32(count)
+			rt.ReplicationFactor = 1
 		}
 	}
 }
@@ -228,7 +240,11 @@ func (l *loop) listOffsets(req *wire.ListOffsetsRequest, resp *wire.ListOffsetsR
 
 // describeConfigs returns flush.messages, which shows that nothing is flushed.
 func (l *loop) describeConfigs(req *wire.DescribeConfigsRequest, resp *wire.DescribeConfigsResponse) {
-	const topicResource, defaultSource, long = 2, 5, 5
+	const (
+		topicResource = 2
+		defaultSource = 5
+		long          = 5
+	)
 	for i := range req.Resources {
 		asked := &req.Resources[i]
 		r := resp.AddResult()
@@ -240,7 +256,11 @@ func (l *loop) describeConfigs(req *wire.DescribeConfigsRequest, resp *wire.Desc
 		const name = "flush.messages"
 		if asked.ConfigurationKeys == nil || slices.Contains(asked.ConfigurationKeys, name) {
 			c := r.AddConfig()
-			c.Name, c.Value, c.ConfigSource, c.ConfigType, c.ReadOnly = name, wire.Str("9223372036854775807"), defaultSource, long, true
+			c.Name = name
+			c.Value = wire.Str("9223372036854775807")
+			c.ConfigSource = defaultSource
+			c.ConfigType = long
+			c.ReadOnly = true
 		}
 	}
 }

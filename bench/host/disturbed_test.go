@@ -36,7 +36,9 @@ func TestDisturbed(t *testing.T) {
 			u[0].User += 8 * time.Second
 		}, nil},
 		{"held up while full", func(m *Machine, u []Usage, l *Lateness) {
-			l.Lost, l.LostLong, l.Longest = 300*time.Millisecond, 120*time.Millisecond, 120*time.Millisecond
+			l.Lost = 300 * time.Millisecond
+			l.LostLong = 120 * time.Millisecond
+			l.Longest = 120 * time.Millisecond
 			m.User += 8 * time.Second
 			u[0].User += 8 * time.Second
 		}, []string{"120ms in total"}},

@@ -55,7 +55,9 @@ func filesystem(dir string) Filesystem {
 	if !ok {
 		return f
 	}
-	f.Type, f.Device, f.Options = m.kind, m.device, m.options
+	f.Type = m.kind
+	f.Device = m.device
+	f.Options = m.options
 	number, name := m.number, m.name()
 	// file systems such as btrfs have a number for each subvolume
 	if own := deviceOf(f.Path); own != "" {

@@ -57,13 +57,17 @@ func readMachine() Machine {
 		case len(f) < 9 || !strings.HasPrefix(f[0], "cpu"):
 		case f[0] == "cpu": // user nice system idle iowait irq softirq steal
 			at := func(i int) time.Duration { return time.Duration(number(f[i])) * tick }
-			m.User, m.System, m.Idle = at(1)+at(2), at(3), at(4)+at(5)
+			m.User = at(1) + at(2)
+			m.System = at(3)
+			m.Idle = at(4) + at(5)
 			m.Interrupt, m.Steal = at(6)+at(7), at(8)
 		default:
 			m.Cores++
 		}
 	}
-	m.Stalled.CPU, m.Stalled.IO, m.Stalled.Memory = pressure("cpu"), pressure("io"), pressure("memory")
+	m.Stalled.CPU = pressure("cpu")
+	m.Stalled.IO = pressure("io")
+	m.Stalled.Memory = pressure("memory")
 	return m
 }
 

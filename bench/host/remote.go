@@ -32,7 +32,7 @@ const (
 // Scrape reads the metrics of a process in the text format of Prometheus.
 func Scrape(ctx context.Context, address string) (s Scraped, err error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return s, errors.New("metrics: expected a URL such as http://HOST:9644/metrics")
 	}
 	s.url = u.Redacted()
@@ -65,7 +65,7 @@ func (s *Scraped) parse(r io.Reader) error {
 	for lines.Scan() {
 		line := lines.Text()
 		end := strings.IndexAny(line, "{ ")
-		if end < 0 || line[:end] != cpuMetric && line[:end] != memoryMetric {
+		if end < 0 || (line[:end] != cpuMetric && line[:end] != memoryMetric) {
 			continue
 		}
 		// The labels are optional, and so is a timestamp after the value.

@@ -132,7 +132,9 @@ func (s *Sampler) Between(from, to time.Time) (cores float64, anon int64) {
 		most := int64(0)
 		for i := len(s.samples) - 1; i >= 0 && s.samples[i].at.After(from); i-- {
 			if at := &s.samples[i]; at.pid == w.pid && !at.at.After(to) {
-				busy, length, most = busy+at.cores*float64(at.took), length+float64(at.took), max(most, at.anon)
+				busy = busy + at.cores*float64(at.took)
+				length = length + float64(at.took)
+				most = max(most, at.anon)
 			}
 		}
 		if length > 0 {

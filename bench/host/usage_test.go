@@ -141,7 +141,11 @@ func TestThreadsThatEndKeepTheirTime(t *testing.T) {
 // Each sample reads a tenth of the threads, so ten samples reach all of them.
 func TestThreadsAreSeenBeforeTheyEnd(t *testing.T) {
 	const work = 50 * time.Millisecond
-	named, begin, burnt, leave, tid := make(chan struct{}), make(chan struct{}), make(chan struct{}), make(chan struct{}), 0
+	named := make(chan struct{})
+	begin := make(chan struct{})
+	burnt := make(chan struct{})
+	leave := make(chan struct{})
+	tid := 0
 	go own(func() {
 		rename(t, "short-lived")
 		tid = unix.Gettid()

@@ -24,7 +24,9 @@ type shape struct {
 func imagined(of shape, target bench.Target, spec bench.Spec, seed uint64) *bench.Result {
 	random := rand.New(rand.NewPCG(seed, 7))
 	r := run()
-	r.Target, r.Spec, r.Series = target, spec, nil
+	r.Target = target
+	r.Spec = spec
+	r.Series = nil
 	r.Command = []string{"millrace", "bench", "ab", "kafka=127.0.0.1:9092", "millrace=127.0.0.1:9192", "--rate", "10000", "--duration", "20s"}
 	whole := hdrhistogram.New(1, time.Minute.Microseconds(), 3)
 	seconds := int(spec.Duration / time.Second)
@@ -63,7 +65,11 @@ func imagined(of shape, target bench.Target, spec bench.Spec, seed uint64) *benc
 		P9999:          at(99.99), Mean: whole.Mean() / 1000, Histogram: string(encoded),
 	}
 	n := int64(spec.Rate) * int64(seconds)
-	r.Load.Records, r.Load.Bytes, r.Load.Requests, r.Load.Elapsed, r.Load.Achieved = n, n*1000, n/10, spec.Duration, spec.Rate*0.999
+	r.Load.Records = n
+	r.Load.Bytes = n * 1000
+	r.Load.Requests = n / 10
+	r.Load.Elapsed = spec.Duration
+	r.Load.Achieved = spec.Rate * 0.999
 	r.Load.Asked, r.Load.MegabytesASecond = spec.Rate, spec.Rate/1000
 	busy := time.Duration(of.cores * (0.95 + 0.1*random.Float64()) * float64(spec.Duration))
 	r.Brokers = []host.Usage{{Pid: 77, Elapsed: spec.Duration, User: busy / 4, System: busy * 3 / 4, Anon: int64(of.anon), PeakAnon: int64(of.anon * 1.05), File: 50e6,

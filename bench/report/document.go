@@ -175,7 +175,9 @@ func (d *Document) targets(cells []*cell) (names []string) {
 // workload returns a key for the workload, without the parts that differ between runs.
 func workload(s bench.Spec) string {
 	s = s.WithDefaults()
-	s.Topic, s.Seed, s.TopicConfigs = "", 0, nil
+	s.Topic = ""
+	s.Seed = 0
+	s.TopicConfigs = nil
 	text, _ := json.Marshal(s) // plain values cannot fail
 	return string(text)
 }

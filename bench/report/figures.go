@@ -58,7 +58,9 @@ func usage(r *bench.Result) use {
 	for _, b := range r.Brokers {
 		u.elapsed = max(u.elapsed, b.Elapsed)
 		user += b.User
-		anon, file, peak = anon+b.Anon, file+b.File, peak+b.PeakAnon
+		anon = anon + b.Anon
+		file = file + b.File
+		peak = peak + b.PeakAnon
 		written += b.WrittenBytes
 		for name, took := range b.Threads {
 			threads[name] += took
@@ -67,14 +69,24 @@ func usage(r *bench.Result) use {
 	if u.elapsed == 0 {
 		return u
 	}
-	records, bytes, requests := r.Load.Records, r.Load.Bytes, r.Load.Requests
+	records := r.Load.Records
+	bytes := r.Load.Bytes
+	requests := r.Load.Requests
 	if records == 0 {
-		records, bytes, requests, u.unit, u.verb = r.Load.Fetched, r.Load.FetchedBytes, r.Load.Fetches, "fetch", "fetched"
+		records = r.Load.Fetched
+		bytes = r.Load.FetchedBytes
+		requests = r.Load.Fetches
+		u.unit = "fetch"
+		u.verb = "fetched"
 	}
 	u.cores = per(u.cpu.Seconds(), cmp.Or(r.Load.Elapsed, u.elapsed).Seconds()) // as the metric cores
 	u.user = per(user.Seconds(), u.cpu.Seconds())
-	u.perGigabyte, u.perRequest, u.perRecord = each(bytes, 1e9), each(requests, 1e6), each(records, 1e6)
-	u.anon, u.file, u.peak = figure{float64(anon), true}, figure{float64(file), true}, figure{float64(peak), true}
+	u.perGigabyte = each(bytes, 1e9)
+	u.perRequest = each(requests, 1e6)
+	u.perRecord = each(records, 1e6)
+	u.anon = figure{float64(anon), true}
+	u.file = figure{float64(file), true}
+	u.peak = figure{float64(peak), true}
 	u.written = figure{float64(written), true}
 	for _, name := range slices.Sorted(maps.Keys(threads)) {
 		u.threads = append(u.threads, thread{name, threads[name].Seconds() / u.elapsed.Seconds()})

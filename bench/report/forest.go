@@ -14,7 +14,8 @@ func forest(c *trial.Comparison) (f chart.Forest, any bool) {
 	cpu := false
 	for _, m := range c.Metrics {
 		// With one rate, all figures of the processor time have the same ratio.
-		if isCPU := strings.HasPrefix(m.Metric, "cpu_per_") || m.Metric == "cores" && c.Spec.Rate > 0; isCPU && cpu || m.Metric == "requests" && !m.Headline {
+		isCPU := strings.HasPrefix(m.Metric, "cpu_per_") || (m.Metric == "cores" && c.Spec.Rate > 0)
+		if (isCPU && cpu) || (m.Metric == "requests" && !m.Headline) {
 			continue
 		} else if isCPU {
 			cpu = true

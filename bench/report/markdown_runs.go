@@ -55,7 +55,8 @@ func markdownOthers(b *strings.Builder, d Document) {
 		}
 	}
 	for _, c := range d.Comparisons {
-		if hide(c.Segments); !inSuite[c] {
+		hide(c.Segments)
+		if !inSuite[c] {
 			markdownComparison(b, c)
 		}
 	}

@@ -46,7 +46,11 @@ func (t *target) merge() error {
 	for _, m := range t.merged {
 		at := func(q float64) float64 { return min(float64(m.histogram.ValueAtQuantile(q))/1000, m.of.Max) }
 		m.of.Count, m.of.Mean = m.histogram.TotalCount(), m.histogram.Mean()/1000
-		m.of.P50, m.of.P90, m.of.P99, m.of.P999, m.of.P9999 = at(50), at(90), at(99), at(99.9), at(99.99)
+		m.of.P50 = at(50)
+		m.of.P90 = at(90)
+		m.of.P99 = at(99)
+		m.of.P999 = at(99.9)
+		m.of.P9999 = at(99.99)
 		if m.paired = t.paired; m.paired {
 			m.average()
 		}

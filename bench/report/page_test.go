@@ -45,8 +45,14 @@ func TestPageNeedsNothingElse(t *testing.T) {
 func TestPageEscapesWhatOthersNamed(t *testing.T) {
 	const name = `"><script>alert('x')</script>&`
 	r := run()
-	r.Spec.Name, r.Target.Name, r.Target.Durability, r.Target.Configs = name, name, name, map[string]string{name: name}
-	r.Command, r.Invalid, r.Spec.Size, r.Figures = []string{name}, []string{name}, name, map[string]float64{name: 1}
+	r.Spec.Name = name
+	r.Target.Name = name
+	r.Target.Durability = name
+	r.Target.Configs = map[string]string{name: name}
+	r.Command = []string{name}
+	r.Invalid = []string{name}
+	r.Spec.Size = name
+	r.Figures = map[string]float64{name: 1}
 	r.Brokers[0].Threads = map[string]time.Duration{name: 1e9, "b": 1e8}
 	page := rendered(t, Document{Results: []*bench.Result{r}})
 	if n := strings.Count(page, "<script"); n != 2 { // the data and the script of the page
@@ -107,7 +113,11 @@ func TestPageDoesNotQuoteWhatIsNotSound(t *testing.T) {
 func TestPageShowsTheTimeOfAStart(t *testing.T) {
 	r := run()
 	r.Spec = bench.Spec{Name: "S1"}.WithDefaults()
-	r.Load, r.Latency, r.Series, r.Hiccups, r.Brokers = bench.Load{}, nil, nil, nil, nil
+	r.Load = bench.Load{}
+	r.Latency = nil
+	r.Series = nil
+	r.Hiccups = nil
+	r.Brokers = nil
 	r.Figures = map[string]float64{"first_ack": 46.7}
 	page := rendered(t, Document{Results: []*bench.Result{r}})
 	contains(t, page, "<h1>Start of the broker", "46.7 ms")

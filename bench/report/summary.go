@@ -188,7 +188,10 @@ func ratioCell(c *cell, pair [2]string) any {
 // trusted. The reasons are folded.
 func (d *Document) soundness(p *page, cells []*cell) {
 	var attempted int64
-	runs, saturated, disturbed, intact := 0, 0, 0, true
+	runs := 0
+	saturated := 0
+	disturbed := 0
+	intact := true
 	parts := false // some runs are shards
 	var bad [][2]string
 	count := func(cell, target string, r *bench.Result) {

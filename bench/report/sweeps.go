@@ -51,7 +51,9 @@ func (k *knees) objective() (what string, of func(*bench.Result) float64, limit 
 		}
 		key, name, _ := strings.Cut(slo.Metric.Name, ".")
 		if i := slices.IndexFunc(percentiles, func(p percentile) bool { return p.name == name }); i >= 0 {
-			which, quantile, limit = key, percentiles[i], slo.Limit
+			which = key
+			quantile = percentiles[i]
+			limit = slo.Limit
 			break
 		}
 	}
@@ -128,7 +130,9 @@ func (k *knees) conditions() string {
 func (k *knees) sentence() string {
 	var parts []string
 	for _, s := range k.sweeps {
-		rate, verb, least := s.Knee, "stays fast", ""
+		rate := s.Knee
+		verb := "stays fast"
+		least := ""
 		if len(s.SLOs) > 0 {
 			rate, verb = s.Highest, "meets the objective"
 		}

@@ -31,7 +31,9 @@ func columns(t *testing.T, text string) (rows []map[string]string) {
 
 func TestCSVLeavesWhatIsNotKnownEmpty(t *testing.T) {
 	silent := run()
-	silent.Brokers, silent.Latency, silent.Load.Asked = nil, nil, 0
+	silent.Brokers = nil
+	silent.Latency = nil
+	silent.Load.Asked = 0
 	silent.Invalid = []string{"one", "two, with a comma"}
 	var b strings.Builder
 	if err := CSV(&b, []*bench.Result{run(), silent}); err != nil {

@@ -134,7 +134,8 @@ func verified(r *bench.Result) (word, format, sums string) {
 	if r.Errors > 0 {
 		sums += text.Counted(r.Errors, "error") + " of requests; "
 	}
-	if v := r.Verdict; r.Interrupted {
+	v := r.Verdict
+	if r.Interrupted {
 		found := fmt.Sprintf("not to the end, so lost records are unknown; %d duplicated, %d out of order, %d corrupted",
 			v.Duplicated, v.Reordered, v.Corrupted)
 		_, sums, _ = strings.Cut(sums, " = ") // the records in flight are neither acked nor failed

@@ -126,7 +126,11 @@ func merged(a, b map[string]string) map[string]string {
 func (ab AB) probe(ctx context.Context, c *Comparison, stolen map[string]bool) error {
 	for i, t := range []bench.Target{ab.A, ab.B} {
 		s := ab.spec(i, ab.Seed)
-		s.Warmup, s.Duration, s.Backlog, s.Idle, s.Churn = 0, 500*time.Millisecond, 0, 0, 0
+		s.Warmup = 0
+		s.Duration = 500 * time.Millisecond
+		s.Backlog = 0
+		s.Idle = 0
+		s.Churn = 0
 		r, err := ab.Run(ctx, t, s)
 		if err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
@@ -134,7 +138,9 @@ func (ab AB) probe(ctx context.Context, c *Comparison, stolen map[string]bool) e
 		if !r.Verdict.Intact() {
 			return &VerificationError{Target: t.Name, Verdict: r.Verdict}
 		}
-		c.Durability[i], c.Version, stolen[t.Name] = r.Target.Durability, r.Version, hasSteal(r)
+		c.Durability[i] = r.Target.Durability
+		c.Version = r.Version
+		stolen[t.Name] = hasSteal(r)
 	}
 	if !ab.UnequalDurability && !sameDurability(c.Durability[0], c.Durability[1]) {
 		return &UnequalDurabilityError{A: c.A, B: c.B, ModeA: c.Durability[0], ModeB: c.Durability[1]}

@@ -137,7 +137,7 @@ func rejections(r *bench.Result) (why []string) {
 // usable reports whether a result may be used. If disturbances are allowed, this includes a late
 // generator on a disturbed machine.
 func usable(r *bench.Result, allowDisturbed bool) bool {
-	return len(rejections(r)) == 0 || allowDisturbed && len(r.Disturbed) > 0 && r.Errors == 0 && !r.ClocksDiffer && !r.Interrupted
+	return len(rejections(r)) == 0 || (allowDisturbed && len(r.Disturbed) > 0 && r.Errors == 0 && !r.ClocksDiffer && !r.Interrupted)
 }
 
 // runError is the error of a run that could not be done.

@@ -73,7 +73,8 @@ func CellNamed(name string) (c Cell, known bool) {
 // withTimes sets the duration of loads, and their warm-up unless they have one.
 func withTimes(warmup, duration time.Duration, cells ...Cell) []Cell {
 	for i := range cells {
-		if spec := &cells[i].Spec; cells[i].Kind == LoadKind {
+		spec := &cells[i].Spec
+		if cells[i].Kind == LoadKind {
 			spec.Duration = duration
 			spec.Warmup = cmp.Or(spec.Warmup, warmup)
 		}

@@ -147,11 +147,15 @@ func (c *Comparison) ratio(m Metric) Ratio {
 		va, okA := m.Of(pair[0])
 		vb, okB := m.Of(pair[1])
 		if okA && okB {
-			as, bs, r.Pairs = append(as, va), append(bs, vb), append(r.Pairs, vb/va)
+			as = append(as, va)
+			bs = append(bs, vb)
+			r.Pairs = append(r.Pairs, vb/va)
 		}
 	}
 	if r.N = len(r.Pairs); r.N > 0 {
-		r.A, r.B, r.Ratio = geometricMean(as), geometricMean(bs), geometricMean(r.Pairs)
+		r.A = geometricMean(as)
+		r.B = geometricMean(bs)
+		r.Ratio = geometricMean(r.Pairs)
 	}
 	return r
 }
@@ -188,7 +192,8 @@ func (c *Comparison) compiling(target string) float64 {
 			continue
 		}
 		share, isCold := s.Result.Compiling()
-		if sum, runs = sum+share, runs+1; isCold {
+		sum, runs = sum+share, runs+1
+		if isCold {
 			cold++
 		}
 	}

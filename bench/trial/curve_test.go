@@ -32,7 +32,9 @@ func (q *queues) run(_ context.Context, t bench.Target, s bench.Spec) (*bench.Re
 
 func (q *queues) sweep(t *testing.T, s Sweep) []*Swept {
 	t.Helper()
-	q.capacity, s.Run, s.Settle = map[string]float64{"a": 30_000, "b": 200_000}, q.run, -1
+	q.capacity = map[string]float64{"a": 30_000, "b": 200_000}
+	s.Run = q.run
+	s.Settle = -1
 	all, err := s.DoAll(t.Context(), []bench.Target{{Name: "a"}, {Name: "b"}})
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +89,8 @@ func TestInvalidRunsNameNoWinner(t *testing.T) {
 	g := newRig(1, 0.01)
 	g.cost["a"] = 3
 	g.spoil = func(run int, _ string, r *bench.Result) {
-		if r.Disturbed = []string{"steal"}; run > 4 { // the first two are the probes
+		r.Disturbed = []string{"steal"}
+		if run > 4 { // the first two are the probes
 			r.Invalid = []string{"late"}
 		}
 	}
@@ -98,7 +101,8 @@ func TestInvalidRunsNameNoWinner(t *testing.T) {
 		t.Fatalf("%v, %s %q", err, c.Headline, c.Notes)
 	}
 	c.Headline, c.Metrics[0].Difference = "b is better", Better // as an older version has stored it
-	if c.Rejudge(); c.Sound() {
+	c.Rejudge()
+	if c.Sound() {
 		t.Error(c.Headline)
 	}
 }
@@ -107,7 +111,8 @@ func TestAColdJVMIsNamedOrWarmed(t *testing.T) {
 	for _, warm := range []bool{false, true} {
 		g, compiler := newRig(1, 0.01), 0.6
 		g.spoil = func(_ int, target string, r *bench.Result) {
-			if r.Target.Pids = []int{1}; target == "a" {
+			r.Target.Pids = []int{1}
+			if target == "a" {
 				compiler *= 0.85
 				r.Brokers = []host.Usage{{User: time.Second, Threads: map[string]time.Duration{"C2 CompilerThre": time.Duration(compiler * 1e9)}}}
 			}
@@ -145,11 +150,14 @@ func TestGateOfSingleRuns(t *testing.T) {
 func TestWrongClocksMeetNoObjective(t *testing.T) {
 	o, _ := ParseSLO("e2e.p99=100ms")
 	r, _ := (&queues{capacity: map[string]float64{"": 1e6}}).run(t.Context(), bench.Target{}, bench.Spec{Rate: 5000})
-	if r.ClocksDiffer = true; o.Judge(r).Outcome != Undecided {
+	r.ClocksDiffer = true
+	if o.Judge(r).Outcome != Undecided {
 		t.Error(o.Judge(r))
 	}
 	gs, err := goals(t, `[{cell: mine, metric: e2e.p99, limit: "<= 100ms", reason: x}]`)
-	r.Spec.Name, r.Invalid, r.Disturbed = "mine", []string{"early"}, []string{"steal"}
+	r.Spec.Name = "mine"
+	r.Invalid = []string{"early"}
+	r.Disturbed = []string{"steal"}
 	if j := Gate(gs, figuresOf([]*bench.Result{r}), true).Judged; err != nil || j[0].Outcome == Passed {
 		t.Error(err, j)
 	}

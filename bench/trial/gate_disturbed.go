@@ -8,7 +8,7 @@ func (c *CellResult) countedFigure(target string, m Metric, unused bool) (float6
 	var v []float64
 	for _, s := range c.Segments {
 		if s.Target != target || s.Result == nil || s.Result.Errors > 0 || !s.Result.Verdict.Intact() ||
-			s.Result.Part != nil || s.Result.ClocksDiffer || !s.Used && !unused {
+			s.Result.Part != nil || s.Result.ClocksDiffer || (!s.Used && !unused) {
 			continue
 		}
 		if one, ok := m.Rough(s.Result); ok {

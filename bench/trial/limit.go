@@ -35,13 +35,15 @@ func LimitOf(r *bench.Result) (Limit, string) {
 	var cores, thread float64
 	local := false
 	for _, b := range r.Brokers {
-		cores, thread, local = cores+b.Cores(), max(thread, share(b.Busiest, b.Elapsed)), local || b.Metrics == ""
+		cores = cores + b.Cores()
+		thread = max(thread, share(b.Busiest, b.Elapsed))
+		local = local || b.Metrics == ""
 	}
 	m, own := &r.Machine, r.Own.Cores()
 	full := m.Cores > 0 && 1-share(m.Idle, m.Capacity()) >= fullProcessor
 	shared := fmt.Sprintf("the %d processors of this machine were busy: %.1f for the broker and %.1f for the generator", m.Cores, cores, own)
 	switch disk := share(m.Stalled.IO, m.Elapsed); {
-	case full && (!local && own < fullProcessor || local && cores+own < float64(m.Cores)/2):
+	case full && ((!local && own < fullProcessor) || (local && cores+own < float64(m.Cores)/2)):
 		return LimitUnknown, "other processes used most of this machine"
 	case r.NetworkWait >= fullNetwork:
 		return LimitNetwork, fmt.Sprintf("requests waited for the network in %.0f %% of the time", 100*r.NetworkWait)

@@ -105,7 +105,8 @@ func (m Max) Do(ctx context.Context) (*Peaks, error) {
 	if err == nil {
 		peaks.Bytes, err = large.confirm(ctx, best)
 	}
-	if peaks.Records = peaks.Bytes; err != nil || !both {
+	peaks.Records = peaks.Bytes
+	if err != nil || !both {
 		return peaks, err
 	}
 	small := &climb{Max: &m, peaks: peaks, spec: m.Spec, left: m.Runs/3 + large.left, rates: map[shape]float64{}}
@@ -134,7 +135,9 @@ func (c *climb) from(ctx context.Context, best shape, factors ...int) (shape, er
 			if err != nil || rate <= gain*top {
 				return moved, err
 			}
-			best, top, moved = next, rate, true
+			best = next
+			top = rate
+			moved = true
 		}
 		return moved, nil
 	}

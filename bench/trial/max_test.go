@@ -91,7 +91,8 @@ func TestLimitOfARun(t *testing.T) {
 	} {
 		r := &bench.Result{Brokers: []host.Usage{{Elapsed: 10 * s, User: c.broker, Busiest: c.thread}}, Own: host.Usage{Elapsed: 10 * s, User: c.own},
 			Machine: host.Machine{Elapsed: 10 * s, Cores: 4, Idle: 40*s - c.broker - c.own}}
-		if r.Machine.Stalled.IO = c.io; c.change != nil {
+		r.Machine.Stalled.IO = c.io
+		if c.change != nil {
 			c.change(r)
 		}
 		if got, why := LimitOf(r); got != c.want {

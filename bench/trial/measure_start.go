@@ -159,7 +159,9 @@ func tryOne(conn net.Conn) (retry bool, err error) {
 	raw := batch.AppendTo(nil)
 	binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
 	produce := kmsg.NewPtrProduceRequest()
-	produce.Version, produce.Acks, produce.TimeoutMillis = 9, -1, int32(startTimeout/time.Millisecond)
+	produce.Version = 9
+	produce.Acks = -1
+	produce.TimeoutMillis = int32(startTimeout / time.Millisecond)
 	part := kmsg.NewProduceRequestTopicPartition()
 	part.Records = raw
 	of := kmsg.NewProduceRequestTopic()

@@ -140,7 +140,7 @@ var metrics = sync.OnceValue(func() []Metric {
 		} {
 			ms = append(ms, Metric{d + "." + q.name, "ms", d + " " + q.name, false, false, func(r *bench.Result) (float64, bool) {
 				h := r.Latency[d]
-				if h == nil || r.Saturated || q.beyond > 0 && float64(h.Count)*q.beyond < minBeyond || q.beyond == 0 && h.Count == 0 {
+				if h == nil || r.Saturated || (q.beyond > 0 && float64(h.Count)*q.beyond < minBeyond) || (q.beyond == 0 && h.Count == 0) {
 					return 0, false
 				}
 				return q.of(h), true

@@ -33,7 +33,7 @@ func TestStolenTimeThatFollowsATargetIsKept(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if notes := strings.Join(found.Notes, "\n"); found.Sound() != (c.runs > 0) || c.runs > 0 && len(g.runs) != c.runs || !strings.Contains(notes, c.note) {
+		if notes := strings.Join(found.Notes, "\n"); found.Sound() != (c.runs > 0) || (c.runs > 0 && len(g.runs) != c.runs) || !strings.Contains(notes, c.note) {
 			t.Errorf("%s: %q after %d runs, want %d and the note %q:\n%s", name, found.Headline, len(g.runs), c.runs, c.note, notes)
 		}
 	}

@@ -171,7 +171,9 @@ func TestSuiteIsResumed(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	g.runs, s.Run, s.Files.Resume = nil, g.run, true
+	g.runs = nil
+	s.Run = g.run
+	s.Files.Resume = true
 	r, err := doSuite(t, s)
 	if err != nil || len(g.runs) != 5 || !r.Sound() {
 		t.Errorf("%v after %d more runs", err, len(g.runs))
@@ -204,7 +206,9 @@ func TestSuiteOfOneTarget(t *testing.T) {
 func TestTheBestVariantIsTaken(t *testing.T) {
 	g := threeRig()
 	g.noise = 0
-	g.cost["pwrite"], g.cost["copy"], g.cost["direct"] = 0.9, 0.4, 0.5
+	g.cost["pwrite"] = 0.9
+	g.cost["copy"] = 0.4
+	g.cost["direct"] = 0.5
 	s := g.suite([]Cell{p1Big()}, "floor", "millrace")
 	var targets []bench.Target
 	for _, v := range []string{"pwrite", "copy", "direct"} {

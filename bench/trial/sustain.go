@@ -35,7 +35,9 @@ func Sustaining(run Run, progress func(Step)) Run {
 		rate, err := highestSustained(func(rate float64) (*bench.Result, error) {
 			probe := spec
 			probe.Name, probe.Rate = "search", rate
-			probe.Warmup, probe.Duration, probe.Backlog = min(spec.Warmup, sustainWarmup), min(spec.Duration, sustainWindow), 0
+			probe.Warmup = min(spec.Warmup, sustainWarmup)
+			probe.Duration = min(spec.Duration, sustainWindow)
+			probe.Backlog = 0
 			r, err := run(ctx, t, probe)
 			if err != nil {
 				return nil, fmt.Errorf("search for the highest rate: %w", err)

@@ -36,7 +36,9 @@ func (s Suite) warm(ctx context.Context, t Subject) (Warmed, error) {
 	one := func(c Cell) (*bench.Result, error) {
 		c.Durability = "os"
 		spec, _ := s.prepare(c, t)
-		spec.Name, spec.Warmup, spec.Duration = "warm-up", 0, warmWindow
+		spec.Name = "warm-up"
+		spec.Warmup = 0
+		spec.Duration = warmWindow
 		r, err := s.Run(ctx, t.Target, spec)
 		if err != nil {
 			return nil, fmt.Errorf("warm-up of %s: %w", t.Name, err)
@@ -69,7 +71,9 @@ func (w *Warmed) judge() {
 	if n < warmAtLeast {
 		return
 	}
-	first, mean, last := w.Windows[n-3], (w.Windows[n-3]+w.Windows[n-2]+w.Windows[n-1])/3, w.Windows[n-1]
+	first := w.Windows[n-3]
+	mean := (w.Windows[n-3] + w.Windows[n-2] + w.Windows[n-1]) / 3
+	last := w.Windows[n-1]
 	if mean > 0 {
 		w.Slope = math.Abs(last-first) / mean
 	}
@@ -92,8 +96,12 @@ func Warming(run Run, progress func(Step)) Run {
 	warm := map[string]bool{}
 	return func(ctx context.Context, t bench.Target, spec bench.Spec) (*bench.Result, error) {
 		window := spec
-		window.Name, window.Warmup, window.Duration = "warm-up", 0, warmingWindow
-		window.Backlog, window.Idle, window.Churn = 0, 0, 0
+		window.Name = "warm-up"
+		window.Warmup = 0
+		window.Duration = warmingWindow
+		window.Backlog = 0
+		window.Idle = 0
+		window.Churn = 0
 		for n, quiet := 1, 0; !warm[t.Name]; n++ {
 			r, err := run(ctx, t, window)
 			if err != nil {
@@ -108,7 +116,7 @@ func Warming(run Run, progress func(Step)) Run {
 			} else {
 				quiet = 0
 			}
-			warm[t.Name] = n == warmingAtMost || quiet >= 2 && (!mayBeUnseenJVM(r) || n >= warmingUnseen)
+			warm[t.Name] = n == warmingAtMost || (quiet >= 2 && (!mayBeUnseenJVM(r) || n >= warmingUnseen))
 		}
 		return run(ctx, t, spec)
 	}

@@ -21,11 +21,18 @@ func (r *Ratio) words(m Metric, b string) string {
 	case r.Difference == None:
 		return fmt.Sprintf("%s: no difference the data could show (%.2fx [%.2f, %.2f], n=%d)", m.Words, r.Ratio, r.Interval.Low, r.Interval.High, r.N)
 	}
-	verb, less, more := b+" has", "lower", "higher"
+	verb := b + " has"
+	less := "lower"
+	more := "higher"
 	if m.Uses {
-		verb, less, more = b+" uses", "less", "more"
+		verb = b + " uses"
+		less = "less"
+		more = "more"
 	}
-	ratio, low, high, than := r.Ratio, r.Interval.Low, r.Interval.High, more
+	ratio := r.Ratio
+	low := r.Interval.Low
+	high := r.Interval.High
+	than := more
 	if ratio < 1 {
 		ratio = 1 / ratio
 		low, high = 1/high, 1/low
@@ -35,7 +42,9 @@ func (r *Ratio) words(m Metric, b string) string {
 		return fmt.Sprintf("%s %.1fx %s %s [%.1f, %.1f], n=%d", verb, ratio, than, m.Words, low, high, r.N)
 	}
 	// small differences are given in per cent, because "1.1x more" is ambiguous
-	ratio, low, high = 100*(r.Ratio-1), 100*(r.Interval.Low-1), 100*(r.Interval.High-1)
+	ratio = 100 * (r.Ratio - 1)
+	low = 100 * (r.Interval.Low - 1)
+	high = 100 * (r.Interval.High - 1)
 	if ratio < 0 {
 		ratio = -ratio
 		low, high = -high, -low

@@ -19,7 +19,9 @@ func TestInterruptedBenchPrintsWhatItHasMeasured(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			file, page, goals := filepath.Join(dir, "p1.json"), filepath.Join(dir, "p1.html"), filepath.Join(dir, "goals.yaml")
+			file := filepath.Join(dir, "p1.json")
+			page := filepath.Join(dir, "p1.html")
+			goals := filepath.Join(dir, "goals.yaml")
 			b := startCommand(t, nil, "bench", "run", "--mode", mode, "--name", "p1", "--rate", "200", "--warmup", "100ms", "--duration", "2h",
 				"--live", "plain", "--json", file, "--html", page)
 			b.run(t)

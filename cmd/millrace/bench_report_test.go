@@ -13,7 +13,9 @@ func TestBenchReportShowsWhatWasWritten(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	canned := filepath.Join("..", "..", "bench", "report", "testdata")
-	page, charts, series := filepath.Join(dir, "report.html"), filepath.Join(dir, "charts"), filepath.Join(dir, "series.csv")
+	page := filepath.Join(dir, "report.html")
+	charts := filepath.Join(dir, "charts")
+	series := filepath.Join(dir, "series.csv")
 	out, stderr, exit := millrace(t, "bench", "report", canned, "--html", page, "--svg", charts, "--series", series)
 	if exit != cli.ExitOK {
 		t.Fatalf("exit code %d\n%s", exit, stderr)

@@ -19,7 +19,7 @@ func countsOrSaysWhy(t *testing.T, exit int, stderr string, results ...*bench.Re
 	t.Helper()
 	invalid := false
 	for _, r := range results {
-		invalid = invalid || len(r.Invalid) > 0 && len(r.Disturbed) == 0
+		invalid = invalid || (len(r.Invalid) > 0 && len(r.Disturbed) == 0)
 	}
 	if want := map[bool]int{false: cli.ExitOK, true: cli.ExitUnsound}[invalid]; exit != want {
 		t.Errorf("exit code %d, want %d\n%s", exit, want, stderr)

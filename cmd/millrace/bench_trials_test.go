@@ -62,7 +62,7 @@ func TestBenchSweepSaysWhatEndedIt(t *testing.T) {
 	var d trial.Swept
 	decode(t, out, stderr, &d)
 	want := map[string]int{"range": cli.ExitOK, "disturbance": cli.ExitUnsound, "generator": cli.ExitUnsound, "broker": cli.ExitUnhealthy}[d.Bounded]
-	if d.Schema != trial.SweepSchema || len(d.Points) < 2 || exit != want || d.Bounded == "range" && d.Highest != 200 {
+	if d.Schema != trial.SweepSchema || len(d.Points) < 2 || exit != want || (d.Bounded == "range" && d.Highest != 200) {
 		t.Errorf("exit code %d, want %d: %s by %s, %s", exit, want, d.Schema, d.Bounded, d.Words)
 	}
 }
@@ -80,7 +80,8 @@ func TestBenchMaxCanBeRepeated(t *testing.T) {
 	}
 	var again struct{ Spec bench.Spec }
 	out, stderr, _ = millrace(t, append(r.Command[1:], "--dry-run", "-o", "json")...)
-	if decode(t, out, stderr, &again); !reflect.DeepEqual(again.Spec, r.Spec) {
+	decode(t, out, stderr, &again)
+	if !reflect.DeepEqual(again.Spec, r.Spec) {
 		t.Errorf("%v runs %+v instead of %+v", r.Command, again.Spec, r.Spec)
 	}
 }

@@ -67,7 +67,7 @@ func TestClientHalfWorksElsewhere(t *testing.T) {
 		{"", "server --port 0", "millrace: millrace server runs on 64-bit Linux, not on linux/386"},
 		{"", "log verify data", "millrace: millrace log runs on 64-bit Linux, not on linux/386"},
 	} {
-		if got := run(c.input, strings.Fields(c.command)...); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := run(c.input, strings.Fields(c.command)...); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", c.command, got, c.want)
 		}
 	}

@@ -21,7 +21,7 @@ func TestConsumeHasAnIsolationLevel(t *testing.T) {
 	expect := func(flags string, exit int, want string) {
 		t.Helper()
 		out, said, code := millrace(t, append([]string{"consume", "orders", "-e", "-b", server.Kafka}, strings.Fields(flags)...)...)
-		if got := strings.Join(strings.Fields(out), " "); code != exit || exit == cli.ExitOK && got != want || exit != cli.ExitOK && !strings.Contains(said, want) {
+		if got := strings.Join(strings.Fields(out), " "); code != exit || (exit == cli.ExitOK && got != want) || (exit != cli.ExitOK && !strings.Contains(said, want)) {
 			t.Errorf("%s: exit code %d, %q\n%s", flags, code, got, said)
 		}
 	}

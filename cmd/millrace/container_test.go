@@ -40,7 +40,8 @@ func launchContainer(t *testing.T, env []string, flags ...string) *brokertest.No
 // awaitContainer waits for the server, and gives the health check the port of the admin listener.
 func awaitContainer(p *brokertest.Node) {
 	p.T.Helper()
-	if p.AwaitReady(); p.Admin != "" {
+	p.AwaitReady()
+	if p.Admin != "" {
 		p.Env = append(p.Env, "KAFKA_MILLRACE_ADMIN_LISTENER="+p.Admin)
 	}
 }
@@ -50,7 +51,8 @@ func awaitRun(t *testing.T, env []string, args ...string) (stdout string) {
 	t.Helper()
 	wait.ForNoError(t, strings.Join(args, " "), func() error {
 		out, said, code := withEnv(t, env).Run("", args...)
-		if stdout = out; code != 0 {
+		stdout = out
+		if code != 0 {
 			return errors.New(said)
 		}
 		return nil

@@ -102,7 +102,7 @@ func TestRefusalsOfBrokers(t *testing.T) {
 		{kerr.UnsupportedVersion, cli.ExitFailed, "unsupported_version"},
 		{context.DeadlineExceeded, cli.ExitTimeout, "timeout"},
 	} {
-		if f := cli.Explain(fmt.Errorf("asking: %w", c.err)); f.Exit != c.exit || f.Code != c.code || f.Hint == "" && c.exit != cli.ExitTimeout {
+		if f := cli.Explain(fmt.Errorf("asking: %w", c.err)); f.Exit != c.exit || f.Code != c.code || (f.Hint == "" && c.exit != cli.ExitTimeout) {
 			t.Errorf("%v: %+v, want exit code %d, %s, and a hint", c.err, *f, c.exit, c.code)
 		}
 	}

@@ -13,7 +13,11 @@ import (
 // have either one with either mechanism.
 func TestClientsLogInWithEitherModuleForPasswords(t *testing.T) {
 	t.Parallel()
-	const plain, scram, oauth = "plain.PlainLoginModule", "scram.ScramLoginModule", "oauthbearer.OAuthBearerLoginModule"
+	const (
+		plain = "plain.PlainLoginModule"
+		scram = "scram.ScramLoginModule"
+		oauth = "oauthbearer.OAuthBearerLoginModule"
+	)
 	server := startServer(t, t.TempDir(), "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
 		"millrace.first.users.file="+testfile.Temp(t, "users", "alice:secret\n"),
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security."+plain+` required user_alice="secret";`)
@@ -26,7 +30,7 @@ func TestClientsLogInWithEitherModuleForPasswords(t *testing.T) {
 		run := func(env []string, settings string) {
 			t.Helper()
 			_, said, exit := withEnv(t, env).Run("", "topic", "list", "-b", server.Kafka, "--command-config", testfile.Temp(t, "client.properties", settings))
-			if exit != c.exit || exit != cli.ExitOK && !strings.Contains(said, "does not belong to "+c.mechanism) {
+			if exit != c.exit || (exit != cli.ExitOK && !strings.Contains(said, "does not belong to "+c.mechanism)) {
 				t.Errorf("%s with %s, %v: exit code %d\n%s", c.mechanism, c.module, env, exit, said)
 			}
 		}

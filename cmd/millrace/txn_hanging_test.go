@@ -33,7 +33,9 @@ func TestHangingTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	produce := kmsg.NewPtrProduceRequest()
-	produce.TransactionID, produce.Acks, produce.TimeoutMillis = kmsg.StringPtr("payment"), -1, 10_000
+	produce.TransactionID = kmsg.StringPtr("payment")
+	produce.Acks = -1
+	produce.TimeoutMillis = 10_000
 	produce.Topics = []kmsg.ProduceRequestTopic{{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: 1, Records: batch}}}}
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(0, 9)

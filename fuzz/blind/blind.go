@@ -117,7 +117,8 @@ func runFile(f *testing.F, run reflect.Value, types []reflect.Type) {
 		values = append(values, reflect.ValueOf(v))
 	}
 	fmt.Println("the input runs")
-	if run.Call(values); f.Failed() {
+	run.Call(values)
+	if f.Failed() {
 		f.FailNow()
 	}
 	fmt.Println("the input has passed")

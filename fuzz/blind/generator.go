@@ -162,7 +162,8 @@ func change(r *rand.Rand, b, other []byte) []byte {
 	case 3: // a number of 1, 2, 4 or 8 bytes in either byte order
 		var n [8]byte
 		size := 1 << r.IntN(4)
-		if v := uint64(edge(r)); r.IntN(4) > 0 {
+		v := uint64(edge(r))
+		if r.IntN(4) > 0 {
 			binary.BigEndian.PutUint64(n[:], v<<(64-8*size))
 		} else {
 			binary.LittleEndian.PutUint64(n[:], v)

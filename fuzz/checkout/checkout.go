@@ -156,7 +156,7 @@ func (b *Builder) Run(ctx context.Context, t Target, text []byte) (found string,
 	// These two lines are printed by package blind.
 	out, found, err := b.test(ctx, t, "-input="+file)
 	before, after, began := strings.Cut(out, "the input runs\n")
-	if err == nil && (!began || found == "" && !strings.Contains(after, "the input has passed\n")) {
+	if err == nil && (!began || (found == "" && !strings.Contains(after, "the input has passed\n"))) {
 		return "", fmt.Errorf("the test Fuzz%s did not run the input with blind.Fuzz:\n%s", t.Name, before)
 	}
 	return strings.Replace(found, "the input runs\n", "", 1), err

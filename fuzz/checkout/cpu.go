@@ -33,7 +33,7 @@ func cpuTime(pid int) (sum time.Duration) {
 		// The fields behind the name are the state, the parent, and from the twelfth on four times.
 		text, _ := os.ReadFile(path)
 		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-		if len(fields) < 15 || fields[1] != strconv.Itoa(pid) && path != fmt.Sprintf("/proc/%d/stat", pid) {
+		if len(fields) < 15 || (fields[1] != strconv.Itoa(pid) && path != fmt.Sprintf("/proc/%d/stat", pid)) {
 			continue
 		}
 		for _, field := range fields[11:15] {

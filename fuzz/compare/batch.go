@@ -164,7 +164,9 @@ func compareCheck(t T, original record.Batch, options byte, records []secondread
 	o := record.CheckOptions{ZstdAllowed: true, MaxRaw: limits.MaxRaw, MaxBytes: len(original),
 		FromClient: options&fromClient != 0, Compacted: options&needsKeys != 0}
 	if options&checksTime != 0 {
-		o.Now, o.TimestampBeforeMax, o.TimestampAfterMax = brokerNow, tolerance, tolerance/2
+		o.Now = brokerNow
+		o.TimestampBeforeMax = tolerance
+		o.TimestampAfterMax = tolerance / 2
 	}
 	b, largest := slices.Clone(original), int64(-1)
 	if o.FromClient {
@@ -175,7 +177,7 @@ func compareCheck(t T, original record.Batch, options byte, records []secondread
 		if r.Timestamp < math.MinInt64/2 && o.Now != 0 {
 			return // the age of the record overflows, as in Kafka
 		}
-		inTime := r.Timestamp == -1 && !b.LogAppendTime() || r.Timestamp >= brokerNow-tolerance && r.Timestamp <= brokerNow+tolerance/2
+		inTime := (r.Timestamp == -1 && !b.LogAppendTime()) || (r.Timestamp >= brokerNow-tolerance && r.Timestamp <= brokerNow+tolerance/2)
 		valid = valid && (!o.FromClient || r.Offset == int64(i)) && (!o.Compacted || r.Key != nil) && (o.Now == 0 || inTime)
 		largest = max(largest, r.Timestamp)
 	}
@@ -344,13 +346,15 @@ func compareUpgraded(t T, b record.LegacyBatch, records []secondreader.Record, v
 		}
 	}
 	upgraded, _, err := upgrader.Next(b, limits)
-	if mustAgree(t, "Upgrader.Next", err, valid && b.CheckSum() == nil); err != nil {
+	mustAgree(t, "Upgrader.Next", err, valid && b.CheckSum() == nil)
+	if err != nil {
 		return
 	}
 	must(t, compareRecords(t, upgraded.Iterate, records, true))
 	kept, n, err := upgrader.Retain(nil, b, limits, func(offset int64, _ []byte, _ bool) bool { return offset > records[0].Offset })
 	must(t, err)
-	if mustEqual(t, "the result of Retain", n, record.Retained{Read: len(records), Kept: len(records) - 1}); n.Kept > 0 {
+	mustEqual(t, "the result of Retain", n, record.Retained{Read: len(records), Kept: len(records) - 1})
+	if n.Kept > 0 {
 		must(t, compareRecords(t, record.Batch(kept).Iterate, records[1:], true))
 	}
 }

@@ -75,7 +75,7 @@ func (w *world) checksTransactions(edited []string, stoppedCleanly bool) bool {
 // editable returns the names of the files that an edit may select.
 func (w *world) editable(withCaches bool) []string {
 	return slices.DeleteFunc(w.files.all(w.t), func(name string) bool {
-		return name == "meta.properties" || name == ".lock" || !withCaches && cacheKind(name) >= 0
+		return name == "meta.properties" || name == ".lock" || (!withCaches && cacheKind(name) >= 0)
 	})
 }
 
@@ -83,7 +83,11 @@ func (w *world) editable(withCaches bool) []string {
 // byte of options, the recovery point, the base offset of a second segment, the number of batches in
 // the first one, and the bytes of both.
 func SegmentBatches(t T, input []byte) {
-	const cleanStop, secondIsSwap, keepsChecksums = 0x20, 0x40, 0x80
+	const (
+		cleanStop      = 0x20
+		secondIsSwap   = 0x40
+		keepsChecksums = 0x80
+	)
 	if len(input) < 4 || len(input) > 1<<14 {
 		return
 	}
@@ -104,7 +108,8 @@ func SegmentBatches(t T, input []byte) {
 	w.stop('S', 1-options/cleanStop%2)
 	w.files.write(t, "recovery-point-offset-checkpoint", fmt.Appendf(nil, "0\n1\na 0 %d\n", input[1]))
 	w.files.write(t, "a-0/00000000000000000000.log", content[:firstSize])
-	if name := fmt.Sprintf("a-0/%020d.log", input[2]); input[2] > 0 && options&secondIsSwap != 0 {
+	name := fmt.Sprintf("a-0/%020d.log", input[2])
+	if input[2] > 0 && options&secondIsSwap != 0 {
 		w.files.write(t, name+".swap", content[firstSize:])
 		w.files.write(t, fmt.Sprintf("a-0/%020d.log", int(input[2])+2), nil)
 	} else if input[2] > 0 {
@@ -173,7 +178,7 @@ func (w *world) damage(name string, number int, how byte, isNumber bool) {
 		}
 		return nil
 	}))
-	if len(spans) == 0 || how%16 == 15 && !isNumber {
+	if len(spans) == 0 || (how%16 == 15 && !isNumber) {
 		must(w.t, w.files.Remove(path.Join(dataPath, name)))
 		return
 	}

@@ -52,7 +52,7 @@ func FileInput(name string, content []byte) []byte {
 	kind := fields.KindOf(name)
 	for i, k := range fileKinds {
 		if fields.KindOf(k.name) == kind && (kind != fields.Text || k.name == name ||
-			strings.HasSuffix(k.name, "-offset-checkpoint") && strings.HasSuffix(name, "-offset-checkpoint")) {
+			(strings.HasSuffix(k.name, "-offset-checkpoint") && strings.HasSuffix(name, "-offset-checkpoint"))) {
 			return append([]byte{byte(i)}, content...)
 		}
 	}

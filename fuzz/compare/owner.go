@@ -32,7 +32,9 @@ func OwnerFile(t T, input []byte) {
 	defer os.RemoveAll(root)
 	options, content := input[0], strings.Replace(string(input[1:]), "$", root, 1)
 	const segmentName = "00000000000000000000.log"
-	volume, original, copied := filepath.Join(root, "volume"), filepath.Join(root, "original"), filepath.Join(root, "copy")
+	volume := filepath.Join(root, "volume")
+	original := filepath.Join(root, "original")
+	copied := filepath.Join(root, "copy")
 	must(t, os.Mkdir(volume, 0o755))
 	must(t, os.WriteFile(filepath.Join(volume, segmentName), nil, 0o644))
 	for _, dir := range []string{original, copied} {

@@ -178,7 +178,8 @@ func (w *world) interruptStart(how, argument byte) {
 	}
 	left := memFiles{w.files.CrashClone(rand.New(rand.NewPCG(uint64(argument), 2)), int(argument%3)*45)}
 	left.SetCapacity(0)
-	if w.files.SetHook(nil); err == nil {
+	w.files.SetHook(nil)
+	if err == nil {
 		_ = w.dir.Close(false) // as in stop
 	}
 	w.files, w.jobs = left, nil
@@ -293,7 +294,9 @@ func (w *world) do(op, argument byte) (err error) {
 			return err
 		}
 		p.forgetFrom(0)
-		p.deleted, p.topic.ID[1], p.wasSynced = 0, p.topic.ID[1]+1, false
+		p.deleted = 0
+		p.topic.ID[1] = p.topic.ID[1] + 1
+		p.wasSynced = false
 		w.attach(p)
 	case 'h': // the power fails after some file operations of the next step
 		w.dying = true
@@ -302,7 +305,7 @@ func (w *world) do(op, argument byte) (err error) {
 		w.restart(op, argument)
 	}
 	if err == nil {
-		p.wasSynced = p.wasSynced || op != 'j' && durableTo > p.durable
+		p.wasSynced = p.wasSynced || (op != 'j' && durableTo > p.durable)
 		p.durable = max(p.durable, durableTo)
 	}
 	return err
@@ -408,7 +411,8 @@ func (w *world) stop(how, argument byte) (kept [2]int64) {
 		}
 	}
 	if how == 'q' || how == 'S' {
-		if err := w.dir.Close(true); w.dying {
+		err := w.dir.Close(true)
+		if w.dying {
 			how = 'p'
 		} else {
 			must(w.t, err)
@@ -423,7 +427,9 @@ func (w *world) stop(how, argument byte) (kept [2]int64) {
 	left := memFiles{w.files.CrashClone(rand.New(rand.NewPCG(uint64(argument), 1)), percent)}
 	w.files.SetHook(nil)
 	_ = w.dir.Close(false) // gives back the buffers; it fails if the directory is closed or offline
-	w.files, w.jobs, w.dying = left, nil, false
+	w.files = left
+	w.jobs = nil
+	w.dying = false
 	if how == 'S' {
 		w.files.write(w.t, ".kafka_cleanshutdown", []byte(`{"version":0,"brokerEpoch":-1}`))
 		if argument%2 == 1 { // a crash of Kafka
@@ -461,8 +467,11 @@ func (w *world) restart(how, argument byte) {
 	if how == 'E' || how == 'F' {
 		kept = w.stop('p', argument%2*70)
 		w.interruptStart(how, argument)
-	} else if kept = w.stop(how, argument); argument >= 128 {
-		w.removeCaches(argument)
+	} else {
+		kept = w.stop(how, argument)
+		if argument >= 128 {
+			w.removeCaches(argument)
+		}
 	}
 	want, errs := w.predict()
 	w.start()

@@ -65,7 +65,8 @@ func SegmentReads(t T, input []byte) {
 	if disk&diskIsCold != 0 {
 		o.FS = coldFS{o.FS}
 	}
-	r := segmentReads{t: t, batches: batches, isExact: damaged != ".log", trustsTimes: damaged == "" || input[readsChange]%16 >= 11 && disk&changeIsNumber == 0}
+	trustsTimes := damaged == "" || (input[readsChange]%16 >= 11 && disk&changeIsNumber == 0)
+	r := segmentReads{t: t, batches: batches, isExact: damaged != ".log", trustsTimes: trustsTimes}
 	check := func() error {
 		s, err := openSegment(input[readsOpening], batches, o)
 		if err != nil {
@@ -79,7 +80,7 @@ func SegmentReads(t T, input []byte) {
 		_ = check()
 		w.files.SetHook(nil)
 	}
-	if err := check(); r.isExact || !errors.As(err, new(*segment.CorruptError)) && !errors.Is(err, os.ErrNotExist) {
+	if err := check(); r.isExact || (!errors.As(err, new(*segment.CorruptError)) && !errors.Is(err, os.ErrNotExist)) {
 		must(t, err)
 	}
 }
@@ -212,7 +213,8 @@ func (r segmentReads) compareSlice(s *segment.Segment, first int, bound int64, m
 	}
 	defer slice.Release()
 	what := fmt.Sprintf("the read of %d bytes from offset %d to %d", maxBytes, offset, bound)
-	if r.expect("the length of "+what, slice.Length, len(want)); slice.Length == 0 {
+	r.expect("the length of "+what, slice.Length, len(want))
+	if slice.Length == 0 {
 		return nil
 	}
 	got := make([]byte, slice.Length)

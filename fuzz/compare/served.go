@@ -28,7 +28,7 @@ func (w *world) predict() (logs [2]*secondreader.Log, errs [2]error) {
 func (w *world) compareWithScript(p *partition, log *secondreader.Log, kept int64) {
 	records, err := log.Records(log.End)
 	must(w.t, err)
-	if log.HasUnseenDamage || log.Start > p.deleted && len(records) > 0 && !p.hasGaps {
+	if log.HasUnseenDamage || (log.Start > p.deleted && len(records) > 0 && !p.hasGaps) {
 		w.t.Fatalf("%s begins at %d, and records were deleted below %d; damaged: %v", p.dirName(), log.Start, p.deleted, log.HasUnseenDamage)
 	}
 	for _, r := range records {
@@ -119,7 +119,7 @@ func (w *world) compareTransactions(p *partition, want *secondreader.Log, batche
 			if isMarker, commits := b.Marker(); isMarker && !commits {
 				delete(dropping, b.ProducerID())
 			}
-			if header.Control() || header.Transactional() && dropping[b.ProducerID()] {
+			if header.Control() || (header.Transactional() && dropping[b.ProducerID()]) {
 				continue
 			}
 			records, _ := b.Records()
@@ -166,8 +166,8 @@ func (w *world) compareLookups(p *partition, want *secondreader.Log, batches []s
 	must(w.t, err)
 	for id := int64(1); id <= 3 && !p.topic.Compact; id++ {
 		b, at := lastBatch[id], slices.IndexFunc(producers, func(known engine.Producer) bool { return known.ID == id })
-		if b != nil && (at < 0 || producers[at].LastOffset != b.LastOffset() || producers[at].LastSequence != b.LastSequence()) ||
-			at >= 0 && producers[at].Last && producers[at].LastOffset >= want.End {
+		if (b != nil && (at < 0 || producers[at].LastOffset != b.LastOffset() || producers[at].LastSequence != b.LastSequence())) ||
+			(at >= 0 && producers[at].Last && producers[at].LastOffset >= want.End) {
 			w.t.Fatalf("%s has the producers %+v, but the last batch of producer %d is %x", p.dirName(), producers, id, b)
 		}
 	}

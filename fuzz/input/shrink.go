@@ -12,7 +12,7 @@ func Types(text string) (types []reflect.Type) {
 		kind, _, _ := strings.Cut(strings.TrimSpace(line), "(")
 		found := reflect.TypeFor[[]byte]()
 		for _, v := range []any{"", false, uint8(0), uint16(0), uint32(0), uint64(0), 0, int8(0), int16(0), int32(0), int64(0)} {
-			if name := reflect.TypeOf(v).String(); name == kind || kind == "byte" && name == "uint8" {
+			if name := reflect.TypeOf(v).String(); name == kind || (kind == "byte" && name == "uint8") {
 				found = reflect.TypeOf(v)
 			}
 		}
@@ -64,7 +64,8 @@ func shrinkBytes(b []byte, try func(any) bool) {
 	}
 	for i := 0; i < len(b) && len(b) <= 256; i++ {
 		zeroed := slices.Clone(b)
-		if zeroed[i] = 0; b[i] != 0 && try(zeroed) {
+		zeroed[i] = 0
+		if b[i] != 0 && try(zeroed) {
 			b = zeroed
 		}
 	}

@@ -129,7 +129,8 @@ type watchedFile struct {
 
 func (f watchedFile) WriteAt(p []byte, position int64) (int, error) {
 	n, err := f.File.WriteAt(p, position)
-	if err = f.disk.after(err, change{"write", f.Name(), position, f.isDirect}); !f.isDsync {
+	err = f.disk.after(err, change{"write", f.Name(), position, f.isDirect})
+	if !f.isDsync {
 		return n, err
 	}
 	if err != nil {

@@ -111,7 +111,9 @@ func (w *world) repeat(times int, f func(i int) error) (err error) {
 func (p *partition) configure(op, argument byte) {
 	switch c := &p.config; op {
 	case 'M': // fsync, os, replicated, or replicated with a flush interval
-		c.Durable, c.OS, c.FlushMs = argument%4 == 0, argument%4 == 1, [4]int64{3: flushMs}[argument%4]
+		c.Durable = argument%4 == 0
+		c.OS = argument%4 == 1
+		c.FlushMs = [4]int64{3: flushMs}[argument%4]
 	case 'P': // delete, compact, or both
 		c.Compacted, c.KeepAll = argument%3 != 0, argument%3 == 1
 	case 'L':
@@ -245,7 +247,9 @@ func (w *world) commit(list []*partition, notesMarks bool) error {
 		var ends []int64
 		for _, p := range list {
 			if p.log.Dir() == d && p.config.Durable {
-				own, logs, ends = append(own, p), append(logs, p.log), append(ends, p.end)
+				own = append(own, p)
+				logs = append(logs, p.log)
+				ends = append(ends, p.end)
 			}
 		}
 		committed, writes := make([]bool, len(logs)), d.JournalStats().Groups
@@ -393,7 +397,11 @@ func (w *world) reset(p *partition, offset int64) error {
 		return err
 	}
 	p.endAt(0)
-	p.end, p.start, p.deleted, p.resetTo, p.highWatermark = offset, offset, offset, offset, offset
+	p.end = offset
+	p.start = offset
+	p.deleted = offset
+	p.resetTo = offset
+	p.highWatermark = offset
 	p.promise(offset)
 	return w.check(p, p.log)
 }

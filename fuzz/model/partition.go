@@ -71,7 +71,9 @@ func (p *partition) promise(offset int64) {
 
 // mayLoseFrom takes back the promises from an offset on, before an operation removes those records.
 func (p *partition) mayLoseFrom(offset int64) {
-	p.durable, p.written, p.deleted = min(p.durable, offset), min(p.written, offset), min(p.deleted, offset)
+	p.durable = min(p.durable, offset)
+	p.written = min(p.written, offset)
+	p.deleted = min(p.deleted, offset)
 	p.isChanging = true
 	p.revision++
 }
@@ -79,7 +81,10 @@ func (p *partition) mayLoseFrom(offset int64) {
 // endAt removes the batches from an offset on. They must not return.
 func (p *partition) endAt(end int64) {
 	p.batches = slices.DeleteFunc(p.batches, func(b batch) bool { return b.bytes.NextOffset() > end })
-	p.end, p.written, p.forgotten, p.isChanging = end, end, end, false
+	p.end = end
+	p.written = end
+	p.forgotten = end
+	p.isChanging = false
 	for _, offset := range []*int64{&p.durable, &p.highWatermark, &p.start, &p.deleted, &p.resetTo, &p.cleanedTo, &p.removedTo} {
 		*offset = min(*offset, end)
 	}
@@ -158,7 +163,8 @@ func (w *world) readAll(p *partition, l *engine.Log) (map[int64]secondreader.Bat
 				return err
 			}
 			defer s.Release()
-			if content = make([]byte, s.Length); s.Length > 0 {
+			content = make([]byte, s.Length)
+			if s.Length > 0 {
 				_, err = s.ReadAt(content, 0)
 			}
 			return err
@@ -232,7 +238,8 @@ func (w *world) compareBatch(p *partition, b *batch, got secondreader.Batch, sta
 			header.Transactional() != want.Transactional() || header.Control() != want.Control() {
 			w.failf("%v has the batch %x, but %x was appended", p, got, want)
 		}
-		if b.size = len(got); len(records) > 0 {
+		b.size = len(got)
+		if len(records) > 0 {
 			b.horizon = header.DeleteHorizonMs()
 		}
 	}
@@ -297,7 +304,7 @@ func (w *world) checkState(p *partition, l *engine.Log, found map[int64]secondre
 	for i, marker := range p.markers() {
 		b := &p.batches[i]
 		id, got := b.bytes.ProducerID(), found[b.bytes.BaseOffset()]
-		if id >= 0 && (!b.bytes.Control() || last[id] != nil && b.bytes.ProducerEpoch() > last[id].bytes.ProducerEpoch()) {
+		if id >= 0 && (!b.bytes.Control() || (last[id] != nil && b.bytes.ProducerEpoch() > last[id].bytes.ProducerEpoch())) {
 			last[id] = b
 		}
 		if got == nil {

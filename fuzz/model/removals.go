@@ -143,7 +143,7 @@ func (c *cleaning) judge(p *partition, at place, markers []int) (allowed bool, r
 // identifiesProducer reports whether a start needs the header of a batch to recognise a producer.
 func (c *cleaning) identifiesProducer(b record.Batch) bool {
 	return slices.ContainsFunc(c.producers, func(p engine.Producer) bool {
-		return p.ID == b.ProducerID() && (p.Last && p.LastOffset == b.LastOffset() || !p.Last && b.Control() && b.ProducerEpoch() == p.Epoch)
+		return p.ID == b.ProducerID() && ((p.Last && p.LastOffset == b.LastOffset()) || (!p.Last && b.Control() && b.ProducerEpoch() == p.Epoch))
 	})
 }
 
@@ -192,7 +192,7 @@ func (w *world) checkRemovals(p *partition, after []batch, missing []place) {
 		case is.isGone && !was.isGone && (c == nil || c.identifiesProducer(is.bytes)):
 			w.failf("%v has lost the batch at offset %d, which a start needs to recognise its producer", p, base)
 		case is.horizon == was.horizon:
-		case c == nil || is.horizon < c.horizon && (was.horizon == record.NoHorizon || is.horizon < was.horizon):
+		case c == nil || (is.horizon < c.horizon && (was.horizon == record.NoHorizon || is.horizon < was.horizon)):
 			w.failf("the delete horizon at offset %d of %v has changed from %d to %d at the time %d", base, p, was.horizon, is.horizon, w.now)
 		case is.bytes.Control() && remains(p.batches, base, func(index int, _ []byte) bool { return markers[index] == i }):
 			w.failf("the marker at offset %d of %v gets a delete horizon in a compaction that has found records of its transaction", base, p)
@@ -271,7 +271,8 @@ func (w *world) compact(p *partition, argument byte) error {
 	p.cleanedTo = max(before, slices.MinFunc(c.limits, func(a, b limit) int { return cmp.Compare(a.offset, b.offset) }).offset)
 	var done engine.Cleaned
 	var err error
-	if cleaner := engine.NewCleaner(o); argument&8 == 0 {
+	cleaner := engine.NewCleaner(o)
+	if argument&8 == 0 {
 		done, err = cleaner.Clean(p.log, w.uptime(), p.highWatermark)
 	} else {
 		done, err = cleaner.CleanKeeping(p.log, w.uptime(), p.highWatermark, keepFrom)
@@ -279,7 +280,8 @@ func (w *world) compact(p *partition, argument byte) error {
 	if err != nil {
 		return err
 	}
-	if p.cleanedTo = max(before, min(p.cleanedTo, done.To)); done.Full {
+	p.cleanedTo = max(before, min(p.cleanedTo, done.To))
+	if done.Full {
 		w.reach("the table of keys is full")
 	}
 	if done.Segments > done.Left {
@@ -295,7 +297,8 @@ func (w *world) compact(p *partition, argument byte) error {
 // moveClockBefore moves the clock to the millisecond before one of the given times that lie ahead.
 func (w *world) moveClockBefore(times []int64, choice int) {
 	times = slices.DeleteFunc(times, func(at int64) bool { return at-1 <= w.now })
-	if slices.Sort(times); len(times) > 0 {
+	slices.Sort(times)
+	if len(times) > 0 {
 		times = slices.Compact(times)
 		w.now = times[choice%len(times)] - 1
 	}
@@ -314,7 +317,9 @@ func (p *partition) bytesFrom(offset int64) (bytes int64) {
 // retentionKeeps returns the reason why retention must keep the segment from base up to next, or
 // "".
 func (p *partition) retentionKeeps(base, next, now int64) string {
-	newest, appendedAt, isWhole := int64(-1), int64(-1), base >= p.start
+	newest := int64(-1)
+	appendedAt := int64(-1)
+	isWhole := base >= p.start
 	for _, b := range p.batches {
 		if b.bytes.NextOffset() > max(base, p.start) && b.bytes.BaseOffset() < next && !b.isGone {
 			newest, appendedAt = max(newest, b.newest(p.start)), max(appendedAt, b.appendedAt)
@@ -324,7 +329,7 @@ func (p *partition) retentionKeeps(base, next, now int64) string {
 		newest = appendedAt
 	}
 	c, behind := p.config, p.bytesFrom(next)
-	isExpired := c.RetentionMs >= 0 && now-newest > c.RetentionMs || c.RetentionBytes >= 0 && behind >= c.RetentionBytes
+	isExpired := (c.RetentionMs >= 0 && now-newest > c.RetentionMs) || (c.RetentionBytes >= 0 && behind >= c.RetentionBytes)
 	switch {
 	case next <= p.start:
 		return ""
@@ -357,7 +362,8 @@ func (w *world) retain(p *partition, argument byte) error {
 		}
 		w.moveClockBefore(ends, choice)
 	}
-	if p.config.RetentionBytes = -1; argument&2 != 0 {
+	p.config.RetentionBytes = -1
+	if argument&2 != 0 {
 		p.config.RetentionBytes = max(1, p.bytesFrom(bases[(1+choice)%len(bases)])+int64(argument>>2&1))
 	}
 	p.log.SetConfig(p.config)
@@ -373,7 +379,8 @@ func (w *world) retain(p *partition, argument byte) error {
 	p.revision++
 	w.plan.isRetaining = true
 	_, err := p.log.Retain(w.uptime(), p.highWatermark)
-	if w.plan.isRetaining = false; err != nil {
+	w.plan.isRetaining = false
+	if err != nil {
 		return err
 	}
 	if p.start = max(before, min(allowed, p.log.LogStart())); p.start > before && p.start == p.end {

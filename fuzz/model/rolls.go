@@ -24,7 +24,9 @@ func (w *world) flushDuringRoll(p *partition, argument byte) error {
 		rollErr = p.log.Roll()
 	})
 	const idempotent = 3 // a roll writes a producer file only if the log has a producer
-	passing, hasBegun, hasPaused := argument>>1%4, false, false
+	passing := argument >> 1 % 4
+	hasBegun := false
+	hasPaused := false
 	w.plan.watch = func(c change) {
 		switch {
 		case !hasBegun && c.op == "sync" && (c.isOfJournal() || path.Ext(c.name) == ".log"):
@@ -32,7 +34,8 @@ func (w *world) flushDuringRoll(p *partition, argument byte) error {
 				passing--
 				return
 			}
-			if hasBegun = true; w.tryAppend(p, w.build(p, idempotent, 0), 0, true) != nil {
+			hasBegun = true
+			if w.tryAppend(p, w.build(p, idempotent, 0), 0, true) != nil {
 				return
 			}
 			resume()
@@ -46,7 +49,8 @@ func (w *world) flushDuringRoll(p *partition, argument byte) error {
 	err := p.flushBy(flush)
 	w.plan.watch = nil
 	w.probeNewPromises()
-	if resume(); err != nil {
+	resume()
+	if err != nil {
 		return err
 	}
 	return rollErr

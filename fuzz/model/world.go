@@ -144,12 +144,15 @@ func (w *world) step(op, argument byte) *world {
 		w.plan.crashAt, w.plan.crashBy = 1+int(argument>>2), ending(argument&3)
 		return w
 	case 'o':
-		w.plan.overlapFrom, w.plan.overlaps, w.plan.commits = 1+int(argument&15), 1+int(argument>>5), argument&16 != 0
+		w.plan.overlapFrom = 1 + int(argument&15)
+		w.plan.overlaps = 1 + int(argument>>5)
+		w.plan.commits = argument&16 != 0
 		return w
 	case 'E', 'F':
 		w.plan.failAt, w.plan.failure = 1+int(argument%64), map[byte]error{'E': syscall.EIO, 'F': vfs.ErrNoSpace}[op]
 		// An I/O error comes once, because the next start learns of lost data only from the table.
-		if w.plan.failures = 1; op == 'F' {
+		w.plan.failures = 1
+		if op == 'F' {
 			w.plan.failures = [4]int{1, 2, 4, math.MaxInt}[argument/64]
 		}
 		return w
@@ -162,7 +165,7 @@ func (w *world) step(op, argument byte) *world {
 	case done.hasFailed && done.failure == vfs.ErrNoSpace && w.outlivesFullDisk(op):
 		w.reach("the script continues after a full disk")
 		w.wasFull = true
-	case done.hasFailed || w.wasFull && errors.Is(err, engine.ErrDiskFull): // a job reports its error later
+	case done.hasFailed || (w.wasFull && errors.Is(err, engine.ErrDiskFull)): // a job reports its error later
 		return w.afterFailure(argument)
 	case err != nil:
 		w.must(err)
@@ -237,7 +240,8 @@ func (w *world) arm(planned plan, mayAppend bool) {
 		if w.plan.failAt--; w.plan.failAt > 0 || -w.plan.failAt >= planned.failures {
 			return nil
 		}
-		if w.reach("a failed " + op); (change{name: name}).isOfJournal() {
+		w.reach("a failed " + op)
+		if (change{name: name}).isOfJournal() {
 			w.reach("a failed " + op + " of the journal")
 		}
 		w.plan.hasFailed = true
@@ -279,7 +283,7 @@ func (w *world) changed(c change) {
 	if pl.watch != nil {
 		pl.watch(c)
 	}
-	if pl.isBusy || !pl.probes && pl.crashAt == 0 && pl.overlapFrom == 0 {
+	if pl.isBusy || (!pl.probes && pl.crashAt == 0 && pl.overlapFrom == 0) {
 		return
 	}
 	if pl.changes++; pl.changes == pl.crashAt {
@@ -302,14 +306,16 @@ func (w *world) changed(c change) {
 		return
 	}
 	pl.isBusy = true
-	if p := w.partitions[w.current]; !pl.commits {
+	p := w.partitions[w.current]
+	if !pl.commits {
 		w.overlap(p, c)
 	} else if c.isOfLog() && p.config.Durable { // other changes may hold the lock of the journal
 		for pl.overlaps > 0 && w.overlap(p, c) {
 			var committed [1]bool
 			if p.log.Dir().Commit([]*engine.Log{p.log}, committed[:]) == nil && committed[0] {
 				w.reach("a journal write during the file work of a log")
-				if p.promise(p.end); w.has(probesAlways) && !pl.hasFailed {
+				p.promise(p.end)
+				if w.has(probesAlways) && !pl.hasFailed {
 					w.probe(nothingUnsynced)
 				}
 			}
@@ -342,7 +348,8 @@ func (w *world) overlap(p *partition, c change) bool {
 	if w.tryAppend(p, w.build(p, 0, 0), 0, awaitsFlush) != nil {
 		return false
 	}
-	if w.plan.overlaps--; !awaitsFlush && w.has(probesAlways) && !w.plan.hasFailed {
+	w.plan.overlaps--
+	if !awaitsFlush && w.has(probesAlways) && !w.plan.hasFailed {
 		w.probe(killed)
 	}
 	if c.op == "sync" && path.Ext(c.name) == ".log" {
@@ -376,7 +383,8 @@ func (w *world) observe(betweenOperations bool) {
 		if p.log == nil || p.isChanging || !w.isRunning {
 			continue
 		}
-		if p.promise(p.log.FlushedTo()); betweenOperations {
+		p.promise(p.log.FlushedTo())
+		if betweenOperations {
 			p.written = max(p.written, p.log.WrittenTo())
 		}
 	}
@@ -410,7 +418,9 @@ func (w *world) fork(how ending) *world {
 	}
 	for _, old := range w.partitions {
 		p := *old
-		p.batches, p.log, p.move = slices.Clone(p.batches), nil, nil
+		p.batches = slices.Clone(p.batches)
+		p.log = nil
+		p.move = nil
 		if how == killed && p.written < p.end && !p.isChanging {
 			w.reach("a kill with batches in the buffers")
 		}
@@ -418,7 +428,7 @@ func (w *world) fork(how ending) *world {
 			w.reach(endingNames[how] + " while only the journal has acknowledged batches")
 		}
 		if how != killed {
-			next.lossIsUnreported = next.lossIsUnreported || w.isRunning && p.written > p.durable
+			next.lossIsUnreported = next.lossIsUnreported || (w.isRunning && p.written > p.durable)
 			p.written = p.durable
 		}
 		next.partitions = append(next.partitions, &p)
@@ -435,7 +445,8 @@ func (w *world) probe(how ending) {
 		return
 	}
 	next := w.fork(how)
-	if next.startAndCheck(); how == killed { // a recovery promises records that it has found in the page cache
+	next.startAndCheck()
+	if how == killed { // a recovery promises records that it has found in the page cache
 		next.probe(nothingUnsynced)
 	}
 }
@@ -551,7 +562,9 @@ func (w *world) open(p *partition) error {
 	if err := w.check(p, l); err != nil {
 		return err
 	}
-	p.log, p.isChanging, p.cleaning = l, false, nil
+	p.log = l
+	p.isChanging = false
+	p.cleaning = nil
 	return nil
 }
 

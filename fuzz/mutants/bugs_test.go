@@ -44,7 +44,7 @@ var bugs = []bug{
 	{"a time look-up skips an entry with the same timestamp", "index/index.go",
 		`at < timestamp {`, `at <= timestamp {`, false},
 	{"a truncation leaves its entries in the transaction index file", "index/txn.go",
-		`= n, -1, true`, `= n, -1, false`, false},
+		"t.mu.synced = -1\n\t\tt.mu.rewrite = true", "t.mu.synced = -1", false},
 	{"recovery takes a batch that is shorter than its header", "segment/scan.go",
 		`if size < record.HeaderSize {`, `if size < 0 {`, true},
 	{"a read does not advance over a batch without a size", "segment/read.go",

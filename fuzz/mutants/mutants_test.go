@@ -149,7 +149,8 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 		if *plant == "" || !selected.MatchString(b.name) {
 			continue
 		}
-		if planted++; !b.crashes {
+		planted++
+		if !b.crashes {
 			silent++
 		}
 		isOfWriter := slices.Contains(writerBugs, b)

@@ -288,7 +288,11 @@ func TestSumsOverThreeNodes(t *testing.T) {
 // leads the partition.
 func TestLagsOverThreeNodes(t *testing.T) {
 	c := startTrio(t)
-	const partitions, records, groups = 6, 100, 12
+	const (
+		partitions = 6
+		records    = 100
+		groups     = 12
+	)
 	c.create("read", partitions, 3, nil)
 	for i := range partitions * records {
 		c.client.Produce(within(t), &kgo.Record{Topic: "read", Partition: int32(i % partitions), Value: []byte("v")}, func(_ *kgo.Record, err error) {

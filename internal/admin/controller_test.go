@@ -51,7 +51,8 @@ func TestPrometheusLogsInAtAController(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = response.Body.Close(); response.StatusCode != want {
+		_ = response.Body.Close()
+		if response.StatusCode != want {
 			t.Errorf("%s: %s, want %d", login, response.Status, want)
 		}
 	}

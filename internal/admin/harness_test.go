@@ -75,7 +75,9 @@ func show(t testing.TB, o Options, settings ...string) *shown {
 
 func listen(t testing.TB, log io.Writer, o Options) *Server {
 	t.Helper()
-	o.Host, o.Loopback, o.Log = "127.0.0.1", true, slog.New(slog.NewTextHandler(log, nil))
+	o.Host = "127.0.0.1"
+	o.Loopback = true
+	o.Log = slog.New(slog.NewTextHandler(log, nil))
 	if o.Series == 0 {
 		o.Series = 10_000
 	}

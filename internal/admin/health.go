@@ -48,7 +48,7 @@ func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 func fromThisMachine(r *http.Request) bool {
 	remote, err := netip.ParseAddrPort(r.RemoteAddr)
 	own, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return err == nil && (remote.Addr().Unmap().IsLoopback() || ok && own.AddrPort().Addr().Unmap() == remote.Addr().Unmap())
+	return err == nil && (remote.Addr().Unmap().IsLoopback() || (ok && own.AddrPort().Addr().Unmap() == remote.Addr().Unmap()))
 }
 
 func (s *Server) unready() string {

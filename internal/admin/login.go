@@ -26,7 +26,7 @@ func (s *Server) admitted(w http.ResponseWriter, r *http.Request) bool {
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not on loopback
 	from := peer.Addr().Unmap()
 	// A browser on this machine may have been sent here under another name, by DNS rebinding.
-	if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || from.IsLoopback() && local(r.Host) {
+	if r.URL.Path == "/livez" || r.URL.Path == "/readyz" || (from.IsLoopback() && local(r.Host)) {
 		return true
 	}
 	if web.WithTLSState(r).TLS == nil {

@@ -147,7 +147,8 @@ func TestFormatsAndEncodingsAreThoseOfTheLibrary(t *testing.T) {
 			r := httptest.NewRequest(http.MethodGet, "/?name[]=kafka_topic_partition_current_offset&name[]=go_info&name[]=none", nil)
 			r.Header = http.Header{"Accept": {c.accept}, "Accept-Encoding": {c.encoding}}
 			w := httptest.NewRecorder()
-			if h.ServeHTTP(w, r); w.Code != http.StatusOK {
+			h.ServeHTTP(w, r)
+			if w.Code != http.StatusOK {
 				t.Fatalf("%+v: status %d: %s", c, w.Code, w.Body)
 			}
 			if w.Header().Get("Content-Encoding") != "gzip" {

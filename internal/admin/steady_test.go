@@ -27,7 +27,8 @@ func TestASumOverTopicsDoesNotGoDown(t *testing.T) {
 	}
 	missed.BytesIn = 1000
 	got = missed
-	if s.hold(&got); got.BytesIn != 1000 || got.Fetches != before.Fetches {
+	s.hold(&got)
+	if got.BytesIn != 1000 || got.Fetches != before.Fetches {
 		t.Errorf("later: %+v", got)
 	}
 }

@@ -31,7 +31,9 @@ func (s *scrape) clients(out *sink, node int32) {
 	}
 	// The series have no principal, so two users with the same id of an instance would give equal
 	// ones.
-	shown, room, leftOut := map[[2]string]bool{}, s.series, 0
+	shown := map[[2]string]bool{}
+	room := s.series
+	leftOut := 0
 	first := func(instance, part string) bool {
 		key := [2]string{instance, part}
 		repeated := shown[key]

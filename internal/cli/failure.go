@@ -117,7 +117,9 @@ func printFailureJSON(w io.Writer, f *Failure) {
 			Hint    string `json:"hint,omitempty"`
 		} `json:"error"`
 	}
-	document.Error.Code, document.Error.Message, document.Error.Hint = f.Code, f.Message, f.Hint
+	document.Error.Code = f.Code
+	document.Error.Message = f.Message
+	document.Error.Hint = f.Hint
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	_ = encoder.Encode(document) // an error on stderr cannot be reported anywhere
@@ -146,5 +148,5 @@ func wantsJSON(c *cobra.Command, args []string) bool {
 			return true
 		}
 	}
-	return f != nil && f.Value.String() == "json" || os.Getenv("MILLRACE_OUTPUT") == "json"
+	return (f != nil && f.Value.String() == "json") || os.Getenv("MILLRACE_OUTPUT") == "json"
 }

@@ -142,8 +142,8 @@ func lastUnquotedBlank(line string, width int) int {
 
 // isCommandLine reports whether a line is an example or a usage, or continues one.
 func isCommandLine(line string) bool {
-	return strings.HasSuffix(line, " \\") || strings.HasPrefix(line, "  ") && !strings.HasPrefix(line[2:], " ") &&
-		!strings.HasPrefix(line[2:], "-") && strings.Contains(line, "millrace ")
+	return strings.HasSuffix(line, " \\") || (strings.HasPrefix(line, "  ") && !strings.HasPrefix(line[2:], " ") &&
+		!strings.HasPrefix(line[2:], "-") && strings.Contains(line, "millrace "))
 }
 
 // Wrap wraps a line at blanks. Further lines are indented by indent.

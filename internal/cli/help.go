@@ -146,7 +146,8 @@ func flagUsages(flags *pflag.FlagSet) (text string) {
 	for _, name := range order {
 		text += name + ":\n" + groups[name].FlagUsagesWrapped(helpWidth) + "\n"
 	}
-	if rest := groups[""]; len(order) == 0 {
+	rest := groups[""]
+	if len(order) == 0 {
 		text = "Flags:\n" + rest.FlagUsages()
 	} else if rest != nil {
 		text += "Other flags:\n" + rest.FlagUsages()

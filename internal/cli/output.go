@@ -54,8 +54,8 @@ func PrintJSON(w io.Writer, document any) error {
 // \u009b. Line ends and tabs stay. JSON stays valid.
 func Visible(text []byte) []byte {
 	safe := func(r rune) bool {
-		turns := r == 0x200e || r == 0x200f || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069
-		return r == '\n' || r == '\t' || !unicode.IsControl(r) && !turns
+		turns := r == 0x200e || r == 0x200f || (r >= 0x202a && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069)
+		return r == '\n' || r == '\t' || (!unicode.IsControl(r) && !turns)
 	}
 	if utf8.Valid(text) && bytes.IndexFunc(text, func(r rune) bool { return !safe(r) }) < 0 {
 		return text
@@ -105,8 +105,14 @@ func UseColours(f *os.File) bool { return Interactive(f) && os.Getenv("NO_COLOR"
 
 // Short names, because most commands print numbers and names.
 var (
-	Counted, Thousands, SizeOf, Ranges            = text.Counted[int], text.Thousands, text.Size, text.Ranges
-	Printable, JoinNumbers, OrDash, NumbersOrDash = text.Printable, text.JoinNumbers, text.OrDash, text.NumbersOrDash
+	Counted       = text.Counted[int]
+	Thousands     = text.Thousands
+	SizeOf        = text.Size
+	Ranges        = text.Ranges
+	Printable     = text.Printable
+	JoinNumbers   = text.JoinNumbers
+	OrDash        = text.OrDash
+	NumbersOrDash = text.NumbersOrDash
 )
 
 // Truncate shortens a line to a width.

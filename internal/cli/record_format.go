@@ -75,9 +75,13 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record, Decoding) error,
 		}
 		return func(r *kgo.Record, _ Decoding) error { return flush(formatter.AppendRecord(buf, r)) }, nil
 	case Interactive(os.Stdout):
-		dim, bold, plain := "", "", ""
+		dim := ""
+		bold := ""
+		plain := ""
 		if UseColours(os.Stdout) {
-			dim, bold, plain = "\x1b[2m", "\x1b[1m", "\x1b[0m"
+			dim = "\x1b[2m"
+			bold = "\x1b[1m"
+			plain = "\x1b[0m"
 		}
 		return func(r *kgo.Record, d Decoding) error {
 			// Indents further lines, so that a value cannot look like the next record.

@@ -146,7 +146,8 @@ func takeTerminal(quit func()) (leave func()) {
 	}
 	fmt.Print(enterScreen)
 	leave = func() {
-		if fmt.Print(leaveScreen); state != nil {
+		fmt.Print(leaveScreen)
+		if state != nil {
 			_ = term.Restore(keys, state) // the terminal may be gone
 		}
 	}

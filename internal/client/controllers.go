@@ -47,7 +47,7 @@ func (q *QuorumState) Controllers(brokers []int32) (all []ControllerState) {
 			continue
 		}
 		c := ControllerState{ID: m.ID, Leader: m.ID == q.Leader, Votes: i < len(q.Voters), Lag: m.Lag}
-		c.Up = c.Leader || m.heardWithin(controllerSilence) || !q.hasTimes && m.LogEnd >= 0
+		c.Up = c.Leader || m.heardWithin(controllerSilence) || (!q.hasTimes && m.LogEnd >= 0)
 		if len(m.Endpoints) > 0 {
 			_, c.Address, _ = strings.Cut(m.Endpoints[0], "://")
 		}
@@ -74,7 +74,9 @@ func confirmControllers(ctx context.Context, q *QuorumState, brokers []int32, re
 	// Kafka also counts the end of a waiting fetch as a message, although its sender may be dead. So
 	// a controller needs two messages, the second after the response that has shown the first.
 	const needed = 2
-	begin, messages, since := time.Now(), map[int32]int{}, map[int32]time.Duration{}
+	begin := time.Now()
+	messages := map[int32]int{}
+	since := map[int32]time.Duration{}
 	for waits := true; waits; {
 		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, err
@@ -94,8 +96,8 @@ func confirmControllers(ctx context.Context, q *QuorumState, brokers []int32, re
 				messages[c.ID], since[c.ID] = messages[c.ID]+1, time.Since(begin)
 			}
 			mayRespond := c.Up || m.Heard == nil // a new leader has heard nobody yet
-			c.Up = c.Leader || c.Up && messages[c.ID] >= needed
-			waits = waits || !c.Up && mayRespond && elapsed-since[c.ID] < controllerSilence
+			c.Up = c.Leader || (c.Up && messages[c.ID] >= needed)
+			waits = waits || (!c.Up && mayRespond && elapsed-since[c.ID] < controllerSilence)
 		}
 	}
 	return all, nil

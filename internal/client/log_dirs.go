@@ -36,7 +36,8 @@ func (cl *Cluster) AskForLogDirs(ctx context.Context, brokers []int32) []BrokerD
 	for i, id := range brokers {
 		asking.Go(func() {
 			raw, err := cl.Raw.Broker(int(id)).RetriableRequest(ctx, kmsg.NewPtrDescribeLogDirsRequest())
-			if responses[i] = (BrokerDirs{Broker: id, Err: err}); err == nil {
+			responses[i] = (BrokerDirs{Broker: id, Err: err})
+			if err == nil {
 				response := raw.(*kmsg.DescribeLogDirsResponse)
 				responses[i].Dirs, responses[i].Err = response.Dirs, kerr.ErrorForCode(response.ErrorCode)
 			}

@@ -52,7 +52,8 @@ func (cl *Cluster) PartitionsWithMoves(ctx context.Context, topics ...string) ([
 		}
 		one, cancel := context.WithTimeout(ctx, cl.Timeout)
 		moves, err := Moves(one, cl.MetadataSource())
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			return all, ctx.Err()
 		}
 		settled := true

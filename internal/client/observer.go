@@ -71,7 +71,8 @@ func (o *Observer) Ask(ctx context.Context, q observe.Query) (report *observe.Re
 		if stop() && err == nil {
 			return report, nil
 		}
-		if o.Close(); ctx.Err() != nil {
+		o.Close()
+		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 	}

@@ -141,7 +141,7 @@ func (q *QuorumState) Behind() []int32 {
 	const patience = 10 * time.Second
 	ids := []int32{}
 	for _, v := range q.Voters {
-		if v.ID != q.Leader && (v.LogEnd < 0 || v.CaughtUp != nil && *v.CaughtUp > patience.Milliseconds()) {
+		if v.ID != q.Leader && (v.LogEnd < 0 || (v.CaughtUp != nil && *v.CaughtUp > patience.Milliseconds())) {
 			ids = append(ids, v.ID)
 		}
 	}

@@ -199,7 +199,7 @@ func InUnitOf(name, synonym, value string) *string {
 // CheckBrokerExists returns an error if the broker of the resource is not in the cluster, because
 // the client would wait for it.
 func (cl *Cluster) CheckBrokerExists(ctx context.Context, r Resource) error {
-	if r.Kind != kmsg.ConfigResourceTypeBroker && r.Kind != kmsg.ConfigResourceTypeBrokerLogger || r.Name == "" {
+	if (r.Kind != kmsg.ConfigResourceTypeBroker && r.Kind != kmsg.ConfigResourceTypeBrokerLogger) || r.Name == "" {
 		return nil
 	}
 	ids, err := cl.BrokerIDs(ctx)

@@ -30,9 +30,11 @@ func (cl *Cluster) Unlisted(ctx context.Context, listed []BrokerState) (u Unlist
 		u.Running = append(u.Running, n.ID)
 	}
 	u.Down, u.Controllers = report.Silent, report.Controllers
-	if u.omit(listed); len(u.Brokers()) > 0 { // a broker may have joined since the list was read
+	u.omit(listed)
+	if len(u.Brokers()) > 0 { // a broker may have joined since the list was read
 		_, listed, withFenced, err := cl.describeBrokers(ctx)
-		if u.omit(listed); err != nil || !withFenced {
+		u.omit(listed)
+		if err != nil || !withFenced {
 			u.Running, u.Down = nil, nil
 		}
 	}

@@ -97,7 +97,8 @@ func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (resp
 	for _, broker := range brokers {
 		one, cancel := context.WithTimeout(ctx, cl.Timeout/2)
 		response, err = broker.Request(one, request)
-		if cancel(); err == nil || IsUnsupported(err) {
+		cancel()
+		if err == nil || IsUnsupported(err) {
 			break
 		}
 	}
@@ -111,7 +112,8 @@ func representatives(acls []kmsg.DescribeACLsResponseResource) []string {
 	var named []string
 	prefixes := []string{""}
 	for _, r := range acls {
-		if named = append(named, r.ResourceName); r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
+		named = append(named, r.ResourceName)
+		if r.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed {
 			prefixes = append(prefixes, r.ResourceName)
 		}
 	}

@@ -28,7 +28,7 @@ func TestEachNameHasARepresentative(t *testing.T) {
 		}
 		covering := func(name string) (indexes []int) {
 			for i, a := range acls {
-				if a.ResourceName == name || a.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(name, a.ResourceName) {
+				if a.ResourceName == name || (a.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(name, a.ResourceName)) {
 					indexes = append(indexes, i)
 				}
 			}

@@ -74,7 +74,7 @@ func (l *loader) keepNodeID() {
 	st := l.preview()
 	asked, stored := st.set["node.id"], withoutFile["node.id"]
 	dirs := splitList(l.set["log.dirs"].text)
-	alone := st.voters == nil || st.controls && len(st.voters) == 1 && st.voters[0].ID == AnyNode
+	alone := st.voters == nil || (st.controls && len(st.voters) == 1 && st.voters[0].ID == AnyNode)
 	if !images.IsBitnamiName(asked.where) || asked.text == stored || !alone || len(dirs) == 0 {
 		return
 	}
@@ -95,7 +95,9 @@ func (l *loader) readBitnamiStores() {
 	isSet := func(names ...string) bool {
 		return slices.ContainsFunc(names, func(name string) bool { return l.set[name].text != "" })
 	}
-	keys, key, chain := file("kafka.keystore.jks"), file("kafka.keystore.key"), file("kafka.keystore.pem")
+	keys := file("kafka.keystore.jks")
+	key := file("kafka.keystore.key")
+	chain := file("kafka.keystore.pem")
 	trusted := cmp.Or(file("kafka.truststore.jks"), file("kafka.truststore.pem"))
 	if strings.EqualFold(l.env.Variables["KAFKA_TLS_TYPE"], "PEM") {
 		keys, trusted = "", cmp.Or(file("kafka.truststore.pem"), trusted)

@@ -90,7 +90,7 @@ func (l *loader) addBitnamiUsers(hasJAASFile bool) {
 	}
 	m := strings.ToUpper(cmp.Or(l.set[ofNodes].text, sasl.Plain))
 	if own := st.scope(st.controller.Name).Mechanism(m); st.controller.SASL() && hasPassword(m) && !own.Prefixed(jaasLine) {
-		if l.env.Variables["KAFKA_CONTROLLER_PASSWORD"] != "" || !hasJAASFile && l.hasBitnamiListeners() {
+		if l.env.Variables["KAFKA_CONTROLLER_PASSWORD"] != "" || (!hasJAASFile && l.hasBitnamiListeners()) {
 			l.setDefault(ofNodes, m, "")
 			l.setDefault(own.key(jaasLine), l.bitnamiNodeUser("KAFKA_CONTROLLER", "controller_user").loginWith(m).Line(), "")
 		}
@@ -113,7 +113,7 @@ func (l *loader) addBitnamiBrokerLogin() {
 	}
 	own := st.scope(brokers.Name).Mechanism(m)
 	line, err := own.login(m)
-	if err != nil || line != nil && line.Get("username") != "" { // finish reports the mistake
+	if err != nil || (line != nil && line.Get("username") != "") { // finish reports the mistake
 		return
 	}
 	login := l.bitnamiNodeUser("KAFKA_INTER_BROKER", "user").loginWith(m)

@@ -42,7 +42,7 @@ func (s *Setting) check(text string) error {
 		if err != nil {
 			return fmt.Errorf("not a whole number (got %q, allowed %s)", text, s.Allowed())
 		}
-		if n < s.Min || n > s.Max || n == 0 && s.NonZero {
+		if n < s.Min || n > s.Max || (n == 0 && s.NonZero) {
 			return fmt.Errorf("out of range (got %s, allowed %s)", text, s.Allowed())
 		}
 	case Double:
@@ -50,7 +50,7 @@ func (s *Setting) check(text string) error {
 		if err != nil || f != f {
 			return fmt.Errorf("not a number (got %q, allowed %s)", text, s.Allowed())
 		}
-		if s.Min != minLong && f < float64(s.Min) || s.Max != maxLong && f > float64(s.Max) {
+		if (s.Min != minLong && f < float64(s.Min)) || (s.Max != maxLong && f > float64(s.Max)) {
 			return fmt.Errorf("out of range (got %s, allowed %s)", text, s.Allowed())
 		}
 	case List:
@@ -64,7 +64,7 @@ func (s *Setting) check(text string) error {
 			return fmt.Errorf("not an address and a number (got %q, allowed address:number,host:number)", bad)
 		}
 		if s.OneOf != nil && (text != "" || !s.Null) && !slices.ContainsFunc(s.OneOf, func(one string) bool {
-			return one == text || s.AnyCase && strings.EqualFold(one, text)
+			return one == text || (s.AnyCase && strings.EqualFold(one, text))
 		}) {
 			return fmt.Errorf("not an allowed value (got %q, allowed %s)", text, s.Allowed())
 		}

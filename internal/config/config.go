@@ -376,7 +376,7 @@ func (c *Config) Ineffective() []string {
 	st := c.state.Load()
 	for name, v := range st.set {
 		if s, base := brokerSetting(name); s != nil && v.source != Default &&
-			(s.Support == NoEffect || base != name && !ofListener(base) || st.unusedBetweenBrokers(name)) && st.unusedProtection(name, v.text) == "" {
+			(s.Support == NoEffect || (base != name && !ofListener(base)) || st.unusedBetweenBrokers(name)) && st.unusedProtection(name, v.text) == "" {
 			names = append(names, name)
 		}
 	}

@@ -44,7 +44,9 @@ func TestTheTableIsKafkas(t *testing.T) {
 			if strings.HasPrefix(s.Name, "millrace.") || s.Internal || kafkaDiffers[s.Name] != "" { // Kafka does not list its internal ones
 				continue
 			}
-			def, update, sensitive := s.Default, "dynamic", "-"
+			def := s.Default
+			update := "dynamic"
+			sensitive := "-"
 			if s.Null {
 				def = "<null>"
 			}

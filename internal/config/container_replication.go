@@ -73,7 +73,7 @@ func (l *loader) interBrokerLogin(st *state, brokers Listener) *sasl.JAAS {
 	mechanism := st.interBrokerMechanism()
 	scram, isScram := sasl.ScramOf(mechanism)
 	line, err := st.scope(brokers.Name).Mechanism(mechanism).login(mechanism)
-	if err != nil || !isScram && mechanism != sasl.Plain {
+	if err != nil || (!isScram && mechanism != sasl.Plain) {
 		return nil
 	}
 	var node FirstUser

@@ -66,7 +66,10 @@ func (c *Config) DescribeDefault() []Entry {
 		s, _ := brokerSetting(name)
 		e := st.brokerEntry(s, name)
 		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(y EntrySynonym) bool { return y.Source != DynamicDefaultBroker })
-		if e.Value, e.Null, e.Source = set[name], e.Sensitive, DynamicDefaultBroker; e.Null {
+		e.Value = set[name]
+		e.Null = e.Sensitive
+		e.Source = DynamicDefaultBroker
+		if e.Null {
 			e.Value = ""
 		}
 		entries = append(entries, e)

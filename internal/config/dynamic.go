@@ -21,7 +21,7 @@ func (l *layer) of(s *Setting) (text string, ok bool) {
 		return "", false
 	}
 	text, ok = l.set[s.Name]
-	if !ok || s.Update == ReadOnly || IsListenerSetting(s.Name) || s.Update == PerBroker && l.source != DynamicBroker || s.refusal(text) != "" {
+	if !ok || s.Update == ReadOnly || IsListenerSetting(s.Name) || (s.Update == PerBroker && l.source != DynamicBroker) || s.refusal(text) != "" {
 		return "", false
 	}
 	return strings.TrimSpace(text), true
@@ -177,7 +177,9 @@ func (c *Config) checkWhole(set map[string]string, oneBroker bool) error {
 		return invalid(fmt.Sprintf("Log cleaner threads cannot be increased to more than double the current value %d", before))
 	}
 	for _, name := range threadPools {
-		before, after, why := was.int64(name), is.int64(name), ""
+		before := was.int64(name)
+		after := is.int64(name)
+		why := ""
 		switch {
 		case after > 2*before:
 			why = "value should not be greater than double the current value"

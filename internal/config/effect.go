@@ -99,7 +99,7 @@ func (st *state) unusedPrefix(name, base string) (why string) {
 			return ""
 		}
 	}
-	if len(names) < len(st.listeners) || st.controller.Name != "" && len(names) == len(st.listeners) {
+	if len(names) < len(st.listeners) || (st.controller.Name != "" && len(names) == len(st.listeners)) {
 		return "only " + jaasLine + " has a mechanism behind the name of the listener, in lower case"
 	}
 	return "this broker has no listener of that name (allowed " + strings.Join(names, ", ") + ")"

@@ -125,7 +125,7 @@ func TestValuesAsPeopleWriteThem(t *testing.T) {
 		if got := c.String(test.name); got != test.value {
 			t.Errorf("%s: %q, want %q", test.line, got, test.value)
 		}
-		if w := strings.Join(c.Warnings(), "\n"); !strings.Contains(w, test.warned) || test.warned == "" && w != "" {
+		if w := strings.Join(c.Warnings(), "\n"); !strings.Contains(w, test.warned) || (test.warned == "" && w != "") {
 			t.Errorf("%s: warnings %q; want %q", test.line, w, test.warned)
 		}
 	}

@@ -140,7 +140,8 @@ func (g GroupScope) get(name string) (text string, source Source) {
 
 // limitsOf returns the range that the broker allows for a setting with an upper limit.
 func (st *state) limitsOf(s *groupSetting) (least, most int64) {
-	if least = s.Min; s.least != "" {
+	least = s.Min
+	if s.least != "" {
 		least = st.int64(s.least)
 	}
 	return least, st.int64(s.most)

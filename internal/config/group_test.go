@@ -64,7 +64,7 @@ func TestValuesOfGroupsAreChecked(t *testing.T) {
 		"streams.assignor.name=fair":                 "not a registered",
 	} {
 		name, value, _ := strings.Cut(setting, "=")
-		if err := GroupOf(c, map[string]string{name: value}).Check(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := GroupOf(c, map[string]string{name: value}).Check(); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", setting, err, want)
 		}
 	}
@@ -73,7 +73,7 @@ func TestValuesOfGroupsAreChecked(t *testing.T) {
 func TestResetDuration(t *testing.T) {
 	for text, want := range map[string]int64{"P1DT2H3M4.5S": 93_784_500, "pt0,001s": 1, "P2D": 172_800_000, "P999999999999999999D": 1 << 62,
 		"P": -1, "PT": -1, "P1DT": -1, "-PT1H": -1, "PT-1H": -1, "P1W": -1, "1H": -1, "": -1} {
-		if got, err := ResetDuration("by_duration:" + text); err == nil && got != want || err != nil && want != -1 {
+		if got, err := ResetDuration("by_duration:" + text); (err == nil && got != want) || (err != nil && want != -1) {
 			t.Errorf("%s: %d, %v, want %d", text, got, err, want)
 		}
 	}

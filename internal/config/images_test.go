@@ -105,7 +105,8 @@ func describeContainer(t *testing.T, c *Config, key string) string {
 			list = append(list, u.Name+":"+string(u.Password))
 		}
 	case key == "node":
-		if list = []string{c.ControllerListener().Protocol}; c.ControllerListener().SASL() {
+		list = []string{c.ControllerListener().Protocol}
+		if c.ControllerListener().SASL() {
 			set := logins(c.ControllerListener().Name)
 			list = append(list, set.Node.User+":"+string(set.Node.Password))
 		}

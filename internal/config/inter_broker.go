@@ -68,7 +68,7 @@ func (l *loader) betweenBrokers(st *state) {
 	controller := st.controller
 	st.interBroker = InterBroker{
 		Listener:    one.Name,
-		Required:    one.TLS() && !controller.TLS() || one.SASL() && controller.Protocol == "PLAINTEXT",
+		Required:    (one.TLS() && !controller.TLS()) || (one.SASL() && controller.Protocol == "PLAINTEXT"),
 		BorrowedTLS: l.borrowed.BorrowedTLS, BorrowedLogin: l.borrowed.BorrowedLogin,
 	}
 	if !st.interBroker.Required || !one.SASL() {

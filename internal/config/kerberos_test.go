@@ -54,7 +54,7 @@ func TestKerberosSettings(t *testing.T) {
 		}
 		warnings := strings.Join(append(cfg.Ineffective(), cfg.Warnings()...), "\n")
 		if got := describeKerberos(t, cfg, "SASL_PLAINTEXT"); got != c.want || !strings.Contains(warnings, c.warned) ||
-			c.warned == "" && strings.Contains(strings.ToLower(warnings), "kerberos") {
+			(c.warned == "" && strings.Contains(strings.ToLower(warnings), "kerberos")) {
 			t.Errorf("%s: got %s with the warnings %s; want %s and %q", c.lines, got, warnings, c.want, c.warned)
 		}
 	}

@@ -86,7 +86,7 @@ func TestValuesComeFromKubernetes(t *testing.T) {
 		if err == nil {
 			got = c.String("broker.rack")
 		}
-		if part, refused := strings.CutPrefix(want, "error: "); refused && (err == nil || !strings.Contains(got, part) || strings.Contains(got, "the-token")) || !refused && got != want {
+		if part, refused := strings.CutPrefix(want, "error: "); (refused && (err == nil || !strings.Contains(got, part) || strings.Contains(got, "the-token"))) || (!refused && got != want) {
 			t.Errorf("%s: got %s, want %s", value, got, want)
 		}
 	}

@@ -154,7 +154,10 @@ func WantedListeners(c *Config) (*ListenerSet, error) {
 	}
 	next := *st
 	next.set, next.changes.inForce = l.set, nil
-	next.listeners, next.advertised, next.controller, next.advertisedController = nil, nil, Listener{}, Listener{}
+	next.listeners = nil
+	next.advertised = nil
+	next.controller = Listener{}
+	next.advertisedController = Listener{}
 	l.listeners(&next, func(name string) string { text, _, _ := next.get(setting(name)); return text })
 	if len(l.errs) == 0 {
 		l.protection(&next)
@@ -219,7 +222,8 @@ func FallbackListeners(c *Config, usable func(Listener) bool) *ListenerSet {
 	if wanted, err := WantedListeners(c); err == nil {
 		maps.Copy(set.texts, wanted.texts)
 		for _, one := range wanted.Listeners {
-			if own := named(file.Listeners, one.Name); usable(one) {
+			own := named(file.Listeners, one.Name)
+			if usable(one) {
 				take(wanted, one.Name)
 			} else if own != nil && own.Protocol == one.Protocol {
 				take(file, one.Name)
@@ -259,7 +263,7 @@ func CheckPinnedListeners(c *Config, name string) error {
 	for _, listener := range st.pinnedListeners() {
 		want, got := entryOf(file, listener), slices.DeleteFunc(slices.Clone(entries), func(e string) bool { return entryName(e) != listener })
 		implied := entryOf(st.impliedEntries(name, file), listener)
-		if len(got) == 0 && want == "" || len(got) == 1 && (sameEntry(got[0], want) || sameEntry(got[0], implied)) {
+		if (len(got) == 0 && want == "") || (len(got) == 1 && (sameEntry(got[0], want) || sameEntry(got[0], implied))) {
 			continue
 		}
 		rule := "must keep " + want

@@ -84,7 +84,8 @@ func TestStoredListenersAreShownOnlyWhenTheyAreInForce(t *testing.T) {
 	if err != nil || c.String("listeners") != "PLAINTEXT://127.0.0.1:9092" {
 		t.Fatalf("%v; shown is %s", err, c.String("listeners"))
 	}
-	if UseListeners(c, wanted); c.String("listeners") != "SSL://:1" || c.Listeners()[0].Name != "SSL" {
+	UseListeners(c, wanted)
+	if c.String("listeners") != "SSL://:1" || c.Listeners()[0].Name != "SSL" {
 		t.Errorf("shown is %s, in force %v", c.String("listeners"), c.Listeners())
 	}
 	RequireSecureListeners(c)

@@ -40,7 +40,7 @@ func (l Listener) Loopback() bool {
 // Everywhere reports whether the listener is open on all interfaces.
 func (l Listener) Everywhere() bool {
 	addr, err := netip.ParseAddr(l.Host)
-	return l.Host == "" || err == nil && addr.IsUnspecified()
+	return l.Host == "" || (err == nil && addr.IsUnspecified())
 }
 
 // listenerLimits are settings that also exist for a single listener, as listener.name.NAME.SETTING.
@@ -174,7 +174,7 @@ func (l *loader) listeners(st *state, get func(string) string) {
 		l.fail("listeners", "there is no listener for clients, only for controllers (got %q); add PLAINTEXT://host:port", get("listeners"))
 	}
 
-	switch needsOwnListener := own >= 0 || st.controllerOnly || st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode; {
+	switch needsOwnListener := own >= 0 || st.controllerOnly || (st.controls && len(st.voters) > 0 && st.voters[0].ID == AnyNode); {
 	case st.voters == nil || len(l.errs) > 0:
 	case !needsOwnListener && st.controller.Name == "": // the node sends its address to the others
 		st.controller = Listener{Name: "CONTROLLER", Host: st.listeners[0].Host, Protocol: "PLAINTEXT"}

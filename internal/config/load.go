@@ -317,7 +317,7 @@ func (l *loader) putUnknown(name, text, where string) {
 	if name == timestampDifference {
 		s = setting("log.message.timestamp.before.max.ms")
 	}
-	if name == timestampDifference || s != nil && base != name {
+	if name == timestampDifference || (s != nil && base != name) {
 		if err := s.check(text); err != nil {
 			l.errs = append(l.errs, fmt.Errorf("%s: %s: %w", where, name, err))
 			return

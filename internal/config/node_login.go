@@ -244,7 +244,7 @@ func (st *state) logsInWith(l Listener, mechanism string) bool {
 // newBrokerLoginMistake returns the mistake with which a change at run time would end the login of
 // this broker at the others.
 func newBrokerLoginMistake(was, is *state, l Listener) error {
-	if l.Name != was.interBroker.Listener || was.controls && !was.interBroker.Required {
+	if l.Name != was.interBroker.Listener || (was.controls && !was.interBroker.Required) {
 		return nil
 	}
 	if _, err := was.scope(l.Name).BrokerLogin(); err != nil {

@@ -198,7 +198,8 @@ func TestPageOfSettingsIsCurrent(t *testing.T) {
 	for _, group := range ignoredNames {
 		names := make([]string, len(group.names))
 		for i, name := range group.names {
-			if names[i] = name; strings.HasSuffix(name, ".") || name == "log4j" {
+			names[i] = name
+			if strings.HasSuffix(name, ".") || name == "log4j" {
 				names[i] += "*"
 			}
 		}

@@ -66,6 +66,6 @@ func asksForPlugin(name string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return slices.Contains(some, w) })
 	}
 	checks := has("authorizer", "authorization", "authenticator", "principal", "validator") ||
-		has("broker") && has("interceptor") || has("server") && has("callback") || has("topic", "config") && has("policy")
+		(has("broker") && has("interceptor")) || (has("server") && has("callback")) || (has("topic", "config") && has("policy"))
 	return checks && has("class", "classes") && !has("consumer", "producer", "rest", "reporter")
 }

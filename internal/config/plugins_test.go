@@ -26,7 +26,7 @@ func TestClassesThatWouldCheckClientsStopTheStart(t *testing.T) {
 		own + "oauthbearer.sasl.jaas.config=" + kafkaSecurity + `oauthbearer.OAuthBearerLoginModule required unsecuredValidatorRequiredScope="a";`: true,
 	} {
 		name, _, _ := strings.Cut(setting, "=")
-		if _, err := Load("", append(base, setting)); (err != nil) != refused || refused && !strings.Contains(err.Error(), name) {
+		if _, err := Load("", append(base, setting)); (err != nil) != refused || (refused && !strings.Contains(err.Error(), name)) {
 			t.Errorf("%s: %v", setting, err)
 		}
 	}

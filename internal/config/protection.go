@@ -40,7 +40,7 @@ func (l *loader) protection(st *state) {
 // there may read and change everything.
 func (l *loader) openToNodes(st *state) {
 	const auth, plaintext = "ssl.client.auth", "millrace.controller.allow.plaintext"
-	asks := func(o Listener) bool { return o.SASL() || o.TLS() && st.scope(o.Name).String(auth) == "required" }
+	asks := func(o Listener) bool { return o.SASL() || (o.TLS() && st.scope(o.Name).String(auth) == "required") }
 	one, remedy := st.controller, ""
 	switch {
 	case !one.TLS() || one.Loopback():
@@ -57,7 +57,7 @@ func (l *loader) openToNodes(st *state) {
 
 // uses reports whether a listener of this node has the property.
 func (st *state) uses(has func(Listener) bool) bool {
-	return slices.ContainsFunc(st.listeners, has) || st.controller.Name != "" && has(st.controller)
+	return slices.ContainsFunc(st.listeners, has) || (st.controller.Name != "" && has(st.controller))
 }
 
 // unusedProtection returns the reason why a security setting has no effect, because no listener

@@ -38,7 +38,7 @@ func TestValuesComeFromProviders(t *testing.T) {
 		if err == nil {
 			got = c.String("broker.rack")
 		}
-		if want, refused := strings.CutPrefix(test.want, "error: "); refused && (err == nil || !strings.Contains(got, want)) || !refused && got != test.want {
+		if want, refused := strings.CutPrefix(test.want, "error: "); (refused && (err == nil || !strings.Contains(got, want))) || (!refused && got != test.want) {
 			t.Errorf("%s: got %s, want %s", test.value, got, test.want)
 		}
 	}

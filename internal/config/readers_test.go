@@ -43,7 +43,7 @@ func findUses(t *testing.T) uses {
 			return err
 		}
 		name := strings.TrimPrefix(filepath.ToSlash(path), root)
-		client := filepath.Dir(name) == "internal/cli" && d.Name() != "servercmd" || name == "internal/client"
+		client := (filepath.Dir(name) == "internal/cli" && d.Name() != "servercmd") || name == "internal/client"
 		switch skip := client || notReaders.MatchString(name); {
 		case skip && d.IsDir():
 			return filepath.SkipDir
@@ -127,7 +127,7 @@ func (u uses) topicReader(name string) string {
 func TestExactlyTheSettingsWithAnEffectAreRead(t *testing.T) {
 	u := findUses(t)
 	check := func(s *Setting, reader string) {
-		want := s.Support == Honoured && !slices.Contains(detected, s.Name) || slices.Contains(onlyChecked, s.Name)
+		want := (s.Support == Honoured && !slices.Contains(detected, s.Name)) || slices.Contains(onlyChecked, s.Name)
 		switch {
 		case want && reader == "":
 			t.Errorf("%s is said to have an effect, but no code of the server reads it", s.Name)

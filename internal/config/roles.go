@@ -61,7 +61,7 @@ func BrokerDefaults(c *Config) map[string]string {
 	values := map[string]string{minISR: setting(minISR).Default, durability: setting(durability).Default}
 	for name, v := range st.set {
 		_, always := values[name]
-		if s := lookup(Broker, name); s != nil && (always || v.source != Default && adopted(s)) {
+		if s := lookup(Broker, name); s != nil && (always || (v.source != Default && adopted(s))) {
 			values[name] = v.text
 		}
 	}

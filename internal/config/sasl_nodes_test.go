@@ -59,7 +59,7 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL
 		if err != nil || set.Node.User != "node" || set.Node.Password != "node-word" || len(set.Users) == 0 || len(set.Mechanisms) != 1 || set.Mechanisms[0] != sasl.Plain {
 			t.Errorf("%s: %+v, %v", test.lines, set, err)
 		}
-		if said := strings.Join(c.Warnings(), "\n"); !strings.Contains(said, test.warned) || test.warned == "" && strings.Contains(said, "CONTROLLER") {
+		if said := strings.Join(c.Warnings(), "\n"); !strings.Contains(said, test.warned) || (test.warned == "" && strings.Contains(said, "CONTROLLER")) {
 			t.Errorf("%s: warnings %s; want %s", test.lines, said, test.warned)
 		}
 	}

@@ -37,7 +37,8 @@ type Schemas struct {
 func (c *Config) Schemas() Schemas { return c.state.Load().schemas }
 
 func (l *loader) schemas(st *state, get func(string) string) {
-	if v := l.set[SchemasListener]; st.controllerOnly {
+	v := l.set[SchemasListener]
+	if st.controllerOnly {
 		if v.text != "" && v.text != "off" {
 			l.warn("%s has no effect on a node without the broker role: the schema registry runs on brokers", SchemasListener)
 		}
@@ -95,7 +96,7 @@ func (l *loader) readRegistryVariable(name, rest, text string) bool {
 	case "LISTENERS":
 		scheme, address, _ := strings.Cut(strings.TrimSuffix(text, "/"), "://")
 		switch scheme = strings.ToLower(scheme); {
-		case scheme != "http" && scheme != "https" || strings.Contains(address, ","):
+		case (scheme != "http" && scheme != "https") || strings.Contains(address, ","):
 			l.failAt(name, "expected one URL such as http://0.0.0.0:8081 (got %q)", text)
 		case scheme == "https" && !l.preview().uses(Listener.TLS):
 			l.failAt(name, "https needs a Kafka listener with TLS, whose certificate the registry shows; start the server with --secure")
@@ -124,7 +125,7 @@ func (l *loader) readRegistryVariable(name, rest, text string) bool {
 	case "AUTHENTICATION_METHOD", "SSL_CLIENT_AUTHENTICATION", "SSL_CLIENT_AUTH":
 		asked := !slices.Contains([]string{"NONE", "FALSE", "REQUESTED"}, strings.ToUpper(text))
 		if st := l.preview(); asked && !st.uses(func(o Listener) bool {
-			return o.SASL() || o.TLS() && st.scope(o.Name).String("ssl.client.auth") == "required"
+			return o.SASL() || (o.TLS() && st.scope(o.Name).String("ssl.client.auth") == "required")
 		}) {
 			l.failAt(name, "the registry has the logins of the Kafka listeners, and these have none; start the server with --secure, or remove the variable")
 		}

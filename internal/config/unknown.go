@@ -62,13 +62,13 @@ const noSuchSetting = "Kafka brokers have no such setting"
 // explainUnknown returns a message for a name that is not in the table of settings: either a
 // mistake, or the reason why the name has no effect. Both are empty for names that finish handles.
 func explainUnknown(name string) (mistake, why string) {
-	if s, base := brokerSetting(name); s != nil && base != name || slices.Contains(oldAddressNames, name) ||
+	if s, base := brokerSetting(name); (s != nil && base != name) || slices.Contains(oldAddressNames, name) ||
 		slices.Contains(authorizerNames, name) || name == timestampDifference || strings.HasPrefix(name, providerPrefix) {
 		return "", "" // finish and resolve handle these names
 	}
 	for _, p := range ignoredNames {
 		if slices.ContainsFunc(p.names, func(n string) bool {
-			return n == name || (strings.HasSuffix(n, ".") || n == "log4j") && strings.HasPrefix(name, n)
+			return n == name || ((strings.HasSuffix(n, ".") || n == "log4j") && strings.HasPrefix(name, n))
 		}) {
 			return "", p.why
 		}
@@ -106,7 +106,9 @@ func similarNames(name string) (best []string) {
 		case same*all == shared*union:
 			best = append(best, Broker[i].Name)
 		default:
-			shared, all, best = same, union, []string{Broker[i].Name}
+			shared = same
+			all = union
+			best = []string{Broker[i].Name}
 		}
 	}
 	return best[:min(len(best), 4)]
@@ -161,7 +163,7 @@ func (l *loader) applyOldNames(st *state) {
 				continue
 			}
 			if l.set[m.now].source != StaticBroker && !slices.ContainsFunc(m.listeners, func(o Listener) bool {
-				return name == m.host && o.Host == old.text || name == m.port && fmt.Sprint(o.Port) == old.text
+				return (name == m.host && o.Host == old.text) || (name == m.port && fmt.Sprint(o.Port) == old.text)
 			}) {
 				l.fail(name, "this old setting has no effect; set %s=PLAINTEXT://host:port instead (got %q)", m.now, old.text)
 				continue

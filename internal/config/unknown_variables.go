@@ -48,7 +48,7 @@ func (st *state) missingProtection(key, text string) string {
 		return "an authorizer"
 	case (lists("SSL", "SASL_SSL") || switchesOn("ssl", "tls")) && !st.uses(Listener.TLS):
 		return "TLS"
-	case (lists("SASL_SSL", "SASL_PLAINTEXT") || named("sasl", "mechanism", "mechanisms") && lists(sasl.Mechanisms...) ||
+	case (lists("SASL_SSL", "SASL_PLAINTEXT") || (named("sasl", "mechanism", "mechanisms") && lists(sasl.Mechanisms...)) ||
 		strings.Contains(text, "LoginModule") || switchesOn("sasl")) && !st.uses(Listener.SASL):
 		return "authentication"
 	case upper == "REQUIRED" && named("ssl", "tls", "auth", "authentication") &&
@@ -60,7 +60,7 @@ func (st *state) missingProtection(key, text string) string {
 	// A typing error in the name of a security setting leaves its default in force.
 	s := lookup(Broker, suggest(key))
 	if s != nil && s.Support == Honoured && text != "" && text != s.Default && st.set[s.Name].source != StaticBroker {
-		if strings.HasPrefix(s.Name, "ssl.") && st.uses(Listener.TLS) || strings.HasPrefix(s.Name, "sasl.") && st.uses(Listener.SASL) {
+		if (strings.HasPrefix(s.Name, "ssl.") && st.uses(Listener.TLS)) || (strings.HasPrefix(s.Name, "sasl.") && st.uses(Listener.SASL)) {
 			return "a value of " + s.Name
 		}
 	}
@@ -75,7 +75,7 @@ func (st *state) lacksProtocol(item string) bool {
 	if slices.Contains(protected, rest) {
 		// The usual pairs such as SSL:SSL ask for nothing, unless a listener has their name.
 		return st.uses(func(o Listener) bool { return o.Name == name && o.Protocol != rest }) ||
-			name != rest && !st.uses(func(o Listener) bool { return o.Protocol == rest })
+			(name != rest && !st.uses(func(o Listener) bool { return o.Protocol == rest }))
 	}
 	if !strings.HasPrefix(rest, "//") {
 		return false

@@ -56,7 +56,7 @@ func (s *Setting) refusal(text string) string {
 			return fmt.Sprintf("Error parsing configuration property '%s': %q is not an address and a number", s.Name, bad)
 		}
 		if s.OneOf != nil && !slices.ContainsFunc(s.OneOf, func(one string) bool {
-			return one == trimmed || s.AnyCase && strings.EqualFold(one, trimmed)
+			return one == trimmed || (s.AnyCase && strings.EqualFold(one, trimmed))
 		}) {
 			return invalid(text, "String must be one of: "+strings.Join(s.OneOf, ", "))
 		}
@@ -158,7 +158,7 @@ func (s *Setting) shown(text string) string {
 
 // javaDouble formats a number as Java does.
 func javaDouble(f float64) string {
-	if size := math.Abs(f); f == 0 || size >= 1e-3 && size < 1e7 {
+	if size := math.Abs(f); f == 0 || (size >= 1e-3 && size < 1e7) {
 		text := strconv.FormatFloat(f, 'f', -1, 64)
 		if !strings.Contains(text, ".") {
 			text += ".0"

@@ -48,7 +48,8 @@ func Scan(from, to int64, read func(offset int64) ([]byte, error), idle func(tim
 			if b.NextOffset() <= from || from >= to {
 				return nil
 			}
-			if from = b.NextOffset(); b.BaseOffset() >= to {
+			from = b.NextOffset()
+			if b.BaseOffset() >= to {
 				return nil
 			}
 			return each(b)

@@ -18,7 +18,9 @@ type Position struct {
 
 func (at Position) request(maxBytes int32) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = at.Partition, at.Offset, maxBytes
+	p.Partition = at.Partition
+	p.FetchOffset = at.Offset
+	p.PartitionMaxBytes = maxBytes
 	return p
 }
 

@@ -12,7 +12,7 @@ import (
 
 // LacksOffsets reports whether offsets are missing between the end of a copy and the end of b.
 func LacksOffsets(end int64, b record.Batch) bool {
-	return b.BaseOffset() > end || b.NextOffset() > end && int64(b.Count()) < b.NextOffset()-b.BaseOffset()
+	return b.BaseOffset() > end || (b.NextOffset() > end && int64(b.Count()) < b.NextOffset()-b.BaseOffset())
 }
 
 // TombstoneMayBeGone reports whether compaction may have removed a tombstone whose records the

@@ -64,7 +64,7 @@ func TestOctavesCountWhatLiesBelow(t *testing.T) {
 	now.Octaves(func(bound, below int64) {
 		bounds++
 		got[bound/1000] = below
-		if bound != 2*last && last != 0 || below < got[last/1000] {
+		if (bound != 2*last && last != 0) || below < got[last/1000] {
 			t.Errorf("%d after %d", bound, last)
 		}
 		last = bound

@@ -42,10 +42,15 @@ func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []clien
 	if len(missing) == 0 || len(asked) == 0 {
 		return nil, nil
 	}
-	const onlyInMillrace, fixed, dynamic = "millrace.durability", "controller.quorum.voters", "controller.quorum.bootstrap.servers"
+	const (
+		onlyInMillrace = "millrace.durability"
+		fixed          = "controller.quorum.voters"
+		dynamic        = "controller.quorum.bootstrap.servers"
+	)
 	names := []string{onlyInMillrace, fixed, dynamic}
 	for _, t := range missing {
-		if names = append(names, t.factor); t.minISR != "" {
+		names = append(names, t.factor)
+		if t.minISR != "" {
 			names = append(names, t.minISR)
 		}
 	}
@@ -85,7 +90,8 @@ func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []clien
 			continue
 		}
 		b.names, b.users = append(b.names, fmt.Sprintf("%s with %d replicas", t.name, most[t.factor])), append(b.users, t.users)
-		if b.settings = append(b.settings, fmt.Sprintf("%s=%d", t.factor, open)); most[t.minISR] > open {
+		b.settings = append(b.settings, fmt.Sprintf("%s=%d", t.factor, open))
+		if most[t.minISR] > open {
 			b.settings = append(b.settings, fmt.Sprintf("%s=%d", t.minISR, open))
 		}
 	}

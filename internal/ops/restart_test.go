@@ -98,7 +98,7 @@ func TestAStopNeedsAReplicaWithRoom(t *testing.T) {
 			s.Node(id).Replicas = map[client.PartitionName]ReplicaCopy{{Topic: "t"}: {Dir: "/d"}}
 			s.Node(id).Full = map[string]bool{"/d": true}
 		}
-		if d := stop(1, withVoters(s, 1, 2, 3), s.Partitions, nil); d.Safe != c.safe || !c.safe && !strings.Contains(d.remedy(), "free some space") {
+		if d := stop(1, withVoters(s, 1, 2, 3), s.Partitions, nil); d.Safe != c.safe || (!c.safe && !strings.Contains(d.remedy(), "free some space")) {
 			t.Errorf("full disks on %v: %+v", c.full, d)
 		}
 	}

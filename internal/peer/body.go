@@ -98,7 +98,10 @@ const positionSize = 40
 func AppendSubscribe(dst []byte, handle uint32, leaderEpoch int32, p *Position) []byte {
 	h := Header{Kind: Subscribe, Handle: handle, LeaderEpoch: leaderEpoch, Length: positionSize + sumSize}
 	if c := &p.Compaction; c.Reported {
-		h.BaseOffset, h.HighWatermark, h.LogStart, h.Detail = c.OpenFrom, c.CompactedTo, c.RemovedTo, 1+c.OpenTxns
+		h.BaseOffset = c.OpenFrom
+		h.HighWatermark = c.CompactedTo
+		h.LogStart = c.RemovedTo
+		h.Detail = 1 + c.OpenTxns
 	}
 	dst = h.Append(dst)
 	at := len(dst)

@@ -68,7 +68,7 @@ func (e *SetupError) closed() bool {
 func (e *SetupError) unknownStep() bool {
 	var header tls.RecordHeaderError
 	var refused *sasl.LoginError
-	return e.closed() || errors.As(e.err, &header) || errors.As(e.err, &refused) && refused.NoLogin()
+	return e.closed() || errors.As(e.err, &header) || (errors.As(e.err, &refused) && refused.NoLogin())
 }
 
 // Dial connects to host:port. control is as in net.Dialer and may be nil.

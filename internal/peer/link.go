@@ -232,7 +232,10 @@ func (l *Link) serve(conn net.Conn) {
 			list = append(list, s.done)
 		}
 	}
-	l.mu.conn, l.mu.queue, l.mu.queued, l.mu.asked = nil, nil, 0, nil
+	l.mu.conn = nil
+	l.mu.queue = nil
+	l.mu.queued = 0
+	l.mu.asked = nil
 	if now := time.Now(); now.Sub(began) > redialAfter {
 		l.mu.lostAt = now
 	}

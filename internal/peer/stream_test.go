@@ -107,13 +107,15 @@ func TestLateVisit(t *testing.T) {
 		}
 		return dst, vfs.Slice{}, false
 	}
-	if left = 100; !a.Visit(next) {
+	left = 100
+	if !a.Visit(next) {
 		t.Error("an idle connection has not taken all frames")
 	}
 	if err := a.socket.close(); err != nil {
 		t.Fatal(err)
 	}
-	if left = 1; a.Visit(next) { // less than the last time, of which nothing leaves
+	left = 1
+	if a.Visit(next) { // less than the last time, of which nothing leaves
 		t.Error("a closed connection has taken a frame")
 	}
 	_ = a.Close()

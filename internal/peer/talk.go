@@ -48,8 +48,11 @@ func (s *Stream) sendAll(next Next) error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	for {
-		frames, file, _ := s.rest, vfs.Slice{}, false
-		if s.rest = nil; len(frames) == 0 {
+		frames := s.rest
+		file := vfs.Slice{}
+		_ = false
+		s.rest = nil
+		if len(frames) == 0 {
 			frames, file, _ = next(s.out[:0], true)
 			s.keep(frames)
 		}
@@ -96,7 +99,8 @@ func (s *Stream) Visit(next Next) bool {
 
 // keep stores the buffer for the next frames, unless it is large.
 func (s *Stream) keep(frames []byte) {
-	if s.out = frames; cap(frames) > 1<<20 {
+	s.out = frames
+	if cap(frames) > 1<<20 {
 		s.out = nil
 	}
 }

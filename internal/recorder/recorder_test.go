@@ -49,7 +49,9 @@ func (f *fixture) record(at int64, connection uint64, t Trace) {
 	if f.loop.Observe(&t) {
 		f.Keep(&t, connection, func(s *Slow) {
 			if t.API != commit {
-				s.Topic, s.Partition, s.Directory = "pay", 0, "/data"
+				s.Topic = "pay"
+				s.Partition = 0
+				s.Directory = "/data"
 			}
 		})
 	}
@@ -109,7 +111,8 @@ func TestPhasesAddUpForAnyMarks(t *testing.T) {
 	for api := range 3 {
 		c, sum := f.Counts(api), int64(0)
 		for p := range Throttle {
-			if sum += c.Phases[p].Sum; c.Phases[p].Count() != c.Total.Count() {
+			sum += c.Phases[p].Sum
+			if c.Phases[p].Count() != c.Total.Count() {
 				t.Errorf("%s counts %d requests of %d", p, c.Phases[p].Count(), c.Total.Count())
 			}
 		}
@@ -141,8 +144,15 @@ func TestOldRequestsAreForgotten(t *testing.T) {
 	for i, age := range []time.Duration{61 * time.Minute, 10 * time.Minute, time.Minute} {
 		trace := lateFollower(50 * ms)
 		trace.Read = Now() - int64(age)
-		trace.Woken, trace.Handled, trace.Flushed, trace.Replicated, trace.Left = trace.Read, trace.Read, trace.Read, trace.Read+50*ms, trace.Read+50*ms
-		trace.Begun, trace.Appended, trace.Finished, trace.Ready = trace.Read, trace.Read, trace.Read, trace.Read
+		trace.Woken = trace.Read
+		trace.Handled = trace.Read
+		trace.Flushed = trace.Read
+		trace.Replicated = trace.Read + 50*ms
+		trace.Left = trace.Read + 50*ms
+		trace.Begun = trace.Read
+		trace.Appended = trace.Read
+		trace.Finished = trace.Read
+		trace.Ready = trace.Read
 		f.Keep(&trace, uint64(i), func(*Slow) {})
 	}
 	if hour, minutes := len(f.Slow(2*time.Hour)), len(f.Slow(5*time.Minute)); hour != 2 || minutes != 1 {
@@ -222,7 +232,8 @@ func TestPausesAreWatchedOnlyWhileProducersWrite(t *testing.T) {
 		watches bool
 	}{{fetch, 1, false}, {produce, 2, true}, {fetch, watchFor, true}, {fetch, 2 * watchFor, false}} {
 		f.record(Now(), 1, Trace{API: c.api, Left: ms})
-		if f.watchPauses(c.at); (f.watch.quit != nil) != c.watches {
+		f.watchPauses(c.at)
+		if (f.watch.quit != nil) != c.watches {
 			t.Errorf("%+v", c)
 		}
 	}
@@ -287,7 +298,9 @@ func TestTheShortWayCountsLikeTheLongOne(t *testing.T) {
 	random := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 0))
 	rare := func() int64 { return random.Int64N(ms) * (random.Int64N(12) / 11) }
 	for _, api := range newFixture().o.APIs {
-		short, long, direct := &tally{api: api}, &tally{api: api}, 0
+		short := &tally{api: api}
+		long := &tally{api: api}
+		direct := 0
 		for range 5000 {
 			x := Trace{Read: rare(), Begun: 1 + random.Int64N(ms), Appended: 3 * rare(), Flushed: 3 * rare(), Replicated: 3 * rare(), Finished: 3 * rare()}
 			x.Handled = x.Begun + 1 + random.Int64N(ms) - rare()
@@ -343,11 +356,13 @@ func TestPausesAreNotWatchedWithoutClients(t *testing.T) {
 	defer f.Stop()
 	for range 2 {
 		f.record(Now(), 1, Trace{API: produce, Left: ms})
-		if f.Tick(); f.watch.quit == nil {
+		f.Tick()
+		if f.watch.quit == nil {
 			t.Error("pauses are not watched while a producer writes")
 		}
 		f.ClientsGone()
-		if f.Tick(); f.watch.quit != nil {
+		f.Tick()
+		if f.watch.quit != nil {
 			t.Error("pauses are watched after the clients have gone")
 		}
 	}

@@ -140,7 +140,8 @@ func (r *Recorder) Keep(t *Trace, connection uint64, describe func(*Slow)) {
 	case !again:
 		e.Similar++
 	}
-	if e.last = max(e.last, end); !again {
+	e.last = max(e.last, end)
+	if !again {
 		s.totals.Requests[cause]++
 	}
 	if again || lost > e.Lost {
@@ -172,7 +173,7 @@ func (k *kept) find(t *Trace, connection uint64, follower int32) *entry {
 		if e.connection != connection || e.api != t.API || e.Follower != follower {
 			continue
 		}
-		if e.Unfinished && e.read == t.Read || t.Read <= e.last+stallGap && e.last <= e.first+longestStall {
+		if (e.Unfinished && e.read == t.Read) || (t.Read <= e.last+stallGap && e.last <= e.first+longestStall) {
 			return e
 		}
 		return nil
@@ -254,7 +255,9 @@ func (e *entry) explained(pauses []pause) Slow {
 	}
 	for _, p := range pauses {
 		if both := time.Duration(min(p.end, e.left) - max(p.begin, e.read)); 2*both >= s.Lost {
-			s.Cause, s.Delay, s.Follower = p.cause, min(both, s.Lost), -1
+			s.Cause = p.cause
+			s.Delay = min(both, s.Lost)
+			s.Follower = -1
 		}
 	}
 	return s

@@ -43,14 +43,15 @@ func (s *stall) addPause(p pause) {
 }
 
 func (s *stall) extend(now int64) {
-	if s.last = now; s.first == 0 {
+	s.last = now
+	if s.first == 0 {
 		s.first = now
 	}
 }
 
 // take returns the stall and begins the next one, if its line is due.
 func (s *stall) take(now int64) (taken stall, due bool) {
-	if s.first == 0 || now-s.last < stallOver && now-s.first < stallLasts || now-s.logged < s.gap {
+	if s.first == 0 || (now-s.last < stallOver && now-s.first < stallLasts) || now-s.logged < s.gap {
 		return stall{}, false
 	}
 	gap := shortestLogGap

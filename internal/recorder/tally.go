@@ -33,7 +33,9 @@ func (c *tally) count(t *Trace) time.Duration {
 	if !c.api.Appends || c.api.WaitsFor == None || !t.direct() {
 		return c.countPhases(t)
 	}
-	queue, handle, send := time.Duration(t.Begun-t.Read), time.Duration(t.Handled-t.Begun), time.Duration(t.Left-t.Ready)
+	queue := time.Duration(t.Begun - t.Read)
+	handle := time.Duration(t.Handled - t.Begun)
+	send := time.Duration(t.Left - t.Ready)
 	c.sums[Queue] += queue
 	c.sums[Append] += handle
 	c.sums[Send] += send

@@ -27,7 +27,7 @@ func TestCutSchemaAgreesWithTheLibrary(t *testing.T) {
 		if text != "" {
 			got.Schema, cuts = text, cuts+1
 		}
-		if (err == nil) != (wantErr == nil) || err == nil && got != want {
+		if (err == nil) != (wantErr == nil) || (err == nil && got != want) {
 			t.Fatalf("%s: got %q, %v; want %q, %v", value, got, err, want, wantErr)
 		}
 	}

@@ -14,7 +14,7 @@ func (d *decision) remove(v Version) {
 // served by its id, so it needs its references until it is deleted permanently.
 func (d *decision) checkUnreferenced(v Version) error {
 	for _, r := range d.state.referrersOf(v.Subject, v.Number) {
-		if r.Deleted && !d.Permanent || d.Op == DeleteSubject && r.Subject == d.Subject {
+		if (r.Deleted && !d.Permanent) || (d.Op == DeleteSubject && r.Subject == d.Subject) {
 			continue
 		}
 		by := "a schema"

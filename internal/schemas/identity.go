@@ -53,7 +53,7 @@ func (d *decision) proposed() (*schemaBody, *Schema, error) {
 	for i := range s.References {
 		ref := &s.References[i]
 		ref.Subject = strings.TrimPrefix(ref.Subject, ":.:")
-		if ref.Name == "" || ref.Subject == "" || ref.Version < 1 && ref.Version != Latest {
+		if ref.Name == "" || ref.Subject == "" || (ref.Version < 1 && ref.Version != Latest) {
 			return nil, nil, Errorf(InvalidSchema, "Invalid schema: reference %d needs the fields name, subject and version.", i+1)
 		}
 		if v, found := d.state.version(ref.Subject, ref.Version); found {
@@ -69,7 +69,7 @@ func (d *decision) proposed() (*schemaBody, *Schema, error) {
 // normalizes reports whether the request or a setting asks for normalisation.
 func (d *decision) normalizes() bool {
 	c := d.effectiveConfig(d.Subject)
-	return d.Normalize || c.Normalize != nil && *c.Normalize
+	return d.Normalize || (c.Normalize != nil && *c.Normalize)
 }
 
 // keyOf returns the identity of a schema, without its references and its metadata.

@@ -162,7 +162,7 @@ func numbersOf(versions []Version) (numbers []int32) {
 // checkSubjectExists returns an error for a subject without versions. Soft-deleted ones count only
 // if the request asks for them.
 func (d *decision) checkSubjectExists() error {
-	if all := d.state.versions(d.Subject); len(all) == 0 || !d.shows(true) && !slices.ContainsFunc(all, isLive) {
+	if all := d.state.versions(d.Subject); len(all) == 0 || (!d.shows(true) && !slices.ContainsFunc(all, isLive)) {
 		return subjectNotFound(d.Subject)
 	}
 	return nil

@@ -88,7 +88,7 @@ func (s *State) withIDRecord(records []Record) []Record {
 	removes := slices.ContainsFunc(records, func(r Record) bool { return r.Value == nil })
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	if s.markedID < 0 || s.markedID < s.highestID && (removes || s.byID[s.highestID] == nil) {
+	if s.markedID < 0 || (s.markedID < s.highestID && (removes || s.byID[s.highestID] == nil)) {
 		return slices.Insert(records, 0, IDRecord(s.highestID))
 	}
 	return records
@@ -196,7 +196,8 @@ func (s *State) noteKeyLocked(k key, r Record) {
 		s.otherKeys[string(own)] = append(others, string(r.Key))
 		s.counts.Bytes += 2 * len(r.Key)
 	case i >= 0 && r.Value == nil:
-		if s.otherKeys[string(own)] = slices.Delete(others, i, i+1); len(others) == 1 {
+		s.otherKeys[string(own)] = slices.Delete(others, i, i+1)
+		if len(others) == 1 {
 			delete(s.otherKeys, string(own))
 		}
 		s.counts.Bytes -= 2 * len(r.Key)

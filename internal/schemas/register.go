@@ -15,7 +15,7 @@ func (d *decision) register() ([]byte, error) {
 	b, s, err := d.proposed()
 	mode := d.effectiveMode(d.Subject)
 	// Some clients send 0 or -1 for no id.
-	hasID := err == nil && b.ID != nil && (*b.ID > 0 || *b.ID == 0 && mode == importMode)
+	hasID := err == nil && b.ID != nil && (*b.ID > 0 || (*b.ID == 0 && mode == importMode))
 	denied := d.authorize(meta.OpWrite)
 	if hasID && mode == importMode {
 		denied = d.need(meta.OpAlterConfigs, meta.ACLCluster, meta.ClusterName)
@@ -35,8 +35,9 @@ func (d *decision) register() ([]byte, error) {
 		s.proposed = false // an import keeps its text
 		v, err = d.importVersion(s, b.Version, all)
 	} else {
-		wanted := slices.DeleteFunc(liveOf(all), func(v Version) bool { return hasID && v.ID != *b.ID || b.Version > 0 && v.Number != b.Version })
-		if err = errNoEqual; len(wanted) > 0 { // a first version is parsed only once
+		wanted := slices.DeleteFunc(liveOf(all), func(v Version) bool { return (hasID && v.ID != *b.ID) || (b.Version > 0 && v.Number != b.Version) })
+		err = errNoEqual
+		if len(wanted) > 0 { // a first version is parsed only once
 			v, err = d.findEqual(s, wanted, format.UnknownPositions)
 		}
 		if isNotFound(err) {
@@ -84,7 +85,7 @@ func (d *decision) newVersion(proposed *Schema, wanted int32, all []Version) (v 
 		return v, Errorf(InvalidSchema, "The request names version %d, but the next version of the subject '%s' is %d.", wanted, d.Subject, number)
 	}
 	live := liveOf(all)
-	if c := d.effectiveConfig(d.Subject); c.hasRules() || len(live) > 0 && live[len(live)-1].ruleSet != "" {
+	if c := d.effectiveConfig(d.Subject); c.hasRules() || (len(live) > 0 && live[len(live)-1].ruleSet != "") {
 		return v, Errorf(InvalidRuleSet, "Subject '%s' has rules from another registry, which a new version would lack. "+
 			"Use a new subject, or delete the version or the setting with the rules.", d.Subject)
 	}

@@ -120,7 +120,8 @@ func listOf[K comparable](index map[K]*list.List[entry], key K) *list.List[entry
 }
 
 func unlink[K comparable](index map[K]*list.List[entry], key K, link *list.Link[entry]) {
-	if index[key].Remove(link); index[key].Empty() {
+	index[key].Remove(link)
+	if index[key].Empty() {
 		delete(index, key)
 	}
 }
@@ -133,14 +134,16 @@ func (s *State) removeLocked(subject string, number int32) {
 		return
 	}
 	e := entries[i]
-	if s.subjects[subject] = slices.Delete(entries, i, i+1); len(entries) == 1 {
+	s.subjects[subject] = slices.Delete(entries, i, i+1)
+	if len(entries) == 1 {
 		delete(s.subjects, subject)
 	}
 	unlink(s.byID, e.ID, &e.idLink)
 	unlink(s.byGUID, e.GUID, &e.guidLink)
 	for _, r := range e.References {
 		numbers := s.referrers[r.Subject]
-		if delete(numbers[r.Version], e); len(numbers[r.Version]) == 0 {
+		delete(numbers[r.Version], e)
+		if len(numbers[r.Version]) == 0 {
 			delete(numbers, r.Version)
 		}
 		if len(numbers) == 0 {

@@ -113,7 +113,8 @@ func (r *registry) run(line string) (out string) {
 			record.Value = []byte(words[2])
 		}
 		err := r.apply(record)
-		if r.shown = len(r.log); err != nil {
+		r.shown = len(r.log)
+		if err != nil {
 			return fmt.Sprintln("skipped:", err)
 		}
 	case "log":

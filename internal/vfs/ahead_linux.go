@@ -53,7 +53,7 @@ func hasLargeFolios(fsType int64, version [2]int) bool {
 	default:
 		return false
 	}
-	return version[0] > since[0] || version[0] == since[0] && version[1] >= since[1]
+	return version[0] > since[0] || (version[0] == since[0] && version[1] >= since[1])
 }
 
 // kernel returns the version of the running kernel.
@@ -84,7 +84,7 @@ func kernelVersion(release string) (v [2]int) {
 func DataEnd(f File, from, end int64) int64 {
 	for from < end {
 		data, err := unix.Seek(f.Fd(), from, unix.SEEK_DATA)
-		if err == unix.ENXIO || err == nil && data >= end {
+		if err == unix.ENXIO || (err == nil && data >= end) {
 			return from
 		}
 		if err == nil {

@@ -156,7 +156,9 @@ func (m *Mem) CrashClone(r *rand.Rand, unsyncedPercent int) *Mem {
 	defer m.mu.Unlock()
 	clones := map[*memNode]*memNode{}
 	c := NewMem()
-	c.capacity, c.inodes, c.mount = m.capacity, m.inodes, m.mount
+	c.capacity = m.capacity
+	c.inodes = m.inodes
+	c.mount = m.mount
 	if unsyncedPercent >= 100 {
 		c.root = m.root.copy(clones)
 	} else {
@@ -236,7 +238,7 @@ func (n *memNode) crashData(keep func() bool) []byte {
 	decided, kept := -1, false
 	for at := 0; at < size && at < len(live); at += memSector {
 		end := min(at+memSector, size, len(live))
-		if sameUnseen(out[at:end], live[at:end]) || !n.torn && end <= len(n.given) && sameUnseen(n.given[at:end], live[at:end]) {
+		if sameUnseen(out[at:end], live[at:end]) || (!n.torn && end <= len(n.given) && sameUnseen(n.given[at:end], live[at:end])) {
 			continue
 		}
 		if decided != at/unit {

@@ -185,7 +185,8 @@ func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
 	for n < len(p) {
 		m, err := retry(func() (int, error) { return unix.Pwrite(f.fd, p[n:], off+int64(n)) })
 		if err != nil {
-			if err = f.wrap("pwrite", err); f.dsync {
+			err = f.wrap("pwrite", err)
+			if f.dsync {
 				err = syncError(err)
 			}
 			return n, err

@@ -19,7 +19,9 @@ func FollowListeners[T any](cfg *config.Config, derive func() T) func() T {
 		mu.Lock()
 		defer mu.Unlock()
 		if now := config.ChangedListeners(cfg); !derived || now != from {
-			derived, from, value = true, now, derive()
+			derived = true
+			from = now
+			value = derive()
 		}
 		return value
 	}

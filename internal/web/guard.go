@@ -88,7 +88,7 @@ func hostOf(r *http.Request) string {
 func knownHost(names []string, name string) bool {
 	_, err := netip.ParseAddr(name)
 	return err == nil || strings.EqualFold(name, "localhost") ||
-		name != "" && slices.ContainsFunc(names, func(known string) bool { return strings.EqualFold(known, name) })
+		(name != "" && slices.ContainsFunc(names, func(known string) bool { return strings.EqualFold(known, name) }))
 }
 
 // HostNames returns the names of this machine and of its Kafka listeners, the host of the listener

@@ -43,7 +43,7 @@ func (l *limited) Accept() (net.Conn, error) {
 func (l *limited) admit(host string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.open >= 2*l.most || l.open >= l.most && l.byHost[host] > 0 {
+	if l.open >= 2*l.most || (l.open >= l.most && l.byHost[host] > 0) {
 		return false
 	}
 	l.open++

@@ -12,7 +12,8 @@ func TestOneClientCannotKeepProbesOut(t *testing.T) {
 			t.Errorf("connection %d, from %s: admitted is %v", i, step.host, got)
 		}
 	}
-	if l.release("kubelet"); !l.admit("kubelet") {
+	l.release("kubelet")
+	if !l.admit("kubelet") {
 		t.Error("the next probe is refused")
 	}
 }

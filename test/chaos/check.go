@@ -107,7 +107,9 @@ func (v *verdict) checkStored(at stored, made map[string]int64) map[order]place 
 			if h, ok := home[o.customer()]; ok && h != p {
 				v.say("scattered", "customer %d is in the partitions %d and %d (%s)", o.customer(), h, p, o)
 			}
-			where[o], last[o.Producer], home[o.customer()] = here, max(last[o.Producer], o.Seq), p
+			where[o] = here
+			last[o.Producer] = max(last[o.Producer], o.Seq)
+			home[o.customer()] = p
 		}
 	}
 	return where

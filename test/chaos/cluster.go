@@ -120,7 +120,7 @@ func fastRetries() []kgo.Opt {
 func (c *cluster) millrace(i int, binary string, more []string) ([]string, error) {
 	view := brokerproc.Cluster{Clients: c.at.Clients, Controllers: slices.Clone(c.at.Controllers)}
 	for to, address := range c.at.Controllers {
-		if to == i || c.at.IsSeparate() && to < nodes {
+		if to == i || (c.at.IsSeparate() && to < nodes) {
 			continue
 		}
 		var err error

@@ -30,7 +30,7 @@ func TestLedgerIsChecked(t *testing.T) {
 				test.copied = test.written
 			}
 			found := checkLedger(done, test.written, test.copied)
-			if test.want == "" && len(found) > 0 || test.want != "" && (len(found) != 1 || !strings.HasPrefix(found[0], test.want)) {
+			if (test.want == "" && len(found) > 0) || (test.want != "" && (len(found) != 1 || !strings.HasPrefix(found[0], test.want))) {
 				t.Errorf("found %q, want %q", found, test.want)
 			}
 		})

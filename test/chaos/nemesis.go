@@ -70,8 +70,12 @@ func (n *nemesis) between(low, high time.Duration) time.Duration {
 // inject runs one fault to its end. It makes all random choices first, so that they do not depend
 // on the cluster.
 func (n *nemesis) inject(f fault) error {
-	lot, partition, rest := n.rand.IntN(len(n.c.nodes)), n.rand.IntN(partitions), n.between(50*time.Millisecond, 2*time.Second)
-	length, way, order := n.between(100*time.Millisecond, 20*time.Second), n.rand.IntN(3), n.rand.Perm(len(n.c.nodes))
+	lot := n.rand.IntN(len(n.c.nodes))
+	partition := n.rand.IntN(partitions)
+	rest := n.between(50*time.Millisecond, 2*time.Second)
+	length := n.between(100*time.Millisecond, 20*time.Second)
+	way := n.rand.IntN(3)
+	order := n.rand.Perm(len(n.c.nodes))
 	var err error
 	switch f {
 	case killLeader:
@@ -81,7 +85,8 @@ func (n *nemesis) inject(f fault) error {
 		if unknown != nil {
 			victim = lot
 		}
-		if leader := n.leader(partition, lot%nodes); victim >= nodes && way == 0 {
+		leader := n.leader(partition, lot%nodes)
+		if victim >= nodes && way == 0 {
 			err = n.kill(rest, fmt.Sprintf("the controller and the leader of partition %d", partition), victim, leader)
 		} else {
 			err = n.kill(rest, "the controller", victim)

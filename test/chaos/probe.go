@@ -116,7 +116,9 @@ const produceVersion, commitVersion = 7, 7
 // oneProduce returns a request that appends one record.
 func oneProduce(topic string) kmsg.Request {
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = produceVersion, -1, 30_000
+	req.Version = produceVersion
+	req.Acks = -1
+	req.TimeoutMillis = 30_000
 	t := kmsg.NewProduceRequestTopic()
 	part := kmsg.NewProduceRequestTopicPartition()
 	part.Records = oneRecord()

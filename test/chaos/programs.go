@@ -70,7 +70,9 @@ func parse(line string) (e event, err error) {
 	}
 	switch {
 	case e.Kind == acked && len(f) == 6:
-		e.Partition, e.Offset, e.Order = int32(number(f[3])), number(f[4]), order{e.Who, number(f[5])}
+		e.Partition = int32(number(f[3]))
+		e.Offset = number(f[4])
+		e.Order = order{e.Who, number(f[5])}
 	case e.Kind == failed && len(f) == 5:
 		e.Order, e.Note = order{e.Who, number(f[3])}, f[4]
 	case e.Kind == sent:
@@ -81,7 +83,9 @@ func parse(line string) (e event, err error) {
 		e.Partition, e.Offset = int32(number(f[3])), number(f[4])
 	case e.Kind == read && len(f) == 6:
 		producer, seq, _ := strings.Cut(f[5], " ")
-		e.Partition, e.Offset, e.Order = int32(number(f[3])), number(f[4]), order{producer, number(seq)}
+		e.Partition = int32(number(f[3]))
+		e.Offset = number(f[4])
+		e.Order = order{producer, number(seq)}
 	case e.Kind == problem:
 		e.Note = f[3]
 	default:

@@ -23,7 +23,9 @@ func batch(base int64, records int, fill byte) []byte {
 func TestReplicasAreCompared(t *testing.T) {
 	broken := batch(3, 2, 'b')
 	broken[len(broken)-1]++
-	a, b, c := batch(0, 3, 'a'), batch(3, 2, 'b'), batch(5, 1, 'c')
+	a := batch(0, 3, 'a')
+	b := batch(3, 2, 'b')
+	c := batch(5, 1, 'c')
 	for name, test := range map[string]struct {
 		segments [][]byte
 		want     string
@@ -52,7 +54,7 @@ func TestReplicasAreCompared(t *testing.T) {
 			write(dirs[0], [][]byte{slices.Concat(a, b, c)})
 			write(dirs[1], test.segments)
 			err := sameBelow(dirs, 6)
-			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 		})

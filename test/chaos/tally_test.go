@@ -51,7 +51,7 @@ func TestTallyIsChecked(t *testing.T) {
 				}
 			}
 			found := all.check()
-			if test.want == "" && len(found) > 0 || test.want != "" && (len(found) == 0 || !strings.HasPrefix(found[0], test.want)) {
+			if (test.want == "" && len(found) > 0) || (test.want != "" && (len(found) == 0 || !strings.HasPrefix(found[0], test.want))) {
 				t.Errorf("found %q, want %q", found, test.want)
 			}
 		})

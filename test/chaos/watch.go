@@ -49,10 +49,14 @@ func final(c *cluster) (stored, map[int32]int64, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	at, high, from := stored{}, map[int32]int64{}, map[int32]kgo.Offset{}
+	at := stored{}
+	high := map[int32]int64{}
+	from := map[int32]kgo.Offset{}
 	left := int64(0)
 	ends.Each(func(o kadm.ListedOffset) {
-		at[o.Partition], high[o.Partition], from[o.Partition] = map[int64]order{}, o.Offset, kgo.NewOffset().At(0)
+		at[o.Partition] = map[int64]order{}
+		high[o.Partition] = o.Offset
+		from[o.Partition] = kgo.NewOffset().At(0)
 		left += o.Offset
 	})
 	client, err := c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}))

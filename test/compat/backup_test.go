@@ -39,8 +39,12 @@ func TestStreamsStaysExactlyOnceAfterARestore(t *testing.T) {
 	}
 	c := newTrio(t, false, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3")
 	c.found()
-	addr, state, dir := strings.Join(c.addresses, ","), t.TempDir(), t.TempDir()
-	in, mid, out := fresh(t, addr, "in", 2), fresh(t, addr, "mid", 2), fresh(t, addr, "out", 2)
+	addr := strings.Join(c.addresses, ",")
+	state := t.TempDir()
+	dir := t.TempDir()
+	in := fresh(t, addr, "in", 2)
+	mid := fresh(t, addr, "mid", 2)
+	out := fresh(t, addr, "out", 2)
 	relay := func(addr string) *process {
 		return program{name: "streams", argv: compatJava(t, "Relay")}.start(t, addr, "relay", "--topics", in+","+mid+","+out, "--state", state)
 	}
@@ -84,7 +88,8 @@ func TestStreamsStaysExactlyOnceAfterARestore(t *testing.T) {
 		run(t, time.Minute, nil, io.Discard, millrace, "restore", dir, "--data-dir", data)
 		restored = startMillrace(t, data)
 		inMid, ahead := count(restored.Kafka, mid), count(restored.Kafka, out)
-		if maps.DeleteFunc(ahead, func(key string, _ int) bool { return inMid[key] > 0 }); len(ahead) > 0 {
+		maps.DeleteFunc(ahead, func(key string, _ int) bool { return inMid[key] > 0 })
+		if len(ahead) > 0 {
 			t.Errorf("with %s late, out has %d records that mid lacks", late, len(ahead))
 		}
 	}
@@ -94,7 +99,8 @@ func TestStreamsStaysExactlyOnceAfterARestore(t *testing.T) {
 	relay(restored.Kafka)
 	want, got := count(restored.Kafka, in), map[string]int{}
 	wait.For(t, "all records in out", func() bool { got = count(restored.Kafka, out); return len(got) >= len(want) })
-	if maps.DeleteFunc(got, func(key string, n int) bool { return want[key] == n }); len(got) > 0 {
+	maps.DeleteFunc(got, func(key string, n int) bool { return want[key] == n })
+	if len(got) > 0 {
 		t.Errorf("out has these records too often: %v", got)
 	}
 }

@@ -226,7 +226,7 @@ func (b *browser) complaints(address string) (all []string) {
 	}
 	for _, e := range b.seen("Network.requestWillBeSent") {
 		var sent struct{ Request struct{ URL string } }
-		if json.Unmarshal(e.Params, &sent) != nil || sent.Request.URL != address && sent.Request.URL != "data:," {
+		if json.Unmarshal(e.Params, &sent) != nil || (sent.Request.URL != address && sent.Request.URL != "data:,") {
 			all = append(all, fmt.Sprintf("asked for %q", sent.Request.URL))
 		}
 	}

@@ -114,7 +114,8 @@ func checkBackupInS3(t *testing.T, s *s3Server) {
 	for _, r := range committedRecords(t, startMillrace(t, data).Kafka, topic) {
 		got = append(got, string(r.Key))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the restored node has %d records, want %d", len(got), len(want))
 	}
 }

@@ -79,7 +79,9 @@ func (in *keyedInput) next(size int) record.Batch {
 	o := record.BuildOptions{Codec: record.Codec(in.made % 5)}
 	producer := in.made % 7
 	if producer < 4 {
-		o.Idempotent, o.ProducerID, o.BaseSequence = true, int64(1000+producer), in.sequence[producer]
+		o.Idempotent = true
+		o.ProducerID = int64(1000 + producer)
+		o.BaseSequence = in.sequence[producer]
 	}
 	in.made++
 	in.b.Reset(o)
@@ -296,8 +298,9 @@ func TestCompactionLeavesWhatKafkasDoes(t *testing.T) {
 	for kill := range *compactionKills {
 		ours.Await(compactionLimit(), func() bool {
 			at, _ := filepath.Glob(filepath.Join(ourDir, "*-0", "*.cleaned"))
-			if swap, _ := filepath.Glob(filepath.Join(ourDir, "*-0", "*.swap")); kill%2 == 1 {
-				return len(swap) > 0 || len(at) > 0 && r.IntN(20) == 0
+			swap, _ := filepath.Glob(filepath.Join(ourDir, "*-0", "*.swap"))
+			if kill%2 == 1 {
+				return len(swap) > 0 || (len(at) > 0 && r.IntN(20) == 0)
 			}
 			return len(at) > 0
 		})

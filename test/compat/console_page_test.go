@@ -38,7 +38,7 @@ func openConsole(t *testing.T, address string) consolePage {
 		}
 		for _, e := range p.seen("Network.requestWillBeSent") {
 			var sent struct{ Request struct{ URL string } }
-			if json.Unmarshal(e.Params, &sent) != nil || !strings.HasPrefix(sent.Request.URL, address) && !strings.HasPrefix(sent.Request.URL, "data:") {
+			if json.Unmarshal(e.Params, &sent) != nil || (!strings.HasPrefix(sent.Request.URL, address) && !strings.HasPrefix(sent.Request.URL, "data:")) {
 				t.Errorf("the page has asked for %q", sent.Request.URL)
 			}
 		}
@@ -63,7 +63,8 @@ func (p consolePage) until(script string) {
 	p.t.Helper()
 	wait.ForNoError(p.t, script, func() error {
 		var shown string
-		if p.evaluate("("+script+") ? '' : 'the page shows: ' + document.body.innerText.slice(0, 1500)", &shown); shown != "" {
+		p.evaluate("("+script+") ? '' : 'the page shows: ' + document.body.innerText.slice(0, 1500)", &shown)
+		if shown != "" {
 			return fmt.Errorf("%s", shown)
 		}
 		return nil

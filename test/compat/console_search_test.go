@@ -33,7 +33,8 @@ func TestConsoleCancelsASearch(t *testing.T) {
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Admin})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if r.Body = io.NopCloser(bytes.NewReader(body)); bytes.Contains(body, []byte("needle")) && !held.Swap(true) {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if bytes.Contains(body, []byte("needle")) && !held.Swap(true) {
 			<-r.Context().Done()
 			cancelled.Store(true)
 			return
@@ -101,7 +102,10 @@ func TestConsoleSearchSparesProducers(t *testing.T) {
 		if page.Bytes == 0 {
 			t.Fatalf("the search has read nothing: %v", context.Cause(call))
 		}
-		cursor, remaining, searched, searching = page.Cursor, page.Remaining, searched+page.Bytes, searching+time.Since(begin)
+		cursor = page.Cursor
+		remaining = page.Remaining
+		searched = searched + page.Bytes
+		searching = searching + time.Since(begin)
 	}
 	p99 := func(times []time.Duration) time.Duration {
 		return slices.Sorted(slices.Values(times))[len(times)*99/100]

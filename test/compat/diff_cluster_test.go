@@ -164,7 +164,9 @@ func (c *trio) create(ctx context.Context, topic string, settings map[string]str
 	r := kmsg.NewPtrCreateTopicsRequest()
 	r.TimeoutMillis = 20_000
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = topic, -1, -1
+	t.Topic = topic
+	t.NumPartitions = -1
+	t.ReplicationFactor = -1
 	for i, ids := range replicas {
 		t.ReplicaAssignment = append(t.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: ids})
 	}
@@ -271,7 +273,10 @@ func (c *trio) deleted(ctx context.Context, r *reading) {
 	c.soon(step, "no metadata", func() bool { return len(c.partitions(ctx).topics["doomed"].Partitions) == 0 })
 	for _, version := range []int16{12, 13} {
 		f := kmsg.NewPtrFetchRequest()
-		f.MaxWaitMillis, f.MinBytes, f.MaxBytes, f.SessionEpoch = 100, 1, 1<<20, -1
+		f.MaxWaitMillis = 100
+		f.MinBytes = 1
+		f.MaxBytes = 1 << 20
+		f.SessionEpoch = -1
 		t := kmsg.NewFetchRequestTopic()
 		t.Topic, t.TopicID = "doomed", id
 		p := kmsg.NewFetchRequestTopicPartition()
@@ -468,7 +473,7 @@ func (c *trio) lostDirectory(ctx context.Context) {
 		for _, t := range s.topics {
 			for _, p := range t.Partitions {
 				lies := there[fmt.Sprint(t.Topic, "-", p.Partition)]
-				if lies != slices.Contains(p.OfflineReplicas, 3) || lies && (p.Leader == 3 || len(p.Replicas) > 1 && (p.Leader < 0 || slices.Contains(p.ISR, 3))) {
+				if lies != slices.Contains(p.OfflineReplicas, 3) || (lies && (p.Leader == 3 || (len(p.Replicas) > 1 && (p.Leader < 0 || slices.Contains(p.ISR, 3))))) {
 					return false
 				}
 			}

@@ -43,13 +43,19 @@ func (c *talk) consumer(name, group string, topics ...string) *consumer {
 
 func (m *consumer) heartbeat(epoch int32) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.MemberEpoch, r.InstanceID = m.group, m.id, epoch, m.instance
+	r.Group = m.group
+	r.MemberID = m.id
+	r.MemberEpoch = epoch
+	r.InstanceID = m.instance
 	return r
 }
 
 func (m *consumer) join() *kmsg.ConsumerGroupHeartbeatRequest {
 	r := m.heartbeat(0)
-	r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.ServerAssignor, r.Topics = 60_000, m.topics, ptr("range"), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+	r.RebalanceTimeoutMillis = 60_000
+	r.SubscribedTopicNames = m.topics
+	r.ServerAssignor = ptr("range")
+	r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	return r
 }
 
@@ -197,7 +203,9 @@ func consumerStatic(c *talk) {
 }
 
 func consumerOffsets(c *talk) {
-	topic, other, group := c.topic("t", 2), c.topic("u", 1), c.consumerGroup("g")
+	topic := c.topic("t", 2)
+	other := c.topic("u", 1)
+	group := c.consumerGroup("g")
 	c.ask("before the members", 9, commitOf(group, other, 0, 1))
 	a, b := c.consumer("a", group, topic), c.consumer("b", group, topic)
 	a.say("joins", a.join())
@@ -220,7 +228,8 @@ func consumerOffsets(c *talk) {
 		}
 		fetch := offsetsOf(9, group, topic)
 		fetch.Groups[0].Topics[0].Partitions = []int32{one.partition}
-		if fetch.Groups[0].MemberEpoch = one.epoch; one.member != "" {
+		fetch.Groups[0].MemberEpoch = one.epoch
+		if one.member != "" {
 			fetch.Groups[0].MemberID = &one.member
 		}
 		c.ask(one.label, 9, fetch)
@@ -239,7 +248,9 @@ func consumerOffsets(c *talk) {
 
 // consumerTopics follows a member whose subscription and topics change.
 func consumerTopics(c *talk) {
-	topic, later, group := c.topic("t", 1), c.own("later"), c.consumerGroup("g")
+	topic := c.topic("t", 1)
+	later := c.own("later")
+	group := c.consumerGroup("g")
 	m := c.consumer("a", group, topic, later)
 	first := m.join()
 	first.ServerAssignor = nil
@@ -272,7 +283,9 @@ func consumerTopics(c *talk) {
 // joinWith returns a join that subscribes to an expression.
 func (m *consumer) joinWith(regex *string) *kmsg.ConsumerGroupHeartbeatRequest {
 	r := m.join()
-	r.SubscribedTopicNames, r.SubscribedTopicRegex, r.ServerAssignor = []string{}, regex, nil
+	r.SubscribedTopicNames = []string{}
+	r.SubscribedTopicRegex = regex
+	r.ServerAssignor = nil
 	return r
 }
 

@@ -54,10 +54,17 @@ func (c *talk) member(name, group string, v int16) *member {
 
 func (m *member) join() *kmsg.JoinGroupRequest {
 	r := kmsg.NewPtrJoinGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.ProtocolType, r.SessionTimeoutMillis, r.RebalanceTimeoutMillis = m.group, m.id, m.instance, m.kind, m.session, m.rebalance
+	r.Group = m.group
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.ProtocolType = m.kind
+	r.SessionTimeoutMillis = m.session
+	r.RebalanceTimeoutMillis = m.rebalance
 	for _, p := range m.protocols {
 		metadata := kmsg.NewConsumerMemberMetadata()
-		metadata.Version, metadata.Topics, metadata.UserData = 1, m.topics, []byte(p+" of "+m.speaker.id)
+		metadata.Version = 1
+		metadata.Topics = m.topics
+		metadata.UserData = []byte(p + " of " + m.speaker.id)
 		r.Protocols = append(r.Protocols, kmsg.JoinGroupRequestProtocol{Name: p, Metadata: metadata.AppendTo(nil)})
 	}
 	return r
@@ -73,7 +80,9 @@ func (m *member) joining(label string) *pending {
 
 func (m *member) joined(p *pending) *kmsg.JoinGroupResponse {
 	r := p.wait().(*kmsg.JoinGroupResponse)
-	m.id, m.generation, m.chosen = r.MemberID, r.Generation, ""
+	m.id = r.MemberID
+	m.generation = r.Generation
+	m.chosen = ""
 	if r.Protocol != nil {
 		m.chosen = *r.Protocol
 	}
@@ -83,7 +92,10 @@ func (m *member) joined(p *pending) *kmsg.JoinGroupResponse {
 // sync returns a request with assignments for the generation of this member.
 func (m *member) sync(to ...*member) *kmsg.SyncGroupRequest {
 	r := kmsg.NewPtrSyncGroupRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = m.group, m.id, m.instance, m.generation
+	r.Group = m.group
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.Generation = m.generation
 	if m.v >= 7 { // KIP-559 came with JoinGroup 7 and SyncGroup 5
 		r.ProtocolType, r.Protocol = &m.kind, ptr(cmp.Or(m.chosen, "range"))
 	}
@@ -105,7 +117,10 @@ func (m *member) commitVersion() int16    { return min(m.v+2, 9) }
 
 func (m *member) heartbeat() *kmsg.HeartbeatRequest {
 	r := kmsg.NewPtrHeartbeatRequest()
-	r.Group, r.MemberID, r.InstanceID, r.Generation = m.group, m.id, m.instance, m.generation
+	r.Group = m.group
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.Generation = m.generation
 	return r
 }
 
@@ -173,7 +188,9 @@ func coordinators(c *talk) {
 			}
 			for _, key := range keys {
 				r := kmsg.NewPtrFindCoordinatorRequest()
-				r.CoordinatorKey, r.CoordinatorType, r.CoordinatorKeys = key, kind, []string{key}
+				r.CoordinatorKey = key
+				r.CoordinatorType = kind
+				r.CoordinatorKeys = []string{key}
 				if v == 0 && kind != 0 {
 					continue
 				}
@@ -440,8 +457,12 @@ func bounds(c *talk) {
 // protocols compares the choice of a protocol and the rejection of members.
 func protocols(c *talk) {
 	group := c.own("g")
-	one, two, three := c.member("one", group, 7), c.member("two", group, 7), c.member("three", group, 7)
-	one.protocols, two.protocols, three.protocols = []string{"a", "b", "c"}, []string{"b", "c", "a"}, []string{"c", "b"}
+	one := c.member("one", group, 7)
+	two := c.member("two", group, 7)
+	three := c.member("three", group, 7)
+	one.protocols = []string{"a", "b", "c"}
+	two.protocols = []string{"b", "c", "a"}
+	three.protocols = []string{"c", "b"}
 	p1 := one.joining("prefers a")
 	c.awaitGroup(group, "PreparingRebalance", 1)
 	p2 := two.joining("prefers b")
@@ -546,10 +567,14 @@ func static(c *talk, v int16) {
 	without.beat("without its instance")
 	// The follower returns with another subscription, which does not cause a rebalance. Then it
 	// returns without the chosen protocol.
-	two.speaker, two.id, two.topics = c.as("two-changed"), "", []string{"other"}
+	two.speaker = c.as("two-changed")
+	two.id = ""
+	two.topics = []string{"other"}
 	two.joined(two.begin("the follower comes back changed", v, two.join()))
 	two.ask("the follower's sync", two.syncVersion(), two.sync())
-	two.speaker, two.id, two.protocols = c.as("two-choosing"), "", []string{"roundrobin"}
+	two.speaker = c.as("two-choosing")
+	two.id = ""
+	two.protocols = []string{"roundrobin"}
 	p := two.begin("the follower comes back with another protocol", v, two.join())
 	c.awaitGroup(group, "PreparingRebalance", 2)
 	one.beat("the leader is told")

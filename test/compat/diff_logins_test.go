@@ -87,7 +87,8 @@ func (s *issuers) token(change map[string]any, key any, algorithm jose.Signature
 	now := time.Now().Unix()
 	claims := map[string]any{"sub": "alice", "iss": "https://id", "aud": "kafka", "iat": now, "exp": now + 600}
 	for name, value := range change {
-		if claims[name] = value; value == nil {
+		claims[name] = value
+		if value == nil {
 			delete(claims, name)
 		}
 	}

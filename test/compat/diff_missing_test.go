@@ -92,7 +92,9 @@ func recreatedTopics(c *talk) {
 			w.id = c.topicID(w.topic)
 			return w
 		}
-		idle, gone, shrunk := of("idle", 1), of("gone", 1), of("shrunk", 2)
+		idle := of("idle", 1)
+		gone := of("gone", 1)
+		shrunk := of("shrunk", 2)
 		shrunk.partition = 1
 		never := wanted{topic: c.own("never"), id: [16]byte{9, 9}}
 		id := answered[*kmsg.FetchResponse](c.speaker, "a session", v, inSession(0, 0, fetchAll(v, idle, gone, shrunk, never))).SessionID

@@ -22,7 +22,9 @@ func commitOf(group, topic string, partition int32, offset int64) *kmsg.OffsetCo
 	t := kmsg.NewOffsetCommitRequestTopic()
 	t.Topic = topic
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
-	p.Partition, p.Offset, p.Metadata = partition, offset, ptr("note")
+	p.Partition = partition
+	p.Offset = offset
+	p.Metadata = ptr("note")
 	t.Partitions = append(t.Partitions, p)
 	r.Topics = append(r.Topics, t)
 	return r
@@ -30,7 +32,9 @@ func commitOf(group, topic string, partition int32, offset int64) *kmsg.OffsetCo
 
 func memberCommit(m *member, topic string, partition int32, offset int64) *kmsg.OffsetCommitRequest {
 	r := commitOf(m.group, topic, partition, offset)
-	r.MemberID, r.InstanceID, r.Generation = m.id, m.instance, m.generation
+	r.MemberID = m.id
+	r.InstanceID = m.instance
+	r.Generation = m.generation
 	return r
 }
 

@@ -108,8 +108,13 @@ var permissionConversations = []talking{
 // aclOf returns an ACL for the user poor.
 func aclOf(on meta.ACLResource, pattern meta.ACLPattern, name string, op meta.ACLOperation, permission meta.ACLPermission) kmsg.CreateACLsRequestCreation {
 	a := kmsg.NewCreateACLsRequestCreation()
-	a.ResourceType, a.ResourcePatternType, a.ResourceName = kmsg.ACLResourceType(on), kmsg.ACLResourcePatternType(pattern), name
-	a.Principal, a.Host, a.Operation, a.PermissionType = "User:poor", "*", kmsg.ACLOperation(op), kmsg.ACLPermissionType(permission)
+	a.ResourceType = kmsg.ACLResourceType(on)
+	a.ResourcePatternType = kmsg.ACLResourcePatternType(pattern)
+	a.ResourceName = name
+	a.Principal = "User:poor"
+	a.Host = "*"
+	a.Operation = kmsg.ACLOperation(op)
+	a.PermissionType = kmsg.ACLPermissionType(permission)
 	return a
 }
 
@@ -128,7 +133,10 @@ func (c *talk) grant(acls ...kmsg.CreateACLsRequestCreation) {
 		}
 	}
 	list := kmsg.NewPtrDescribeACLsRequest()
-	list.ResourceType, list.ResourcePatternType, list.Operation, list.PermissionType = 1, 1, 1, 1
+	list.ResourceType = 1
+	list.ResourcePatternType = 1
+	list.Operation = 1
+	list.PermissionType = 1
 	until(c.speaker, "the ACLs", 3, list, func(r *kmsg.DescribeACLsResponse) bool {
 		n := 0
 		for _, x := range r.Resources {
@@ -235,7 +243,9 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	epochs := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	epochs.ReplicaID = -2
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.ReplicaID, fetch.MaxBytes, fetch.SessionEpoch = -1, 1000, -1
+	fetch.ReplicaID = -1
+	fetch.MaxBytes = 1000
+	fetch.SessionEpoch = -1
 	for _, name := range []string{topic, absent} {
 		lt, lp := kmsg.NewListOffsetsRequestTopic(), kmsg.NewListOffsetsRequestTopicPartition()
 		lt.Topic, lp.Timestamp = name, -1
@@ -274,7 +284,10 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	beat.Group, beat.MemberID = group, "nobody"
 	add("", 4, meta.ACLGroup, false, beat)
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group, join.MemberID, join.SessionTimeoutMillis, join.ProtocolType = group, "nobody", 10_000, "consumer"
+	join.Group = group
+	join.MemberID = "nobody"
+	join.SessionTimeoutMillis = 10_000
+	join.ProtocolType = "consumer"
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
 	add("", 5, meta.ACLGroup, false, join)
 	sync := kmsg.NewPtrSyncGroupRequest()
@@ -303,7 +316,9 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	create.ValidateOnly, create.TimeoutMillis = true, 10_000
 	for _, name := range []string{"new-topic", topic, "twice", "twice"} {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = name, 1, 1
+		t.Topic = name
+		t.NumPartitions = 1
+		t.ReplicationFactor = 1
 		create.Topics = append(create.Topics, t)
 	}
 	add("", 5, 0, false, create)
@@ -372,7 +387,10 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	limit.Entries = []kmsg.AlterClientQuotasRequestEntry{{Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: ptr("x")}}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: meta.ProducerByteRate, Value: 1}}}}
 	add("", 1, meta.ACLCluster, false, limit)
 	acls := kmsg.NewPtrDescribeACLsRequest()
-	acls.ResourceType, acls.ResourcePatternType, acls.Operation, acls.PermissionType = 7, 1, 1, 1
+	acls.ResourceType = 7
+	acls.ResourcePatternType = 1
+	acls.Operation = 1
+	acls.PermissionType = 1
 	add("", 3, meta.ACLCluster, false, acls)
 	permit := kmsg.NewPtrCreateACLsRequest()
 	permit.Creations = append(permit.Creations, aclOf(meta.ACLTopic, meta.MatchPattern, "x", meta.OpRead, meta.Allow))
@@ -487,8 +505,13 @@ func aclRequests(c *talk) {
 		{"an unknown operation", 1, 1, nil, nil, nil, 77, 1},
 	} {
 		r := kmsg.NewPtrDescribeACLsRequest()
-		r.ResourceType, r.ResourcePatternType, r.ResourceName = kmsg.ACLResourceType(x.resource), kmsg.ACLResourcePatternType(x.pattern), x.name
-		r.Principal, r.Host, r.Operation, r.PermissionType = x.user, x.host, kmsg.ACLOperation(x.operation), kmsg.ACLPermissionType(x.permits)
+		r.ResourceType = kmsg.ACLResourceType(x.resource)
+		r.ResourcePatternType = kmsg.ACLResourcePatternType(x.pattern)
+		r.ResourceName = x.name
+		r.Principal = x.user
+		r.Host = x.host
+		r.Operation = kmsg.ACLOperation(x.operation)
+		r.PermissionType = kmsg.ACLPermissionType(x.permits)
 		c.ask(x.label, 3, r)
 	}
 	remove := kmsg.NewPtrDeleteACLsRequest()

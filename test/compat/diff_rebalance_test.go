@@ -67,7 +67,9 @@ func interrupted(c *talk) {
 func leaving(c *talk) {
 	for _, v := range []int16{1, 5, 9} {
 		group := c.own("g" + itoa(int(v)))
-		one, two, three := c.member("one", group, v), c.member("two", group, v), c.member("three", group, v)
+		one := c.member("one", group, v)
+		two := c.member("two", group, v)
+		three := c.member("three", group, v)
 		c.stable(one, two, three)
 		two.ask("a follower leaves", two.leaveVersion(), two.leave())
 		c.awaitGroup(group, "PreparingRebalance", 2)
@@ -99,7 +101,9 @@ func goneTopics(c *talk) {
 	c.quiet(9, produceTo(a, 0, -1, batchOf("x", "y")))
 	c.quiet(8, commitOf(group, a, 0, 1))
 	byID := func(id [16]byte) (*kmsg.FetchRequest, *kmsg.ProduceRequest, *kmsg.MetadataRequest) {
-		f, p, m := fetchOf("", 0, 0), produceTo("", 0, -1, batchOf("z")), metadataOf()
+		f := fetchOf("", 0, 0)
+		p := produceTo("", 0, -1, batchOf("z"))
+		m := metadataOf()
 		f.Topics[0].TopicID, p.Topics[0].TopicID = id, id
 		t := kmsg.NewMetadataRequestTopic()
 		t.TopicID = id
@@ -123,7 +127,9 @@ func goneTopics(c *talk) {
 	c.ask("what was", 1, changes(aTopic, a, "retention.ms=1"))
 	c.ask("what was", 4, describeConfigs(aTopic, a))
 	next := fetchOf("", 0, 0)
-	next.Topics, next.SessionID, next.SessionEpoch = nil, session, 1
+	next.Topics = nil
+	next.SessionID = session
+	next.SessionEpoch = 1
 	c.ask("the session", 16, next)
 	until(c.speaker, "no offset", 5, offsetsOf(5, group), func(r *kmsg.OffsetFetchResponse) bool { return len(r.Topics) == 0 })
 	c.ask("its offsets", 5, offsetsOf(5, group, a))

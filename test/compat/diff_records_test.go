@@ -33,7 +33,11 @@ type batch struct {
 // 1000.
 func newBatch(values ...string) *batch {
 	b := &batch{}
-	b.PartitionLeaderEpoch, b.Magic, b.ProducerID, b.ProducerEpoch, b.FirstSequence = -1, 2, -1, -1, -1
+	b.PartitionLeaderEpoch = -1
+	b.Magic = 2
+	b.ProducerID = -1
+	b.ProducerEpoch = -1
+	b.FirstSequence = -1
 	b.FirstTimestamp, b.MaxTimestamp = 1000, 1000+int64(len(values))-1
 	b.NumRecords, b.LastOffsetDelta = int32(len(values)), int32(len(values))-1
 	for i, value := range values {
@@ -70,7 +74,8 @@ func produce(c *talk) {
 		say := func(label, topic string, partition int32, acks int16, raw []byte) {
 			r := produceTo(topic, partition, acks, raw)
 			if v > lastWithNames {
-				if r.Topics[0].Topic = ""; topic == a {
+				r.Topics[0].Topic = ""
+				if topic == a {
 					r.Topics[0].TopicID = id
 				} else {
 					r.Topics[0].TopicID = [16]byte{9, 9}
@@ -143,7 +148,9 @@ func limits(c *talk) {
 			r.Length = int32(len(r.AppendTo(nil)) - 1)
 			keyless.Records = append(keyless.Records, r.AppendTo(nil)...)
 		}
-		keyless.NumRecords, keyless.LastOffsetDelta, keyless.MaxTimestamp = 2, 1, 1000
+		keyless.NumRecords = 2
+		keyless.LastOffsetDelta = 1
+		keyless.MaxTimestamp = 1000
 		say("without keys", compacted, keyless.raw())
 		say("at the time of the log", logTime, batchOf("x"))
 		say("from long ago", strict, batchOf("x"))
@@ -193,7 +200,9 @@ func idempotent(c *talk) {
 	other := until(c.speaker, "a producer id", 5, kmsg.NewPtrInitProducerIDRequest(), ready)
 	say := func(label string, id int64, epoch int16, sequence int32, values ...string) {
 		b := newBatch(values...)
-		b.ProducerID, b.ProducerEpoch, b.FirstSequence = id, epoch, sequence
+		b.ProducerID = id
+		b.ProducerEpoch = epoch
+		b.FirstSequence = sequence
 		c.ask(label, 8, produceTo(a, 0, -1, b.raw()))
 	}
 	id := r.ProducerID
@@ -225,7 +234,9 @@ func fetchOf(topic string, partition int32, offset int64) *kmsg.FetchRequest {
 	r := kmsg.NewPtrFetchRequest()
 	r.MaxWaitMillis, r.MaxBytes = 0, 1<<20
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
+	p.Partition = partition
+	p.FetchOffset = offset
+	p.PartitionMaxBytes = 1 << 20
 	t := kmsg.NewFetchRequestTopic()
 	t.Topic, t.Partitions = topic, append(t.Partitions, p)
 	r.Topics = append(r.Topics, t)
@@ -242,7 +253,8 @@ func fetch(c *talk) {
 		say := func(label, topic string, partition int32, offset int64, edit func(r *kmsg.FetchRequest)) {
 			r := fetchOf(topic, partition, offset)
 			if v > lastWithNames {
-				if r.Topics[0].Topic = ""; topic == a {
+				r.Topics[0].Topic = ""
+				if topic == a {
 					r.Topics[0].TopicID = id
 				} else if topic != "" {
 					r.Topics[0].TopicID = [16]byte{9, 9}

@@ -23,7 +23,9 @@ func elections(c *talk) {
 		for _, kind := range []int8{0, 1} {
 			ask := func(label string, topics ...kmsg.ElectLeadersRequestTopic) {
 				r := kmsg.NewPtrElectLeadersRequest()
-				r.ElectionType, r.Topics, r.TimeoutMillis = kind, topics, 20_000
+				r.ElectionType = kind
+				r.Topics = topics
+				r.TimeoutMillis = 20_000
 				c.ask(label+", kind "+itoa(int(kind)), v, r)
 			}
 			ask("a topic", of(a, 0, 2))

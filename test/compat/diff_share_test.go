@@ -294,7 +294,9 @@ func shareRecords(c *talk, v int16) {
 	fetch := b.fetch(0, acked(18, 18, ackRenew))
 	fetch.IsRenewAck = true
 	b.get("renews and wants records", fetch)
-	fetch.MaxBytes, fetch.MinBytes, fetch.MaxWaitMillis = 0, 0, 0
+	fetch.MaxBytes = 0
+	fetch.MinBytes = 0
+	fetch.MaxWaitMillis = 0
 	b.get("renews", fetch)
 	c.configureGroup(group, "share.record.lock.duration.ms=20000", "share.renew.acknowledge.enable=false")
 	renew = b.acknowledgement(acked(18, 18, ackRenew))
@@ -478,7 +480,9 @@ func shareLetters(c *talk) {
 }
 
 func shareOffsets(c *talk) {
-	topic, group, missing := c.topic("a", 2), c.shareGroup("g"), c.own("missing")
+	topic := c.topic("a", 2)
+	group := c.shareGroup("g")
+	missing := c.own("missing")
 	c.fill(topic, 5, 5)
 	c.ask("no group", 1, shareOffsetsOf(group))
 	c.ask("no group", 0, forgetShares(group, topic))

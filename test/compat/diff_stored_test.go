@@ -265,7 +265,7 @@ func firstChangedRequest(stored, other *talk) string {
 		if i >= len(stored.exchanges) {
 			return e.label
 		}
-		if was := stored.exchanges[i]; was.label != e.label || was.request != "" && was.request != e.request {
+		if was := stored.exchanges[i]; was.label != e.label || (was.request != "" && was.request != e.request) {
 			return e.label
 		}
 	}

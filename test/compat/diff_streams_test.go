@@ -76,19 +76,27 @@ func (c *talk) thread(name, group string, topology ...subtopology) *thread {
 
 func (m *thread) heartbeat(epoch int32) *kmsg.StreamsGroupHeartbeatRequest {
 	r := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-	r.Group, r.MemberID, r.MemberEpoch, r.InstanceID, r.EndpointInformationEpoch = m.group, m.id, epoch, m.instance, m.endpoints
+	r.Group = m.group
+	r.MemberID = m.id
+	r.MemberEpoch = epoch
+	r.InstanceID = m.instance
+	r.EndpointInformationEpoch = m.endpoints
 	return r
 }
 
 func (m *thread) join() *kmsg.StreamsGroupHeartbeatRequest {
 	r := owning(m.heartbeat(0), nil, nil)
-	r.RebalanceTimeoutMillis, r.ProcessID, r.UserEndpoint = 60_000, &m.process, m.endpoint
+	r.RebalanceTimeoutMillis = 60_000
+	r.ProcessID = &m.process
+	r.UserEndpoint = m.endpoint
 	r.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: slices.Clone(m.topology)}
 	return r
 }
 
 func owning(r *kmsg.StreamsGroupHeartbeatRequest, active, standby []kmsg.TaskIDs) *kmsg.StreamsGroupHeartbeatRequest {
-	r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = append([]kmsg.TaskIDs{}, active...), append([]kmsg.TaskIDs{}, standby...), []kmsg.TaskIDs{}
+	r.ActiveTasks = append([]kmsg.TaskIDs{}, active...)
+	r.StandbyTasks = append([]kmsg.TaskIDs{}, standby...)
+	r.WarmupTasks = []kmsg.TaskIDs{}
 	return r
 }
 
@@ -138,7 +146,9 @@ func streamsLife(c *talk, v int16) {
 	c.topic("repartition", 2)
 	c.topic("changelog", 2)
 	a, b := c.thread("a", group, c.counting(in)...), c.thread("b", group, c.counting(in)...)
-	a.v, b.v, a.endpoint = v, v, &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a.example", Port: 7070}
+	a.v = v
+	b.v = v
+	a.endpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a.example", Port: 7070}
 	describe := func(label string) { c.ask(label, v, describeStreams(group)) }
 	a.joins()
 	a.confirms()
@@ -222,7 +232,9 @@ func streamsStatic(c *talk) {
 	in, group := c.topic("in", 2), c.streamsGroup("g")
 	topology := subtopology{SubtopologyID: "0", SourceTopics: []string{in}}
 	a, again := c.thread("a", group, topology), c.thread("again", group, topology)
-	a.instance, again.instance, again.process = ptr("one"), ptr("one"), a.process
+	a.instance = ptr("one")
+	again.instance = ptr("one")
+	again.process = a.process
 	a.joins()
 	again.say("joins too early", again.join())
 	again.say("uses the instance of another member", again.heartbeat(a.epoch))
@@ -330,7 +342,9 @@ func streamsRefusals(c *talk) {
 	b.say("has another topology", newer)
 	b.say("has a lower topology epoch", b.join())
 	push := kmsg.NewPtrStreamsGroupTopologyDescriptionUpdateRequest()
-	push.Group, push.MemberID, push.TopologyEpoch = group, a.id, 5
+	push.Group = group
+	push.MemberID = a.id
+	push.TopologyEpoch = 5
 	a.ask("without a plugin", 0, push)
 }
 
@@ -345,7 +359,9 @@ func streamsNames(c *talk) {
 	c.ask("of a streams group", 5, describeGroups(group))
 	c.ask("of a streams group", 6, describeGroups(group))
 	consumer := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	consumer.Group, consumer.MemberID, consumer.RebalanceTimeoutMillis = group, "consumer", 60_000
+	consumer.Group = group
+	consumer.MemberID = "consumer"
+	consumer.RebalanceTimeoutMillis = 60_000
 	consumer.SubscribedTopicNames, consumer.Topics = []string{in}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	c.ask("into a streams group", 1, consumer)
 	classic := c.member("classic", group, 3)

@@ -230,7 +230,7 @@ func compare(a, b *talk) (all []difference) {
 // absent returns the largest element around a path that has no field in there, or the path itself.
 func absent(path string, there map[string]string) string {
 	for end := 0; end < len(path); end++ {
-		if path[end] != ']' || end+1 < len(path) && path[end+1] != '.' {
+		if path[end] != ']' || (end+1 < len(path) && path[end+1] != '.') {
 			continue
 		}
 		element := path[:end+1]

@@ -75,7 +75,8 @@ func (c *tokenTalk) create(cl *speaker, label string, version int16, maxLifetime
 	}
 	c.exchange(cl, label, version, req, func(resp kmsg.Response) {
 		r := resp.(*kmsg.CreateDelegationTokenResponse)
-		if token = *r; r.ErrorCode == 0 {
+		token = *r
+		if r.ErrorCode == 0 {
 			c.labels[r.TokenID] = fmt.Sprintf("%s, v%d", label, version)
 			c.labels[string(r.HMAC)] = c.labels[r.TokenID]
 			r.TokenID, r.HMAC = fmt.Sprint(len(r.TokenID), " characters"), []byte{byte(len(r.HMAC))}

@@ -23,7 +23,9 @@ type newTopic = kmsg.CreateTopicsRequestTopic
 
 func topicOf(name string, partitions int32, replicas int16, configs ...string) newTopic {
 	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic, t.NumPartitions, t.ReplicationFactor = name, partitions, replicas
+	t.Topic = name
+	t.NumPartitions = partitions
+	t.ReplicationFactor = replicas
 	for _, c := range configs {
 		key, value, _ := strings.Cut(c, "=")
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})

@@ -69,7 +69,9 @@ func (c *talk) awaitTxnCoordinator() {
 // open gets the next epoch of the producer.
 func (w *writer) open() {
 	r := until(w.c.speaker, "a producer", 4, w.init(), func(r *kmsg.InitProducerIDResponse) bool { return r.ErrorCode == 0 })
-	w.producer, w.epoch, w.sequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+	w.producer = r.ProducerID
+	w.epoch = r.ProducerEpoch
+	w.sequence = map[string]int32{}
 }
 
 func (w *writer) init() *kmsg.InitProducerIDRequest {
@@ -80,7 +82,9 @@ func (w *writer) init() *kmsg.InitProducerIDRequest {
 
 func (w *writer) add(topic string, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
 	r := kmsg.NewPtrAddPartitionsToTxnRequest()
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch = w.id, w.producer, w.epoch
+	r.TransactionalID = w.id
+	r.ProducerID = w.producer
+	r.ProducerEpoch = w.epoch
 	r.Topics = append(r.Topics, kmsg.AddPartitionsToTxnRequestTopic{Topic: topic, Partitions: partitions})
 	r.Transactions = append(r.Transactions, w.batched(false, topic, partitions...))
 	return r
@@ -94,26 +98,39 @@ func (w *writer) batched(verify bool, topic string, partitions ...int32) kmsg.Ad
 
 func (w *writer) addOffsets(group string) *kmsg.AddOffsetsToTxnRequest {
 	r := kmsg.NewPtrAddOffsetsToTxnRequest()
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Group = w.id, w.producer, w.epoch, group
+	r.TransactionalID = w.id
+	r.ProducerID = w.producer
+	r.ProducerEpoch = w.epoch
+	r.Group = group
 	return r
 }
 
 func (w *writer) end(commit bool) *kmsg.EndTxnRequest {
 	r := kmsg.NewPtrEndTxnRequest()
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Commit = w.id, w.producer, w.epoch, commit
+	r.TransactionalID = w.id
+	r.ProducerID = w.producer
+	r.ProducerEpoch = w.epoch
+	r.Commit = commit
 	return r
 }
 
 func (w *writer) offsets(v int16, group, topic string, partition int32, offset int64) *kmsg.TxnOffsetCommitRequest {
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
-	r.TransactionalID, r.ProducerID, r.ProducerEpoch, r.Group, r.Generation = w.id, w.producer, w.epoch, group, -1
+	r.TransactionalID = w.id
+	r.ProducerID = w.producer
+	r.ProducerEpoch = w.epoch
+	r.Group = group
+	r.Generation = -1
 	t := kmsg.NewTxnOffsetCommitRequestTopic()
 	t.Topic = topic
 	if v >= 6 {
 		t.Topic, t.TopicID = "", w.c.topicID(topic)
 	}
 	p := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = partition, offset, -1, ptr("of "+w.id)
+	p.Partition = partition
+	p.Offset = offset
+	p.LeaderEpoch = -1
+	p.Metadata = ptr("of " + w.id)
 	t.Partitions = append(t.Partitions, p)
 	r.Topics = append(r.Topics, t)
 	return r
@@ -122,7 +139,10 @@ func (w *writer) offsets(v int16, group, topic string, partition int32, offset i
 // batch returns the next transactional batch of a partition.
 func (w *writer) batch(topic string, partition int32, values ...string) *batch {
 	b, key := newBatch(values...), fmt.Sprint(topic, partition)
-	b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = 0x10, w.producer, w.epoch, w.sequence[key]
+	b.Attributes = 0x10
+	b.ProducerID = w.producer
+	b.ProducerEpoch = w.epoch
+	b.FirstSequence = w.sequence[key]
 	w.sequence[key] += int32(len(values))
 	return b
 }
@@ -163,8 +183,11 @@ func (w *writer) finish(v int16, commit bool) {
 	if r.ErrorCode != 0 {
 		panic(stop(fmt.Sprintf("the transaction of %s does not end: %d", w.id, r.ErrorCode)))
 	}
-	if w.await("CompleteCommit", "CompleteAbort"); v >= endRaises {
-		w.producer, w.epoch, w.sequence = r.ProducerID, r.ProducerEpoch, map[string]int32{}
+	w.await("CompleteCommit", "CompleteAbort")
+	if v >= endRaises {
+		w.producer = r.ProducerID
+		w.epoch = r.ProducerEpoch
+		w.sequence = map[string]int32{}
 	}
 }
 
@@ -396,7 +419,8 @@ func txnOffsets(c *talk) {
 		ask("an unknown partition", w, 9, 5)
 		c.ask("no group", v, w.offsets(v, "", topic, 0, 5))
 		unknown := w.offsets(v, group, topic, 0, 5)
-		if unknown.Topics[0].Topic = c.own("unknown"); v >= 6 {
+		unknown.Topics[0].Topic = c.own("unknown")
+		if v >= 6 {
 			unknown.Topics[0].Topic, unknown.Topics[0].TopicID = "", [16]byte{9, 9}
 		}
 		c.ask("an unknown topic", v, unknown)
@@ -452,7 +476,9 @@ func txnMembers(c *talk) {
 				c.quiet(3, w.addOffsets(m.group))
 			}
 			r := w.offsets(v, m.group, topic, 0, 5)
-			r.MemberID, r.InstanceID, r.Generation = one.id, one.instance, one.generation
+			r.MemberID = one.id
+			r.InstanceID = one.instance
+			r.Generation = one.generation
 			c.ask("by "+one.label, v, r)
 			w.settled("by " + one.label)
 			c.quiet(4, w.end(false))
@@ -506,10 +532,18 @@ func txnProduce(c *talk) {
 			}
 		})
 		ask("not transactional, with the id", fresh(w), 0, func(_ *kmsg.ProduceRequest, b *batch) { b.Attributes, b.FirstSequence = 0, 3 }, "x")
-		ask("not transactional, without the id", fresh(w), 0, func(r *kmsg.ProduceRequest, b *batch) { r.TransactionID, b.Attributes, b.FirstSequence = nil, 0, 3 }, "x")
+		ask("not transactional, without the id", fresh(w), 0, func(r *kmsg.ProduceRequest, b *batch) {
+			r.TransactionID = nil
+			b.Attributes = 0
+			b.FirstSequence = 3
+		}, "x")
 		ask("transactional, without the id", fresh(w), 0, func(r *kmsg.ProduceRequest, b *batch) { r.TransactionID, b.FirstSequence = nil, 3 }, "x")
 		ask("a control batch", fresh(w), 0, func(_ *kmsg.ProduceRequest, b *batch) { b.Attributes = 0x30 }, "x")
-		ask("without a producer", fresh(w), 0, func(_ *kmsg.ProduceRequest, b *batch) { b.ProducerID, b.ProducerEpoch, b.FirstSequence = -1, -1, -1 }, "x")
+		ask("without a producer", fresh(w), 0, func(_ *kmsg.ProduceRequest, b *batch) {
+			b.ProducerID = -1
+			b.ProducerEpoch = -1
+			b.FirstSequence = -1
+		}, "x")
 		ask("acks 1", fresh(w), 0, func(r *kmsg.ProduceRequest, b *batch) { r.Acks, b.FirstSequence = 1, 3 }, "d")
 		ask("a partition that was not added", w, 1, nil, "x")
 		w.settled("after all")
@@ -569,7 +603,9 @@ func (c *talk) batches(raw []byte) (all []string) {
 func txnRead(c *talk) {
 	topic := c.topic("a", 1)
 	id := c.topicID(topic)
-	one, two, three := c.writer("one"), c.writer("two"), c.writer("three")
+	one := c.writer("one")
+	two := c.writer("two")
+	three := c.writer("three")
 	send := func(w *writer, values ...string) {
 		r := c.quiet(produceAdds, w.records(produceAdds, topic, 0, w.batch(topic, 0, values...))).(*kmsg.ProduceResponse)
 		if code := r.Topics[0].Partitions[0].ErrorCode; code != 0 {
@@ -594,7 +630,8 @@ func txnRead(c *talk) {
 						continue
 					}
 					r := fetchOf(topic, 0, offset)
-					if r.IsolationLevel = isolation; v > lastWithNames {
+					r.IsolationLevel = isolation
+					if v > lastWithNames {
 						r.Topics[0].Topic, r.Topics[0].TopicID = "", id
 					}
 					c.askRecords(fmt.Sprintf("%s, isolation %d, from %d", label, isolation, offset), v, r)
@@ -729,7 +766,9 @@ func txnLists(c *talk) {
 	var producers []int64
 	for _, state := range txnStates {
 		w := c.writerIn(state, endRaises, state, topic)
-		all[state], ids, producers = w, append(ids, w.id), append(producers, w.producer)
+		all[state] = w
+		ids = append(ids, w.id)
+		producers = append(producers, w.producer)
 	}
 	c.ask("all", 0, describeTxns(ids...))
 	c.ask("one twice", 0, describeTxns(ids[0], ids[0]))

@@ -69,7 +69,9 @@ func javaSteps(t *testing.T, suite, addr string, environment ...string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	steps, selected, stepFailed := 0, 0, false
+	steps := 0
+	selected := 0
+	stepFailed := false
 	lines := bufio.NewScanner(stdout)
 	lines.Buffer(nil, 4<<20)
 	for lines.Scan() {
@@ -88,7 +90,7 @@ func javaSteps(t *testing.T, suite, addr string, environment ...string) {
 		})
 	}
 	// The program runs all steps. The failure of one that -run leaves out also sets its exit code.
-	if err := cmd.Wait(); err != nil && !stepFailed || selected == 0 {
+	if err := cmd.Wait(); (err != nil && !stepFailed) || selected == 0 {
 		t.Errorf("%s ended after %d steps: %v", suite, steps, err)
 	}
 	if t.Failed() {

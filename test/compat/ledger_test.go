@@ -212,7 +212,7 @@ func checkHandovers(p program, members map[string][]event) error {
 			errs = append(errs, fmt.Errorf("partition %d: the first record read is at offset %d", partition, ss[0].first))
 		}
 		for i := 1; i < len(ss); i++ {
-			if a, b := ss[i-1], ss[i]; b.first < a.committed && !p.rereads || b.first > a.next {
+			if a, b := ss[i-1], ss[i]; (b.first < a.committed && !p.rereads) || b.first > a.next {
 				errs = append(errs, fmt.Errorf("partition %d: %s read [%d, %d) and committed %d, then %s began at %d", partition, a.member, a.first, a.next, a.committed, b.member, b.first))
 			}
 		}
@@ -257,7 +257,7 @@ func TestTheLedgerSeesWhatIsWrong(t *testing.T) {
 		"without a header":    {all(func(es []event) []event { es[10].fields[5] = ""; return es }), "not sent"},
 		"a key in two":        {all(func(es []event) []event { es[again] = rec(again, 1, 0); return es }), "is in partition"},
 	} {
-		if err := sent.check(program{}, program{}, c.read); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if err := sent.check(program{}, program{}, c.read); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}

@@ -73,7 +73,7 @@ func TestOfflineTools(t *testing.T) {
 func offline(t *testing.T, exit int, args ...string) string {
 	t.Helper()
 	out, said, got := brokertest.Tool{T: t, Program: millrace}.Run("", args...)
-	if got != exit && (exit != -1 || got != 0 && got != 4) {
+	if got != exit && (exit != -1 || (got != 0 && got != 4)) {
 		t.Fatalf("millrace %s: exit code %d, want %d\n%s", strings.Join(args, " "), got, exit, said)
 	}
 	return out

@@ -198,7 +198,7 @@ func TestProgramsWaitForATopic(t *testing.T) {
 		started := time.Now()
 		wait.For(t, "the first member of "+group, func() bool {
 			g, err := admin.DescribeGroups(t.Context(), group)
-			return err == nil && len(g[group].Members) > 0 || time.Since(started) > 5*time.Second
+			return (err == nil && len(g[group].Members) > 0) || time.Since(started) > 5*time.Second
 		})
 		// the subscription may have created it
 		if _, err := admin.CreateTopic(t.Context(), 2, 1, nil, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {

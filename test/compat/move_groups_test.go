@@ -32,9 +32,13 @@ const travelled = "travel" // the name of the conversations, which is the prefix
 func newTraveller(c *talk, id string) *traveller {
 	v := &traveller{id: id, consumer: kmsg.NewPtrConsumerGroupHeartbeatRequest(), share: kmsg.NewPtrShareGroupHeartbeatRequest(),
 		thread: c.thread(id, c.own("streams"), c.counting(c.own("in"))...)}
-	v.consumer.Group, v.consumer.MemberID, v.consumer.RebalanceTimeoutMillis = c.own("consumer"), id, 60_000
+	v.consumer.Group = c.own("consumer")
+	v.consumer.MemberID = id
+	v.consumer.RebalanceTimeoutMillis = 60_000
 	v.consumer.SubscribedTopicNames, v.consumer.Topics = []string{c.own("in")}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
-	v.share.GroupID, v.share.MemberID, v.share.SubscribedTopicNames = c.own("share"), id, v.consumer.SubscribedTopicNames
+	v.share.GroupID = c.own("share")
+	v.share.MemberID = id
+	v.share.SubscribedTopicNames = v.consumer.SubscribedTopicNames
 	v.thread.endpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: id + ".example", Port: 1}
 	return v
 }
@@ -52,7 +56,9 @@ func (v *traveller) beat(c *talk) {
 	if consumer.MemberEpoch == 0 || share.MemberEpoch == 0 || streams.MemberEpoch == 0 {
 		panic(stop(fmt.Sprintf("%s gets the codes %d, %d and %d", v.id, consumer.ErrorCode, share.ErrorCode, streams.ErrorCode)))
 	}
-	v.consumer.MemberEpoch, v.share.MemberEpoch, m.epoch = consumer.MemberEpoch, share.MemberEpoch, streams.MemberEpoch
+	v.consumer.MemberEpoch = consumer.MemberEpoch
+	v.share.MemberEpoch = share.MemberEpoch
+	m.epoch = streams.MemberEpoch
 	if consumer.Assignment != nil {
 		v.consumer.Topics = v.consumer.Topics[:0]
 		for _, t := range consumer.Assignment.Topics {
@@ -122,7 +128,9 @@ func TestGroupsMoveWithTheirMembers(t *testing.T) {
 		}
 		s.Stop()
 	}
-	first, ours, last := t.TempDir(), filepath.Join(t.TempDir(), "data"), t.TempDir()
+	first := t.TempDir()
+	ours := filepath.Join(t.TempDir(), "data")
+	last := t.TempDir()
 	visit(startKafka(t, first), "kafka", func(c *talk) {
 		c.awaitCoordinators()
 		in := c.topic("in", 3)

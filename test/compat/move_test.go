@@ -171,7 +171,9 @@ func TestKafkasDirectoryIsImported(t *testing.T) {
 }
 
 func TestOurDirectoryIsExported(t *testing.T) {
-	ourDir, kafkaDir, back := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "data")
+	ourDir := t.TempDir()
+	kafkaDir := t.TempDir()
+	back := filepath.Join(t.TempDir(), "data")
 	ours := startMillrace(t, ourDir)
 	all, times := shelves(false), moments()
 	furnish(t, ours.Kafka, all, false)

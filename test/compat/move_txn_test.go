@@ -63,7 +63,9 @@ func (o *openTransactions) commitOffset(t *testing.T, offset int64) {
 		t.Fatal(err)
 	}
 	r := kmsg.NewPtrTxnOffsetCommitRequest()
-	r.TransactionalID, r.Group, r.Generation = moved+"-newer", o.group, -1
+	r.TransactionalID = moved + "-newer"
+	r.Group = o.group
+	r.Generation = -1
 	if r.ProducerID, r.ProducerEpoch, err = o.newer.ProducerID(t.Context()); err != nil {
 		t.Fatal(err)
 	}

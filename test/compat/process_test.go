@@ -123,7 +123,9 @@ func try(t testing.TB, limit time.Duration, stdin io.Reader, stdout, stderr io.W
 	if stderr == nil {
 		stderr = &said
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, stderr
+	cmd.Stdin = stdin
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.WaitDelay = 5 * time.Second
 	err := cmd.Run()

@@ -95,7 +95,11 @@ func findPrograms(cache, dir string) ([]program, error) {
 	// librdkafka of confluent-kafka-go is older than the final protocol.
 	for _, name := range []string{"franz-go", "confluent-kafka"} {
 		p := all[slices.IndexFunc(all, func(p program) bool { return p.name == name })]
-		p.name, p.serverSide, p.assignors, p.static, p.admin = name+"-848", true, []string{"range", "cooperative"}, false, ""
+		p.name = name + "-848"
+		p.serverSide = true
+		p.assignors = []string{"range", "cooperative"}
+		p.static = false
+		p.admin = ""
 		all = append(all, p)
 	}
 	if *only != "" {

@@ -35,11 +35,15 @@ func cannedReport(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	c, s, r := new(trial.Comparison), new(trial.Swept), new(bench.Result)
+	c := new(trial.Comparison)
+	s := new(trial.Swept)
+	r := new(bench.Result)
 	read("ab.json", c)
 	read("sweep.json", s)
 	read("run.json", r)
-	d.Comparisons, d.Sweeps, d.Results = []*trial.Comparison{c}, []*trial.Swept{s}, []*bench.Result{r}
+	d.Comparisons = []*trial.Comparison{c}
+	d.Sweeps = []*trial.Swept{s}
+	d.Results = []*bench.Result{r}
 	var page bytes.Buffer
 	if err := report.Page(&page, d); err != nil {
 		t.Fatal(err)

@@ -52,7 +52,9 @@ func s3Program(t *testing.T, pkg, name string) string {
 
 // startRclone starts `rclone serve s3`, which needs a fraction of a second.
 func startRclone(t *testing.T) *s3Server {
-	program, dir, address := s3Program(t, "rclone", "rclone"), t.TempDir(), brokertest.FreeAddresses(t, "127.0.0.1")[0]
+	program := s3Program(t, "rclone", "rclone")
+	dir := t.TempDir()
+	address := brokertest.FreeAddresses(t, "127.0.0.1")[0]
 	return launchS3(t, address, func() error { return os.MkdirAll(filepath.Join(dir, storetest.Bucket), 0o700) },
 		program, "serve", "s3", dir, "--config", os.DevNull, "--addr", address, "--auth-key", storetest.AccessKeyID+","+storetest.SecretAccessKey)
 }
@@ -74,7 +76,8 @@ func startSeaweedFS(t *testing.T) *s3Server {
 			return err
 		}
 		defer response.Body.Close()
-		if text, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusCreated {
+		text, _ := io.ReadAll(response.Body)
+		if response.StatusCode != http.StatusCreated {
 			return fmt.Errorf("the filer responds with %s: %s", response.Status, text)
 		}
 		return nil
@@ -87,7 +90,8 @@ func launchS3(t *testing.T, address string, prepare func() error, argv ...string
 	storetest.SetEnv(t)
 	s := &s3Server{t: t, endpoint: "http://" + address, argv: argv, log: filepath.Join(t.TempDir(), "log"), prepare: prepare}
 	t.Cleanup(func() {
-		if s.kill(); t.Failed() {
+		s.kill()
+		if t.Failed() {
 			t.Logf("the S3 server has logged:\n%s", tail(testfile.Read(t, s.log), 20))
 		}
 	})
@@ -104,7 +108,10 @@ func (s *s3Server) start() {
 	}
 	defer log.Close()
 	cmd := exec.Command(s.argv[0], s.argv[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = filepath.Dir(s.log), log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Dir = filepath.Dir(s.log)
+	cmd.Stdout = log
+	cmd.Stderr = log
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}

@@ -184,7 +184,8 @@ func (s serializers) consume(jobs []schemaJob) {
 // installed returns a path in the directory of setup.sh.
 func installed(t *testing.T, path string) string {
 	cache, err := os.UserCacheDir()
-	if path = filepath.Join(cache, "millrace-compat", path); err == nil {
+	path = filepath.Join(cache, "millrace-compat", path)
+	if err == nil {
 		_, err = os.Stat(path)
 	}
 	if err != nil {

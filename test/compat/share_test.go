@@ -90,7 +90,7 @@ func (l *shareLedger) handle(r *kgo.Record) kgo.AckStatus {
 	fate, count := &l.records[n], r.DeliveryCount()
 	fate.deliveries.Add(1)
 	// Kafka forgets a delivery when its leader is killed.
-	if twice := fate.counts.Or(1<<count)&(1<<count) != 0; count < 1 || count > deliveryLimit || twice && !*peer {
+	if twice := fate.counts.Or(1<<count)&(1<<count) != 0; count < 1 || count > deliveryLimit || (twice && !*peer) {
 		l.t.Errorf("record %d has the delivery count %d after %b", n, count, fate.counts.Load())
 	}
 	switch {
@@ -172,7 +172,13 @@ func shareLag(ctx context.Context, cl *kgo.Client, group string, partitions int)
 // limit. It logs the rate and the processor time of the brokers. -txn.nodes and -kafka select the
 // brokers.
 func TestShareGroupUnderKills(t *testing.T) {
-	const topic, letters, group, partitions, members = "jobs", "dlq.jobs", "workers", 6, 8
+	const (
+		topic      = "jobs"
+		letters    = "dlq.jobs"
+		group      = "workers"
+		partitions = 6
+		members    = 8
+	)
 	count := *shareRecordCount
 	if count == 0 {
 		count = effort.Pick(50_000, 1_000_000)
@@ -222,7 +228,8 @@ func TestShareGroupUnderKills(t *testing.T) {
 	faults := 4 * *shareKills
 	for n := range faults {
 		reach(int64(count) * int64(n+1) * 9 / 10 / int64(faults))
-		if i := random.IntN(members); n%4 < 3 {
+		i := random.IntN(members)
+		if n%4 < 3 {
 			alive[i].kill()
 			alive[i] = l.startMember(b.addr, group, topic, &running)
 			continue
@@ -240,10 +247,13 @@ func TestShareGroupUnderKills(t *testing.T) {
 		cpu += brokertest.CPU(t, s.Pid())
 	}
 
-	archived, deliveries, beyond := deadLetters(t, b, letters), 0, 0
+	archived := deadLetters(t, b, letters)
+	deliveries := 0
+	beyond := 0
 	for n := range l.records {
 		fate := &l.records[n]
-		if deliveries += int(fate.deliveries.Load()); fate.deliveries.Load() > deliveryLimit {
+		deliveries += int(fate.deliveries.Load())
+		if fate.deliveries.Load() > deliveryLimit {
 			beyond++
 		}
 		if !fate.accepted.Load() && !archived[n] {

@@ -34,7 +34,8 @@ func keepRunning(t *testing.T, argv ...string) {
 	}
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // Wait reports a program that has ended before
-		if _ = cmd.Wait(); cmd.ProcessState.Exited() || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		_ = cmd.Wait()
+		if cmd.ProcessState.Exited() || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 			t.Errorf("%s has ended by itself: %v", argv[0], cmd.ProcessState)
 		}
 	})

@@ -24,7 +24,8 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 	t.Helper()
 	brokertest.StartAll(nodes...)
 	settings := map[string]*string{"segment.bytes": &small}
-	if two := "2"; len(nodes) > 1 {
+	two := "2"
+	if len(nodes) > 1 {
 		settings["min.insync.replicas"] = &two
 	}
 	createTopic(t, nodes, settings)

@@ -89,7 +89,8 @@ func streamUnderFaults(t *testing.T, kinds []string, faults int) {
 func freezeWhileOnlyInJournal(t *testing.T, n *node) {
 	t.Helper()
 	wait.For(t, "batches that only the journal has", func() bool {
-		if freeze(n); logtest.OnlyInJournal(t, n.Dir) {
+		freeze(n)
+		if logtest.OnlyInJournal(t, n.Dir) {
 			return true
 		}
 		_ = n.Cmd.Process.Signal(syscall.SIGCONT) // the wait fails if the process has ended

@@ -52,7 +52,9 @@ func TestFailingSystemCalls(t *testing.T) {
 		createTopic(t, nodes, map[string]*string{"segment.bytes": &small})
 		p := newProducer(t, nodes, [partitions]int64{})
 		trace := filepath.Join(t.TempDir(), "trace")
-		hit, ended, offline := 0, 0, 0
+		hit := 0
+		ended := 0
+		offline := 0
 		for i := range n {
 			what := injections[(first+i)%len(injections)]
 			call, _, _ := strings.Cut(what, ":")

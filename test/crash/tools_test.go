@@ -49,9 +49,11 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 			t.Fatalf("log stat: %v\n%s", err, out)
 		}
 		for partition, acked := range p.acked {
-			name, want, found := topic+"-"+string(rune('0'+partition)), sent[partition]+int64(len(acked)), len(acked) == 0
+			name := topic + "-" + string(rune('0'+partition))
+			want := sent[partition] + int64(len(acked))
+			found := len(acked) == 0
 			for _, s := range stat.Partitions {
-				found = found || s.Partition == name && s.End >= want
+				found = found || (s.Partition == name && s.End >= want)
 			}
 			if !found {
 				t.Errorf("%s: %d records are acknowledged, but log stat shows %+v", name, want, stat.Partitions)

@@ -30,7 +30,9 @@ func TestAVolumeIsMountedAgainWithoutAReboot(t *testing.T) {
 
 func mountAgain(t *testing.T, kind string) {
 	const reported = "its page cache may be lost"
-	r, d, mode := random(t), newDisk(t, kind, 512), "os"
+	r := random(t)
+	d := newDisk(t, kind, 512)
+	mode := "os"
 	nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
 	b := nodes[0]
 	b.StartAndAwait()
@@ -45,12 +47,13 @@ func mountAgain(t *testing.T, kind string) {
 		if round > 0 {
 			d.cut(r, round == 2)
 		}
-		if b.Kill(); round > 0 {
+		b.Kill()
+		if round > 0 {
 			d.back()
 		}
 		b.StartAndAwait()
 		ends := endOffsets(t, nodes)
-		if round == 0 && ends != p.sent || said(b, reported) != round {
+		if (round == 0 && ends != p.sent) || said(b, reported) != round {
 			t.Fatalf("round %d: the logs end at %v of %v, and %d losses are reported", round, ends, p.sent, said(b, reported))
 		}
 		verify(t, nodes, ends)
@@ -113,7 +116,7 @@ func shareAndFill(t *testing.T, size int) {
 			if err := <-send(); err != nil {
 				t.Fatal(err)
 			}
-			return size > 12<<10 && writesDirectly(b) || size < 12<<10 && usesJournal(b)
+			return (size > 12<<10 && writesDirectly(b)) || (size < 12<<10 && usesJournal(b))
 		})
 		<-send()
 		refusals := said(b, "nearly full")

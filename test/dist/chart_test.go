@@ -336,7 +336,9 @@ func checkServiceMonitor(t *testing.T, r *release, p *livePod) {
 		}
 	}
 	r.get("services?labelSelector="+strings.Join(selector, ","), &services)
-	e, value, scraped := monitor.Spec.Endpoints[0], func(k key) string { return string(r.secret(k.Name)[k.Key]) }, 0
+	e := monitor.Spec.Endpoints[0]
+	value := func(k key) string { return string(r.secret(k.Name)[k.Key]) }
+	scraped := 0
 	for _, s := range services.Items {
 		for _, port := range s.Spec.Ports {
 			if port.Name != e.Port || !p.matches(s.Spec.Selector) {

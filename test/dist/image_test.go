@@ -84,7 +84,9 @@ func TestThreeContainersAreACluster(t *testing.T) {
 	const hosts = "127.0.0.1 localhost\n10.77.0.2 kafka-1\n10.77.0.3 kafka-2\n10.77.0.4 kafka-3\n"
 	var brokers []*process
 	for n, guest := range guests {
-		i, id, port := load(t, "millrace-image-"+runtime.GOARCH+".tar"), string(rune('1'+n)), string(rune('2'+n))+"9092"
+		i := load(t, "millrace-image-"+runtime.GOARCH+".tar")
+		id := string(rune('1' + n))
+		port := string(rune('2'+n)) + "9092"
 		i.write(t, "etc/hosts", hosts)
 		published(t, host, port, "10.77.0."+string(rune('2'+n))+":9092")
 		brokers = append(brokers, start(t, i.command(guest, []string{

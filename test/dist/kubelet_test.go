@@ -158,14 +158,18 @@ func (k *kubernetes) probe(p *livePod, probe httpProbe) error {
 }
 
 func (k *kubernetes) startPod(is pod) *livePod {
-	p, spec, ids := &livePod{pod: is, container: k.lan.newContainer()}, &is.Spec.Containers[0], is.Spec.SecurityContext
+	p := &livePod{pod: is, container: k.lan.newContainer()}
+	spec := &is.Spec.Containers[0]
+	ids := is.Spec.SecurityContext
 	p.machine, p.address = k.lan.add()
 	p.container.Config.User = fmt.Sprintf("%d:%d", ids.RunAsUser, ids.RunAsGroup)
 
 	// Volumes belong to root and to the group of the pod.
 	folders := map[string]string{}
 	for _, v := range is.Spec.Volumes {
-		dir, files, mode := openDir(k.t), map[string][]byte{}, os.FileMode(0o644)
+		dir := openDir(k.t)
+		files := map[string][]byte{}
+		mode := os.FileMode(0o644)
 		switch {
 		case v.Secret.SecretName != "":
 			files, mode = k.secret(v.Secret.SecretName), v.Secret.DefaultMode
@@ -232,7 +236,7 @@ func (k *kubernetes) syncServices() {
 	for _, s := range list.Items {
 		host := s.Metadata.Name + "." + namespace + ".svc.cluster.local"
 		for _, p := range k.pods {
-			if !p.matches(s.Spec.Selector) || !p.ready && !s.Spec.PublishNotReadyAddresses {
+			if !p.matches(s.Spec.Selector) || (!p.ready && !s.Spec.PublishNotReadyAddresses) {
 				continue
 			}
 			if s.Spec.ClusterIP == "None" && p.Spec.Subdomain == s.Metadata.Name {

@@ -159,7 +159,8 @@ func (l *lan) tool(name string, args ...string) *exec.Cmd {
 func serve(t testing.TB, name string, cmd *exec.Cmd) *process {
 	p := start(t, cmd)
 	t.Cleanup(func() {
-		if text := p.text(); t.Failed() {
+		text := p.text()
+		if t.Failed() {
 			t.Logf("the log of %s ends with:\n%s", name, text[max(0, len(text)-2000):])
 		}
 	})
@@ -205,7 +206,9 @@ func (l *lan) newContainer() *image {
 		all := regexp.MustCompile("(?m)^"+name+" (.*)$").FindAllStringSubmatch(dockerfile, -1)
 		return all[len(all)-1][1]
 	}
-	i.Config.User, i.Config.WorkingDir, i.Config.Env = instruction("USER"), instruction("WORKDIR"), strings.Fields(instruction("ENV"))
+	i.Config.User = instruction("USER")
+	i.Config.WorkingDir = instruction("WORKDIR")
+	i.Config.Env = strings.Fields(instruction("ENV"))
 	must(l.t, json.Unmarshal([]byte(instruction("ENTRYPOINT")), &i.Config.Entrypoint))
 	_, check, _ := strings.Cut(instruction("HEALTHCHECK"), "CMD ")
 	must(l.t, json.Unmarshal([]byte(check), &i.Config.Healthcheck.Test))

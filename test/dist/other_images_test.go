@@ -46,7 +46,9 @@ func TestImagesStartAsOtherUsers(t *testing.T) {
 
 func TestHealthChecksOfOtherImages(t *testing.T) {
 	t.Parallel()
-	guest, i, plain := newMachine(t), load(t, shellImage), load(t, plainImage)
+	guest := newMachine(t)
+	i := load(t, shellImage)
+	plain := load(t, plainImage)
 	i.write(t, "etc/hosts", "127.0.0.1 localhost kafka\n")
 	i.write(t, "tmp/short", "default.api.timeout.ms=300\n")
 	env := []string{"KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://127.0.0.1:9092"}

@@ -66,7 +66,9 @@ func TestGoInstallOfATag(t *testing.T) {
 // A source archive without .git knows its version and its commit, and `make install` respects DESTDIR.
 func TestSourceArchiveIsInstalled(t *testing.T) {
 	t.Parallel()
-	bare, dir, to := tagged(t, "v0.97.0"), t.TempDir(), t.TempDir()
+	bare := tagged(t, "v0.97.0")
+	dir := t.TempDir()
+	to := t.TempDir()
 	run(t, exec.Command("sh", "-ec", "git -C "+bare+" archive v0.97.0 | tar -x -C "+dir))
 	install := exec.Command("make", "-C", dir, "install", "DESTDIR="+to, "PREFIX=/usr")
 	install.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(dir))

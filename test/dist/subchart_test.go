@@ -104,7 +104,9 @@ func renderParent(t *testing.T, aliases, values string, installed []object) (obj
 	must(t, os.WriteFile(filepath.Join(dir, "Chart.yaml"), []byte(text), 0o644))
 	helm := exec.Command(filepath.Join(os.Getenv("MILLRACE_TEST_TOOLS"), "helm"), "template", "shop", dir, "--values", "-")
 	var said strings.Builder
-	helm.Env, helm.Stdin, helm.Stderr = []string{"HOME=" + t.TempDir()}, strings.NewReader(values), &said
+	helm.Env = []string{"HOME=" + t.TempDir()}
+	helm.Stdin = strings.NewReader(values)
+	helm.Stderr = &said
 	if installed != nil {
 		helm.Args = append(helm.Args, "--dry-run=server", "--is-upgrade", "--take-ownership", "--disable-openapi-validation", "--kubeconfig", standInAPI(t, installed))
 	}
@@ -131,8 +133,11 @@ func clustersOf(t *testing.T, objects []object, exempt func(object) bool) string
 	for _, o := range objects {
 		if id := fmt.Sprint(o["kind"], " ", o.name()); seen[id] {
 			t.Errorf("%s occurs twice", id)
-		} else if seen[id] = true; o["kind"] == "StatefulSet" {
-			sets[o.name()] = o
+		} else {
+			seen[id] = true
+			if o["kind"] == "StatefulSet" {
+				sets[o.name()] = o
+			}
 		}
 	}
 	var clusters []string

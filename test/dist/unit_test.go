@@ -42,7 +42,8 @@ func TestBrokerNeedsOnlyTheSystemCallsOfTheUnit(t *testing.T) {
 
 	unit, calls := allowed(t, "@system-service"), map[string]bool{}
 	for _, found := range regexp.MustCompile(`(?m)^\d+ +([a-z0-9_]+)\(`).FindAllStringSubmatch(run(t, exec.Command("cat", trace)), -1) {
-		if calls[found[1]] = true; !unit[found[1]] {
+		calls[found[1]] = true
+		if !unit[found[1]] {
 			t.Errorf("the unit refuses %s", found[1])
 			unit[found[1]] = true
 		}

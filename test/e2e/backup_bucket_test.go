@@ -12,7 +12,9 @@ import (
 // The command is killed when its new objects are written, and its manifest is not.
 func TestABackupInS3SurvivesAKill(t *testing.T) {
 	t.Parallel()
-	s3, b, tool := storetest.NewServer(t, nil), start(t, t.TempDir(), 0, "millrace.admin.listener=off"), commands(t)
+	s3 := storetest.NewServer(t, nil)
+	b := start(t, t.TempDir(), 0, "millrace.admin.listener=off")
+	tool := commands(t)
 	url := s3.URL("prod")
 	tool.Must(0, "topic create t -b "+b.Kafka)
 	tool.Env = s3.Env()
@@ -59,7 +61,9 @@ func TestABackupInS3SurvivesAKill(t *testing.T) {
 
 func TestABackupInAFileBucket(t *testing.T) {
 	t.Parallel()
-	b, tool, dir := start(t, t.TempDir(), 0, "millrace.admin.listener=off"), commands(t), t.TempDir()
+	b := start(t, t.TempDir(), 0, "millrace.admin.listener=off")
+	tool := commands(t)
+	dir := t.TempDir()
 	tool.Must(0, "topic create t -b "+b.Kafka)
 	produceValues(t, b.Client(), "t", "a")
 	tool.Must(1, "backup file://"+dir+"/unmounted -b "+b.Kafka, "does not exist", "mount")

@@ -219,7 +219,8 @@ func TestARestoreKeepsTheDefaultMinISR(t *testing.T) {
 	mustSay(t, []string{"topic", "create", "triple", "-b", address})
 	mustSay(t, []string{"backup", dir, "-b", address})
 	for i, b := range c.Nodes {
-		if b.Kill(); os.RemoveAll(c.dirs[i]) != nil {
+		b.Kill()
+		if os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
 		if out := mustSay(t, []string{"restore", dir, "--data-dir", c.dirs[i], "--node", strconv.Itoa(i + 1)}); strings.Contains(out, "of the old nodes") {

@@ -251,7 +251,8 @@ func TestBackupsUnderLoadMovesAndKills(t *testing.T) {
 	stop()
 	workers.Wait()
 	for i, b := range c.Nodes {
-		if b.Kill(); os.RemoveAll(c.dirs[i]) != nil {
+		b.Kill()
+		if os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
 		mustSay(t, []string{"restore", dir, "--data-dir", c.dirs[i], "--node", strconv.Itoa(i + 1)})

@@ -97,7 +97,9 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 	defer workers.Wait()
 	defer stop()
 	var ordered, committed, booked atomic.Int64
-	producer, reader, bookkeeper := alice(), kadm.NewClient(alice()), alice(kgo.TransactionalID("app-books"))
+	producer := alice()
+	reader := kadm.NewClient(alice())
+	bookkeeper := alice(kgo.TransactionalID("app-books"))
 	book := func(ctx context.Context, cl *kgo.Client, value string) error {
 		err := cl.BeginTransaction()
 		for p := range int32(3) {
@@ -137,7 +139,7 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 	})
 	goOn := func() {
 		at, books := ordered.Load(), booked.Load()
-		wait.For(t, "the load", func() bool { return t.Failed() || committed.Load() > at+5 && booked.Load() > books+2 })
+		wait.For(t, "the load", func() bool { return t.Failed() || (committed.Load() > at+5 && booked.Load() > books+2) })
 	}
 
 	stranger, err := tls.Dial("tcp", c.At.Clients[0], &tls.Config{RootCAs: roots})
@@ -162,7 +164,9 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 		t.Errorf("a backup without --authority: %s", said)
 	}
 	goOn()
-	leastOrdered, leastCommitted, leastBooked := ordered.Load(), committed.Load(), booked.Load()
+	leastOrdered := ordered.Load()
+	leastCommitted := committed.Load()
+	leastBooked := booked.Load()
 	var summary struct {
 		Complete, Authority bool
 		Bytes               int64
@@ -178,7 +182,8 @@ func TestASecuredClusterIsRestoredFromItsBackup(t *testing.T) {
 
 	for i, b := range c.Nodes {
 		b.Kill()
-		if b.Env = nil; os.RemoveAll(c.dirs[i]) != nil {
+		b.Env = nil
+		if os.RemoveAll(c.dirs[i]) != nil {
 			t.Fatal("cannot delete", c.dirs[i])
 		}
 	}

@@ -42,7 +42,7 @@ func TestBenchFindsWhatAProxyDoes(t *testing.T) {
 					"--batch-records", "10", "--linger", "1ms", "-c", "millrace.durability="+effort.Pick("os", "fsync"), "-o", "json"), begin)
 				t.Log(result.Verdict)
 				if c.fault == nil {
-					if !result.Verdict.Intact() || code != 0 && code != exitUnsound {
+					if !result.Verdict.Intact() || (code != 0 && code != exitUnsound) {
 						t.Errorf("through a proxy that does nothing: exit code %d, %v\n%s", code, result.Verdict, said)
 					}
 					return

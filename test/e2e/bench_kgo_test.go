@@ -42,8 +42,8 @@ func TestBenchRunOfARealClient(t *testing.T) {
 				t.Errorf("attempted %d, acknowledged %d, verified %d of %d groups", l.Attempted, l.Acked, r.Verdict.Consumed, r.Spec.Groups)
 			}
 			// Only the window counts, and a busy machine may get no answer before its end.
-			answered := effort.Full() || l.Records > 0 && l.Fetched > 0 || spec.Consume == "after" && l.Records > 0
-			if answered && (l.Requests == 0 || l.Fetches == 0 && spec.Consume != "after") {
+			answered := effort.Full() || (l.Records > 0 && l.Fetched > 0) || (spec.Consume == "after" && l.Records > 0)
+			if answered && (l.Requests == 0 || (l.Fetches == 0 && spec.Consume != "after")) {
 				t.Errorf("%d requests, %d fetches", l.Requests, l.Fetches)
 			}
 			if spec.Codec == "lz4" && (l.Ratio < 1.3 || l.Ratio > 2) {
@@ -60,7 +60,7 @@ func TestBenchRunOfARealClient(t *testing.T) {
 				if name == bench.LatencyEndToEnd && spec.Consume == "after" {
 					want = 0
 				}
-				if d := r.Latency[name]; d == nil && want > 0 || d != nil && d.Count != want {
+				if d := r.Latency[name]; (d == nil && want > 0) || (d != nil && d.Count != want) {
 					t.Errorf("%s: %+v, want %d records", name, d, want)
 				}
 			}

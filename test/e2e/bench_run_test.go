@@ -89,7 +89,7 @@ func TestBenchRun(t *testing.T) {
 			if spec.Backlog > 0 {
 				// One batch is due every 100 ms. A faster broker has no records during the
 				// catch-up.
-				if l.CaughtUpAfter == 0 || r.Latency[bench.LatencyCatchUp] == nil && l.CaughtUpAfter > 200*time.Millisecond {
+				if l.CaughtUpAfter == 0 || (r.Latency[bench.LatencyCatchUp] == nil && l.CaughtUpAfter > 200*time.Millisecond) {
 					t.Errorf("caught up after %v, %v", l.CaughtUpAfter, r.Latency)
 				}
 				if made := l.Attempted - int64(spec.Rate*2); made < spec.Backlog/1000 || made > spec.Backlog/1000+200 {
@@ -119,7 +119,8 @@ func TestBenchRun(t *testing.T) {
 				window = l.Attempted
 			}
 			for name, want := range map[string]int64{bench.LatencyProduce: window, bench.LatencySlip: window, bench.LatencyEndToEnd: window * int64(r.Spec.Groups)} {
-				if d := r.Latency[name]; name == bench.LatencyEndToEnd && spec.Consume == "after" {
+				d := r.Latency[name]
+				if name == bench.LatencyEndToEnd && spec.Consume == "after" {
 					if d != nil {
 						t.Errorf("%d records that were read afterwards were timed end to end", d.Count)
 					}

@@ -17,7 +17,9 @@ import (
 func runShards(t *testing.T, address string, spec bench.Spec) []*bench.Result {
 	t.Helper()
 	for lead := 1500 * time.Millisecond; ; lead *= 2 {
-		results, errs, startAt := make([]*bench.Result, 3), make([]error, 3), time.Now().Add(lead)
+		results := make([]*bench.Result, 3)
+		errs := make([]error, 3)
+		startAt := time.Now().Add(lead)
 		var running sync.WaitGroup
 		for i := range results {
 			setup := bench.Setup{Target: bench.Target{Brokers: []string{address}}, Shard: bench.Shard{Index: i, Count: 3}, StartAt: startAt}
@@ -65,7 +67,11 @@ func TestBenchOfSeveralTopicsAndOfGroupTypes(t *testing.T) {
 	} {
 		t.Run(spec.Name, func(t *testing.T) {
 			t.Parallel()
-			spec.Rate, spec.Duration, spec.Topics, spec.Partitions, spec.Consumers = 200, time.Second/2, 2, 2, max(2, spec.Consumers)
+			spec.Rate = 200
+			spec.Duration = time.Second / 2
+			spec.Topics = 2
+			spec.Partitions = 2
+			spec.Consumers = max(2, spec.Consumers)
 			if r := runBench(t, b.Kafka, spec); !r.Verdict.Intact() || r.Errors > 0 || r.Verdict.Consumed != 100 {
 				t.Errorf("%v %q", r.Verdict, r.Verdict.Examples)
 			}

@@ -72,7 +72,7 @@ func produceLatency(b *testing.B, mode string) (p50, p99 float64) {
 			}
 		}
 	}
-	if err := json.Unmarshal([]byte(stdout), &result); err != nil || code != 0 && code != 4 { // 4: the generator was late
+	if err := json.Unmarshal([]byte(stdout), &result); err != nil || (code != 0 && code != 4) { // 4: the generator was late
 		b.Fatalf("exit code %d, %v: %s", code, err, stderr)
 	}
 	if mode == "uploading" && s3.Count(storetest.Put) < 24 {

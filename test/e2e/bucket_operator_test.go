@@ -103,7 +103,10 @@ func TestAnOperatorSeesTheFaultsOfABucket(t *testing.T) {
 
 func TestOfflineToolsWithATieredTopic(t *testing.T) {
 	t.Parallel()
-	program, bucket, dir, copies := binary.Path(t), t.TempDir(), t.TempDir(), t.TempDir()
+	program := binary.Path(t)
+	bucket := t.TempDir()
+	dir := t.TempDir()
+	copies := t.TempDir()
 	node := brokertest.NewNode(t, program, "--port", "0", "--data-dir", dir, "--bucket", "file://"+bucket).StartAndAwait()
 	offline := brokertest.Tool{T: t, Program: program}
 	tool := offline.With("-b", node.Kafka)
@@ -132,7 +135,9 @@ func TestOfflineToolsWithATieredTopic(t *testing.T) {
 
 func TestBucketStatusSaysWhichFoldersAreUsed(t *testing.T) {
 	t.Parallel()
-	program, bucket, dir := binary.Path(t), t.TempDir(), t.TempDir()
+	program := binary.Path(t)
+	bucket := t.TempDir()
+	dir := t.TempDir()
 	offline := brokertest.Tool{T: t, Program: program}
 	old := brokertest.NewNode(t, program, "--port", "0", "--data-dir", t.TempDir(), "--bucket", "file://"+bucket).StartAndAwait()
 	tool := offline.With("-b", old.Kafka)

@@ -101,18 +101,25 @@ func (c *consumerCrowd) run(ctx context.Context, m *crowdMember, id string) {
 	defer link.close()
 	defer c.own(m, nil, time.Time{})
 	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	r.Version, r.Group, r.MemberID = 1, "crowd", id
+	r.Version = 1
+	r.Group = "crowd"
+	r.MemberID = id
 	var topic [16]byte
 	for full := true; ; {
 		if full {
-			r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.Topics = 60_000, []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+			r.RebalanceTimeoutMillis = 60_000
+			r.SubscribedTopicNames = []string{"t"}
+			r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			if len(m.owned) > 0 {
 				r.Topics = append(r.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: m.owned})
 			}
 		}
 		sent, pause := time.Now(), 200*time.Millisecond
 		got, err := link.ask(r)
-		r.RebalanceTimeoutMillis, r.SubscribedTopicNames, r.Topics, full = -1, nil, nil, true
+		r.RebalanceTimeoutMillis = -1
+		r.SubscribedTopicNames = nil
+		r.Topics = nil
+		full = true
 		switch code := wire.Code(got.ErrorCode); {
 		case err != nil, code == wire.NotCoordinator, code == wire.CoordinatorLoadInProgress, code == wire.CoordinatorNotAvailable:
 		case code == wire.UnknownMemberID, code == wire.FencedMemberEpoch:
@@ -129,7 +136,9 @@ func (c *consumerCrowd) run(ctx context.Context, m *crowdMember, id string) {
 					topic, next = t.TopicID, t.Partitions
 				}
 			}
-			r.MemberEpoch, full, pause = got.MemberEpoch, fmt.Sprint(next) != fmt.Sprint(m.owned), time.Duration(got.HeartbeatIntervalMillis)*time.Millisecond
+			r.MemberEpoch = got.MemberEpoch
+			full = fmt.Sprint(next) != fmt.Sprint(m.owned)
+			pause = time.Duration(got.HeartbeatIntervalMillis) * time.Millisecond
 			c.own(m, next, sent)
 		}
 		select {
@@ -205,7 +214,8 @@ func (l *crowdLink) ask(r *kmsg.ConsumerGroupHeartbeatRequest) (got kmsg.Consume
 	if err == nil {
 		_, err = io.ReadFull(l.conn, frame)
 	}
-	if got.Version = r.Version; err == nil {
+	got.Version = r.Version
+	if err == nil {
 		err = got.ReadFrom(frame[5:])
 	}
 	return got, err

@@ -149,7 +149,9 @@ func separateControllers(t *testing.T, missed bool, quorum func(first int, at []
 func TestARunningClusterSwitchesItsReplicationToTLS(t *testing.T) {
 	t.Parallel()
 	effort.OnlyFull(t, "restarts each node twice")
-	c, a, inner := newThree(t), certtest.NewAuthority(t), brokertest.Addresses(t, 3).Clients
+	c := newThree(t)
+	a := certtest.NewAuthority(t)
+	inner := brokertest.Addresses(t, 3).Clients
 	o := newOrders(c)
 	for i, b := range c.Nodes {
 		host, _, _ := net.SplitHostPort(inner[i]) // the address has a port

@@ -16,7 +16,9 @@ func TestOldControllersTakeTheMetadataLogOfABroker(t *testing.T) {
 	t.Parallel()
 	c := brokertest.NewSeparateCluster(t, binary.Path(t), 1, 3, "default.replication.factor=1")
 	c.Start(0, 1, 2, 3)
-	tool, b, controllers := commands(t, "-b", c.At.Clients[0]), c.Nodes[0], c.Controllers()
+	tool := commands(t, "-b", c.At.Clients[0])
+	b := c.Nodes[0]
+	controllers := c.Controllers()
 	brokertest.StopAll(controllers...)
 	var copies []string
 	for _, n := range controllers {

@@ -46,7 +46,10 @@ func TestControllersReturnFromABackupAndWithoutTheirDisk(t *testing.T) {
 	t.Parallel()
 	c := brokertest.NewSeparateCluster(t, binary.Path(t), 1, 3, "default.replication.factor=1")
 	c.Start(0, 1, 2, 3)
-	tool, restored, wiped, third := commands(t, "-b", c.At.Clients[0]), c.Nodes[1], c.Nodes[2], c.Nodes[3]
+	tool := commands(t, "-b", c.At.Clients[0])
+	restored := c.Nodes[1]
+	wiped := c.Nodes[2]
+	third := c.Nodes[3]
 	restored.Stop()
 	backup := copyOfDir(t, restored.Dir)
 	restored.StartAndAwait()
@@ -114,7 +117,9 @@ func TestABrokerOutlivesTheDiskOfItsOnlyController(t *testing.T) {
 	t.Parallel()
 	c := brokertest.NewSeparateCluster(t, binary.Path(t), 1, 1)
 	c.Start(0, 1)
-	b, controller, tool := c.Nodes[0], c.Nodes[1], commands(t, "-b", c.At.Clients[0])
+	b := c.Nodes[0]
+	controller := c.Nodes[1]
+	tool := commands(t, "-b", c.At.Clients[0])
 	tool.Succeed("a\n", "produce", "t")
 	controller.Stop()
 	away := filepath.Join(t.TempDir(), "away")

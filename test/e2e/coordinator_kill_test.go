@@ -32,7 +32,10 @@ func TestCoordinatorFailsOver(t *testing.T) {
 	l := at(dead)
 	beat := l.member("live").beat
 	commit := kmsg.NewPtrOffsetCommitRequest()
-	commit.Version, commit.Group, commit.Generation, commit.MemberID = 8, beat.Group, beat.Generation, beat.MemberID
+	commit.Version = 8
+	commit.Group = beat.Group
+	commit.Generation = beat.Generation
+	commit.MemberID = beat.MemberID
 	topic := kmsg.NewOffsetCommitRequestTopic()
 	topic.Topic = "group-load"
 	for i := range int32(partitions) {

@@ -24,7 +24,9 @@ import (
 func TestDelegationTokensSurviveAKillAndARestore(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
-	first, restored, backup := filepath.Join(root, "first"), filepath.Join(root, "restored"), filepath.Join(root, "backup")
+	first := filepath.Join(root, "first")
+	restored := filepath.Join(root, "restored")
+	backup := filepath.Join(root, "backup")
 	serve := func(dir, key string) *broker {
 		return newBroker(t, "--secure", "--data-dir", dir).
 			Set("listeners=SASL_SSL://127.0.0.1:0", "millrace.admin.listener=off", "delegation.token.secret.key="+key).StartAndAwait()

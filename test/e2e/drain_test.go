@@ -73,7 +73,10 @@ func expectRecords(tool brokertest.Tool, topic string, count int) {
 func TestDisksLeaveASingleNode(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
-	a, b, c, link := filepath.Join(root, "a"), filepath.Join(root, "b disk"), filepath.Join(root, "c"), filepath.Join(root, "link")
+	a := filepath.Join(root, "a")
+	b := filepath.Join(root, "b disk")
+	c := filepath.Join(root, "c")
+	link := filepath.Join(root, "link")
 	if err := os.Symlink(b, link); err != nil {
 		t.Fatal(err)
 	}
@@ -192,7 +195,9 @@ func TestADiskLeavesACluster(t *testing.T) {
 
 func TestCommandsOverrideACordonOfTheFile(t *testing.T) {
 	t.Parallel()
-	a, b, address := t.TempDir(), t.TempDir(), brokertest.Addresses(t, 1).Clients[0]
+	a := t.TempDir()
+	b := t.TempDir()
+	address := brokertest.Addresses(t, 1).Clients[0]
 	node := newBroker(t).Set("listeners=PLAINTEXT://"+address, "millrace.admin.listener=off", "log.dirs="+a+","+b, "cordoned.log.dirs=*").StartAndAwait()
 	tool := commands(t, "-b", address)
 	tool.Must(0, "cluster decommission 1 --cancel", "still shows a cordon")

@@ -26,7 +26,8 @@ func startIntoFullPipe(b *broker) {
 		_, err = w.Write(make([]byte, size))
 	}
 	cmd, exited := exec.Command(b.Command[0], b.Command[1:]...), make(chan struct{})
-	if cmd.Stderr = w; err == nil {
+	cmd.Stderr = w
+	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {

@@ -47,12 +47,19 @@ func TestOlderReleasesFindTheOffsetsOfGroupsThatChangedTheirProtocol(t *testing.
 	}
 	changeBoth := func(suffix string) {
 		consumer := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-		consumer.Group, consumer.MemberID, consumer.RebalanceTimeoutMillis = "consumer"+suffix, "m", 60_000
+		consumer.Group = "consumer" + suffix
+		consumer.MemberID = "m"
+		consumer.RebalanceTimeoutMillis = 60_000
 		consumer.SubscribedTopicNames, consumer.Topics = []string{"t"}, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		change(consumer.Group, consumer)
 		streams := kmsg.NewPtrStreamsGroupHeartbeatRequest()
-		streams.Group, streams.MemberID, streams.RebalanceTimeoutMillis, streams.ProcessID = "streams"+suffix, "m", 60_000, kmsg.StringPtr("p")
-		streams.ActiveTasks, streams.StandbyTasks, streams.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+		streams.Group = "streams" + suffix
+		streams.MemberID = "m"
+		streams.RebalanceTimeoutMillis = 60_000
+		streams.ProcessID = kmsg.StringPtr("p")
+		streams.ActiveTasks = []kmsg.TaskIDs{}
+		streams.StandbyTasks = []kmsg.TaskIDs{}
+		streams.WarmupTasks = []kmsg.TaskIDs{}
 		streams.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{
 			Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{{SubtopologyID: "0", SourceTopics: []string{"t"}}}}
 		change(streams.Group, streams)

@@ -40,7 +40,11 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 		}
 		return names
 	}
-	const segment, folder, note = "kept-0/*1.log*.deleted", "*-delete/*1.log*", "millrace-trash"
+	const (
+		segment = "kept-0/*1.log*.deleted"
+		folder  = "*-delete/*1.log*"
+		note    = "millrace-trash"
+	)
 
 	b.StartAndAwait()
 	want := committedValues(t, b, "kept") // opens the log

@@ -81,7 +81,9 @@ func TestKillUnderGroups(t *testing.T) {
 		before := [2]int64{f.consumed[0].Load(), f.consumed[1].Load()}
 		stored := f.acked[0].Load()
 		wait.ForNoError(t, "the groups to continue", func() error {
-			steady, churning, commits := f.consumed[0].Load()-before[0], f.consumed[1].Load()-before[1], f.acked[0].Load()-stored
+			steady := f.consumed[0].Load() - before[0]
+			churning := f.consumed[1].Load() - before[1]
+			commits := f.acked[0].Load() - stored
 			return errorUnless(steady > 0 && churning > 0 && commits > 0, "kill %d: %d and %d records, %d commits", kill, steady, churning, commits)
 		})
 		<-time.After(time.Duration(random.Int64N(int64(300 * time.Millisecond)))) // a random moment
@@ -93,7 +95,7 @@ func TestKillUnderGroups(t *testing.T) {
 	endProducing()
 	wait.ForNoError(t, "the groups to reach the end", func() error {
 		steady, churning := f.lag(0), f.lag(1)
-		return errorUnless(t.Failed() || steady == 0 && churning == 0, "%d and %d records are left", steady, churning)
+		return errorUnless(t.Failed() || (steady == 0 && churning == 0), "%d and %d records are left", steady, churning)
 	})
 	endGroups()
 	t.Logf("%d kills, %d records, %d and %d committed by members, %d commits without", n, f.produced.Load(), f.consumed[0].Load(), f.consumed[1].Load(), f.acked[0].Load())

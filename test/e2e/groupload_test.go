@@ -104,7 +104,9 @@ func newGroupLoad(t *testing.T, name, addr string, pid int) *groupLoad {
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis = 5, 20_000
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "group-load", int32(*groupParts), 1
+	topic.Topic = "group-load"
+	topic.NumPartitions = int32(*groupParts)
+	topic.ReplicationFactor = 1
 	create.Topics = append(create.Topics, topic)
 	l.ask(c, create)
 	for i := range *groupCount {
@@ -133,7 +135,8 @@ func (l *groupLoad) ask(c net.Conn, req kmsg.Request) kmsg.Response {
 	}
 	resp := req.ResponseKind()
 	resp.SetVersion(req.GetVersion())
-	if body = body[4:]; resp.IsFlexible() {
+	body = body[4:]
+	if resp.IsFlexible() {
 		body = body[1:]
 	}
 	if err := resp.ReadFrom(body); err != nil {
@@ -166,7 +169,11 @@ func (l *groupLoad) member(group string) *loadMember {
 	find.Version, find.CoordinatorKey = 3, group
 	l.again(m.conn, find, func(r kmsg.Response) int16 { return r.(*kmsg.FindCoordinatorResponse).ErrorCode })
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Version, join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = 7, group, 300_000, 60_000, "consumer"
+	join.Version = 7
+	join.Group = group
+	join.SessionTimeoutMillis = 300_000
+	join.RebalanceTimeoutMillis = 60_000
+	join.ProtocolType = "consumer"
 	protocol := kmsg.NewJoinGroupRequestProtocol()
 	protocol.Name = "range"
 	subscription := kmsg.NewConsumerMemberMetadata()
@@ -179,19 +186,27 @@ func (l *groupLoad) member(group string) *loadMember {
 	join.MemberID = joined().MemberID
 	generation := joined().Generation
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Version, sync.Group, sync.Generation, sync.MemberID = 3, group, generation, join.MemberID
+	sync.Version = 3
+	sync.Group = group
+	sync.Generation = generation
+	sync.MemberID = join.MemberID
 	assignment := kmsg.NewSyncGroupRequestGroupAssignment()
 	assignment.MemberID = join.MemberID
 	sync.GroupAssignment = append(sync.GroupAssignment, assignment)
 	l.again(m.conn, sync, func(r kmsg.Response) int16 { return r.(*kmsg.SyncGroupResponse).ErrorCode })
 
 	commit := kmsg.NewPtrOffsetCommitRequest()
-	commit.Version, commit.Group, commit.Generation, commit.MemberID = 8, group, generation, join.MemberID
+	commit.Version = 8
+	commit.Group = group
+	commit.Generation = generation
+	commit.MemberID = join.MemberID
 	topic := kmsg.NewOffsetCommitRequestTopic()
 	topic.Topic = "group-load"
 	for p := range int32(*groupParts) {
 		partition := kmsg.NewOffsetCommitRequestTopicPartition()
-		partition.Partition, partition.Offset, partition.Metadata = p, loadMark, kmsg.StringPtr("")
+		partition.Partition = p
+		partition.Offset = loadMark
+		partition.Metadata = kmsg.StringPtr("")
 		topic.Partitions = append(topic.Partitions, partition)
 	}
 	commit.Topics = append(commit.Topics, topic)
@@ -206,7 +221,10 @@ func (l *groupLoad) member(group string) *loadMember {
 		at += i + len(mark)
 	}
 	heartbeat := kmsg.NewPtrHeartbeatRequest()
-	heartbeat.Version, heartbeat.Group, heartbeat.Generation, heartbeat.MemberID = 4, group, generation, join.MemberID
+	heartbeat.Version = 4
+	heartbeat.Group = group
+	heartbeat.Generation = generation
+	heartbeat.MemberID = join.MemberID
 	m.beat, m.heartbeat = heartbeat, frame(0, heartbeat)
 	return m
 }

@@ -57,7 +57,9 @@ func produceRequest(topic string, attributes int16, count int32, records []byte)
 	raw := batch.AppendTo(nil)
 	binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = 9, -1, 1000
+	req.Version = 9
+	req.Acks = -1
+	req.TimeoutMillis = 1000
 	part := kmsg.NewProduceRequestTopicPartition()
 	part.Records = raw
 	rt := kmsg.NewProduceRequestTopic()
@@ -286,7 +288,10 @@ func TestSlowAndIdleClients(t *testing.T) {
 	for i := range 32 { // each requests 8 MiB sixteen times and reads nothing
 		slow.Go(func() {
 			fetch := kmsg.NewPtrFetchRequest()
-			fetch.Version, fetch.SessionEpoch, fetch.MaxBytes, fetch.MinBytes = 12, -1, 8<<20, 1
+			fetch.Version = 12
+			fetch.SessionEpoch = -1
+			fetch.MaxBytes = 8 << 20
+			fetch.MinBytes = 1
 			ft, fp := kmsg.NewFetchRequestTopic(), kmsg.NewFetchRequestTopicPartition()
 			fp.PartitionMaxBytes, fp.CurrentLeaderEpoch = 8<<20, -1
 			ft.Topic, ft.Partitions = "big", append(ft.Partitions, fp)

@@ -60,7 +60,7 @@ func TestPartitionOfAnOldKafka(t *testing.T) {
 					t.Fatalf("life %d, from %d, at %d: %v", life, c.from, next, err)
 				}
 				fetches.EachRecord(func(r *kgo.Record) {
-					if r.Offset != next || string(r.Key) != fmt.Sprint("k", next) || string(r.Value) != fmt.Sprint("v", next) || next >= 20 && r.Timestamp.UnixMilli() != 1000+next {
+					if r.Offset != next || string(r.Key) != fmt.Sprint("k", next) || string(r.Value) != fmt.Sprint("v", next) || (next >= 20 && r.Timestamp.UnixMilli() != 1000+next) {
 						t.Fatalf("life %d: record %d is %+v", life, next, r)
 					}
 					next++

@@ -55,7 +55,9 @@ func TestChangedListenersOfASingleNode(t *testing.T) {
 	t.Parallel()
 	b := startAtFixedAddress(t, "millrace.admin.listener=127.0.0.1:0")
 	free := brokertest.Addresses(t, 2).Clients
-	inFile, moved, secure := b.Kafka, free[0], free[1]
+	inFile := b.Kafka
+	moved := free[0]
+	secure := free[1]
 	a := certtest.NewAuthority(t)
 	host, _, _ := net.SplitHostPort(secure)
 	key := a.Keystore("node.pem", "node", host)

@@ -274,7 +274,8 @@ func committedValues(t *testing.T, b *broker, topic string) (values []string) {
 			t.Fatalf("at offset %d of %d: %v", next, end.Offset, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
-			if next = r.Offset + 1; !r.Attrs.IsControl() {
+			next = r.Offset + 1
+			if !r.Attrs.IsControl() {
 				values = append(values, string(r.Value))
 			}
 		})

@@ -81,7 +81,9 @@ func nestedRecord(topic string, id, position int) *kgo.Record {
 func TestEachClientReadsTheNestedMessageThatWasWritten(t *testing.T) {
 	t.Parallel()
 	b := startWithSchemas(t, t.TempDir())
-	r, tool, client := registryOf(b), commands(t).With("-b", b.Kafka), b.Client(kgo.AllowAutoTopicCreation())
+	r := registryOf(b)
+	tool := commands(t).With("-b", b.Kafka)
+	client := b.Client(kgo.AllowAutoTopicCreation())
 	askForSchema(r, "POST /subjects/file/versions", schemaBody("PROTOBUF", eventsFile))
 	descriptor := askForSchema(r, "GET /subjects/file/versions/1?format=serialized", "").Schema
 	javascript := r

@@ -76,7 +76,9 @@ func TestSchemasKeepTheirIDsWhileLeadersAreKilled(t *testing.T) {
 	leader := func() int { return int(c.AwaitInSync(admin, schemas.Topic)[0].Leader - 1) }
 	nodes[0].Want(200, "PUT /config", `{"compatibility":"FULL"}`) // creates the topic
 	for round := range kills {
-		victim, from, to := c.Nodes[leader()], round*count/kills, (round+1)*count/kills
+		victim := c.Nodes[leader()]
+		from := round * count / kills
+		to := (round + 1) * count / kills
 		for i := from; i < to; i++ {
 			work <- i
 			if i == (from+to)/2 { // the kill meets requests in progress
@@ -111,7 +113,9 @@ func TestSchemasMoveInWithTheirTopic(t *testing.T) {
 	createTopic(t, kadm.NewClient(client), 1, 1, map[string]*string{"cleanup.policy": &compact}, schemas.Topic)
 	brokertest.Produce(t, client, &kgo.Record{Topic: schemas.Topic, Key: []byte(`{"keytype":"SCHEMA","subject":"orders-value","version":3,"magic":1}`),
 		Value: []byte(`{"subject":"orders-value","version":3,"id":100041,"schema":"\"int\"","deleted":false}`)})
-	mirrored, kafka, imported := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "d")
+	mirrored := filepath.Join(t.TempDir(), "d")
+	kafka := filepath.Join(t.TempDir(), "d")
+	imported := filepath.Join(t.TempDir(), "d")
 	commands(t).Must(0, "log mirror --exit -b "+old.Kafka+" --data-dir "+mirrored)
 	commands(t).Must(0, "log export "+kafka+" --data-dir "+mirrored)
 	commands(t).Must(0, "log import "+kafka+" --data-dir "+imported)

@@ -47,7 +47,7 @@ func TestASecureServerIsReadyToUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if info, err := e.Info(); err != nil || (strings.HasPrefix(e.Name(), "client.") || strings.HasPrefix(e.Name(), "millrace-secure-")) && e.Name() != "millrace-secure-ca.pem" && info.Mode().Perm() != 0o600 {
+		if info, err := e.Info(); err != nil || ((strings.HasPrefix(e.Name(), "client.") || strings.HasPrefix(e.Name(), "millrace-secure-")) && e.Name() != "millrace-secure-ca.pem" && info.Mode().Perm() != 0o600) {
 			t.Errorf("%s: others can read it (%v)", e.Name(), err)
 		}
 	}

@@ -30,7 +30,8 @@ func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	var ours, total int
 	for _, line := range regexp.MustCompile(`(?m)^init (\S+) .* (\d+) bytes`).FindAllStringSubmatch(string(out), -1) {
 		n, _ := strconv.Atoi(line[2]) // the pattern allows only digits
-		if total += n; line[1] == "main" || strings.HasPrefix(line[1], "github.com/millrace/") {
+		total += n
+		if line[1] == "main" || strings.HasPrefix(line[1], "github.com/millrace/") {
 			ours += n
 		}
 	}

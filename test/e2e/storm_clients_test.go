@@ -210,9 +210,13 @@ func TestRebalanceStormOfClients(t *testing.T) {
 }
 
 func clientsStorm(t *testing.T, rounds int, balancer func() kgo.GroupBalancer) {
-	members, partitions, dying := 100, 200, 10
+	members := 100
+	partitions := 200
+	dying := 10
 	if !effort.Full() {
-		members, partitions, dying = 20, 40, 4
+		members = 20
+		partitions = 40
+		dying = 4
 	}
 	b := start(t, t.TempDir(), 0, "group.min.session.timeout.ms=1000")
 	cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))

@@ -71,7 +71,8 @@ func TestRebalanceStorm(t *testing.T) {
 			members = append(members[:i], members[i+1:]...)
 			enter()
 		}
-		if last = s.whole(last); t.Failed() {
+		last = s.whole(last)
+		if t.Failed() {
 			break
 		}
 	}
@@ -96,7 +97,7 @@ func (s *storm) whole(last int32) (generation int32) {
 			names[owner] = true
 		}
 		distinct := len(names)
-		return errorUnless(s.t.Failed() || generation > last && len(s.owners[generation]) == stormPartitions && distinct == stormMembers, "after generation %d: in generation %d, %d of %d partitions have an owner, %d members one of them", last, generation, len(s.owners[generation]), stormPartitions, distinct)
+		return errorUnless(s.t.Failed() || (generation > last && len(s.owners[generation]) == stormPartitions && distinct == stormMembers), "after generation %d: in generation %d, %d of %d partitions have an owner, %d members one of them", last, generation, len(s.owners[generation]), stormPartitions, distinct)
 	})
 	return generation
 }
@@ -129,7 +130,8 @@ func (m *stormMember) connect() bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.conn = conn; m.dead {
+	m.conn = conn
+	if m.dead {
 		conn.Close()
 	}
 	return !m.dead
@@ -153,7 +155,8 @@ func (m *stormMember) ask(req kmsg.Request, resp kmsg.Response) bool {
 	}
 	if err == nil {
 		resp.SetVersion(req.GetVersion())
-		if body = body[4:]; resp.IsFlexible() {
+		body = body[4:]
+		if resp.IsFlexible() {
 			body = body[1:]
 		}
 		err = resp.ReadFrom(body)
@@ -177,7 +180,12 @@ func (m *stormMember) live() {
 	}
 	for !m.s.stop.Load() && !m.s.t.Failed() {
 		join := kmsg.NewPtrJoinGroupRequest()
-		join.Version, join.Group, join.MemberID, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = 5, "storm", m.id, 10_000, 400, "consumer"
+		join.Version = 5
+		join.Group = "storm"
+		join.MemberID = m.id
+		join.SessionTimeoutMillis = 10_000
+		join.RebalanceTimeoutMillis = 400
+		join.ProtocolType = "consumer"
 		protocol := kmsg.NewJoinGroupRequestProtocol()
 		subscription := kmsg.NewConsumerMemberMetadata()
 		subscription.Topics = []string{"storm"}
@@ -209,7 +217,10 @@ func (m *stormMember) live() {
 // generation takes part in one generation. It returns false if the member was killed.
 func (m *stormMember) generation(joined *kmsg.JoinGroupResponse) bool {
 	sync := kmsg.NewPtrSyncGroupRequest()
-	sync.Version, sync.Group, sync.Generation, sync.MemberID = 3, "storm", joined.Generation, m.id
+	sync.Version = 3
+	sync.Group = "storm"
+	sync.Generation = joined.Generation
+	sync.MemberID = m.id
 	for i, other := range joined.Members { // only the leader receives the members
 		a := kmsg.NewSyncGroupRequestGroupAssignment()
 		a.MemberID = other.MemberID
@@ -236,7 +247,10 @@ func (m *stormMember) generation(joined *kmsg.JoinGroupResponse) bool {
 	}
 	for !m.s.stop.Load() && !m.s.t.Failed() {
 		commit := kmsg.NewPtrOffsetCommitRequest()
-		commit.Version, commit.Group, commit.Generation, commit.MemberID = 8, "storm", joined.Generation, m.id
+		commit.Version = 8
+		commit.Group = "storm"
+		commit.Generation = joined.Generation
+		commit.MemberID = m.id
 		topic := kmsg.NewOffsetCommitRequestTopic()
 		topic.Topic = "storm"
 		for i, p := range mine {
@@ -259,7 +273,10 @@ func (m *stormMember) generation(joined *kmsg.JoinGroupResponse) bool {
 		}
 		m.acknowledged(mine, offsets, &before)
 		heartbeat := kmsg.NewPtrHeartbeatRequest()
-		heartbeat.Version, heartbeat.Group, heartbeat.Generation, heartbeat.MemberID = 4, "storm", joined.Generation, m.id
+		heartbeat.Version = 4
+		heartbeat.Group = "storm"
+		heartbeat.Generation = joined.Generation
+		heartbeat.MemberID = m.id
 		beat := new(kmsg.HeartbeatResponse)
 		if !m.ask(heartbeat, beat) {
 			return false
@@ -291,7 +308,8 @@ func (m *stormMember) own(generation int32, partitions []int32) {
 	s := m.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.generation = max(s.generation, generation); s.owners[generation] == nil {
+	s.generation = max(s.generation, generation)
+	if s.owners[generation] == nil {
 		s.owners[generation] = map[int32]string{}
 		delete(s.owners, generation-10)
 	}
@@ -316,7 +334,7 @@ func (m *stormMember) committed(partitions []int32) (offsets []int64, ok bool) {
 		return nil, false
 	}
 	for i, p := range got.Topics[0].Partitions {
-		if p.ErrorCode != 0 || p.Partition != partitions[i] || acked[p.Partition] > 0 && p.Offset < acked[p.Partition] {
+		if p.ErrorCode != 0 || p.Partition != partitions[i] || (acked[p.Partition] > 0 && p.Offset < acked[p.Partition]) {
 			m.s.t.Errorf("partition %d: %d is committed, %d was acknowledged (error %d)", p.Partition, p.Offset, acked[p.Partition], p.ErrorCode)
 		}
 		offsets = append(offsets, max(p.Offset, 0))

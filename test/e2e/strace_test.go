@@ -165,9 +165,15 @@ type fetcher struct {
 
 func (f fetcher) fetch(topic string, offset int64, minBytes, maxBytes int32, maxWait time.Duration) (*kmsg.FetchResponse, error) {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.SessionEpoch, req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 12, -1, minBytes, maxBytes, int32(maxWait.Milliseconds())
+	req.Version = 12
+	req.SessionEpoch = -1
+	req.MinBytes = minBytes
+	req.MaxBytes = maxBytes
+	req.MaxWaitMillis = int32(maxWait.Milliseconds())
 	part := kmsg.NewFetchRequestTopicPartition()
-	part.FetchOffset, part.PartitionMaxBytes, part.CurrentLeaderEpoch = offset, maxBytes, -1
+	part.FetchOffset = offset
+	part.PartitionMaxBytes = maxBytes
+	part.CurrentLeaderEpoch = -1
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic, rt.Partitions = topic, append(rt.Partitions, part)
 	req.Topics = append(req.Topics, rt)
@@ -275,7 +281,7 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 		case (c.name == "pwrite64" || c.name == "pwritev") && strings.HasSuffix(file, ".log"):
 			writes++
 		case c.name == "mmap" && strings.Contains(c.args, "MAP_ANONYMOUS"): // memory of the runtime
-		case !network[c.name] || strings.HasPrefix(file, "/") && c.name != "epoll_ctl":
+		case !network[c.name] || (strings.HasPrefix(file, "/") && c.name != "epoll_ctl"):
 			touched[c.name+" "+filepath.Base(file)]++
 			disturbed[replies] = true
 		}

@@ -75,7 +75,11 @@ func pushOfJava(t *testing.T) []byte {
 // reports it, beside that of trivial requests at the same rate.
 func TestCostOfTelemetry(t *testing.T) {
 	effort.OnlyFull(t, "it measures for 50 s")
-	const clients, interval, rounds = 1000, 10 * time.Second, 2
+	const (
+		clients  = 1000
+		interval = 10 * time.Second
+		rounds   = 2
+	)
 	node := brokertest.NewNode(t, program.Path(t), "--port", "0", "--data-dir", t.TempDir()).Set("millrace.durability=os").StartAndAwait()
 	admin := node.Client(kgo.DisableClientMetrics())
 	if _, err := kadm.NewClient(admin).CreateTopic(t.Context(), 1, 1, nil, "t"); err != nil {

@@ -85,7 +85,7 @@ func wantRefusedBy0_3_0(t *testing.T, b *broker, dir string) {
 		}
 	}
 	err := brokerproc.StartAll(t.Context(), wait.Limit, old.Process)
-	if err == nil || !old.Ended() || !strings.Contains(err.Error(), "metadata") && !strings.Contains(err.Error(), "level") {
+	if err == nil || !old.Ended() || (!strings.Contains(err.Error(), "metadata") && !strings.Contains(err.Error(), "level")) {
 		t.Fatalf("release 0.3.0 does not refuse the metadata: %v", err)
 	}
 	after := read()
@@ -168,7 +168,9 @@ func TestTieringWaitsForTheLastNodeOfAnUpgrade(t *testing.T) {
 
 func TestASingleNodeCanGoBackUntilItHasATieredTopic(t *testing.T) {
 	t.Parallel()
-	dir, bucket, old := t.TempDir(), "file://"+t.TempDir(), brokertest.Tool{T: t, Program: releaseBinary(t, "0.3.0")}
+	dir := t.TempDir()
+	bucket := "file://" + t.TempDir()
+	old := brokertest.Tool{T: t, Program: releaseBinary(t, "0.3.0")}
 	b := start(t, dir, 0, "millrace.bucket="+bucket)
 	run := func(line string, texts ...string) { commands(t, "-b", b.Kafka).Must(0, line, texts...) }
 	run("topic create t -p 1 -c segment.ms=1")

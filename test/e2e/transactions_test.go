@@ -136,7 +136,8 @@ func committed(t *testing.T, seeds kgo.Opt, admin *kadm.Client, topic string) (c
 			t.Fatalf("%s at offset %d of %d: %v", topic, next, end.Offset, err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
-			if next = r.Offset + 1; !r.Attrs.IsControl() {
+			next = r.Offset + 1
+			if !r.Attrs.IsControl() {
 				count++
 			}
 		})

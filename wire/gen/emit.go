@@ -228,7 +228,7 @@ var goTypes = map[string]string{"uuid": "UUID", "code": "Code", "bytes": "[]byte
 
 // pointer reports whether a field holds its struct by pointer.
 func (f *field) pointer(st *structure) bool {
-	return f.typ.kind == "struct" && (!f.null.empty() || f.tag >= 0 && st.response)
+	return f.typ.kind == "struct" && (!f.null.empty() || (f.tag >= 0 && st.response))
 }
 
 func (f *field) goName(st *structure) string {

@@ -84,7 +84,7 @@ func (e *emitter) set(st *structure, f *field) string {
 		return x + " != nil"
 	case f.typ.kind == "array" && f.null.empty():
 		return "len(" + x + ") > 0"
-	case f.typ.kind == "array" || f.typ.kind == "bytes" && !f.null.empty():
+	case f.typ.kind == "array" || (f.typ.kind == "bytes" && !f.null.empty()):
 		return x + " != nil"
 	case f.typ.kind == "bytes":
 		return "len(" + x + ") > 0"

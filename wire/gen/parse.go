@@ -153,7 +153,9 @@ func (p *parser) file() error {
 			if a.key, err = strconv.Atoi(words[1]); err != nil {
 				return err
 			}
-			a.name, a.doc, ok = words[2], strings.Join(doc, " "), true
+			a.name = words[2]
+			a.doc = strings.Join(doc, " ")
+			ok = true
 		case "versions":
 			if ok {
 				a.served, ok = parseSpan(words[1], span{0, never})
@@ -172,7 +174,7 @@ func (p *parser) file() error {
 		case "nodes":
 			a.nodes, ok = true, len(words) == 1
 		case "request", "response":
-			if a.name == "" || a.key < 0 || a.served.hi == 0 && a.served.lo != 0 || a.flexible < 0 {
+			if a.name == "" || a.key < 0 || (a.served.hi == 0 && a.served.lo != 0) || a.flexible < 0 {
 				return fmt.Errorf("api, versions and flexible come before %s", words[0])
 			}
 			root, err := p.section(words[0])

@@ -190,7 +190,7 @@ func TestNextRefusesLengths(t *testing.T) {
 		p := unhex(t, golden)
 		put32(p[atLength:], length)
 		b, _, err := Next(p)
-		if err != want || err == nil && len(b) != length+12 {
+		if err != want || (err == nil && len(b) != length+12) {
 			t.Errorf("length %d: %d bytes, %v, want %v", length, len(b), err, want)
 		}
 	}

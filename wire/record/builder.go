@@ -46,7 +46,11 @@ type Builder struct {
 
 // Reset begins an empty batch.
 func (w *Builder) Reset(o BuildOptions) {
-	w.o, w.records, w.count, w.base, w.largest = o, w.records[:0], 0, 0, NoTimestamp
+	w.o = o
+	w.records = w.records[:0]
+	w.count = 0
+	w.base = 0
+	w.largest = NoTimestamp
 }
 
 // Add appends a record with the next offset. A nil key or value is null. Add keeps none of its

@@ -67,7 +67,7 @@ func Only(p []byte) (Batch, error) {
 	if err != nil {
 		return nil, refuseFirst(p, err)
 	}
-	if _, _, err = Next(rest); err == nil || len(rest) > atMagic && rest[atMagic] < 2 {
+	if _, _, err = Next(rest); err == nil || (len(rest) > atMagic && rest[atMagic] < 2) {
 		return nil, refuse(codeInvalidRecord, "a partition of a produce request needs exactly one record batch, it has more")
 	} else if errors.Is(err, ErrBatch) {
 		return nil, refuseFirst(rest, err)
@@ -120,7 +120,9 @@ func (b Batch) CheckSum() error {
 }
 
 func (b Batch) checkOffsets() error {
-	base, delta, count := b.BaseOffset(), b.LastOffsetDelta(), b.Count()
+	base := b.BaseOffset()
+	delta := b.LastOffsetDelta()
+	count := b.Count()
 	if base < 0 || delta < 0 || base > math.MaxInt64-1-int64(delta) {
 		return refuse(codeInvalidRecord, "record batch has the impossible offsets %d + %d", base, delta)
 	}

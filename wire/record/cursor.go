@@ -82,7 +82,8 @@ func skimPlain(p []byte) (size int, timestampDelta int64, offsetDelta int32, has
 		return 0, 0, 0, false
 	}
 	if hasKey = u != 1; hasKey { // 1 stands for -1
-		if i += int(u >> 1); u&1 != 0 {
+		i += int(u >> 1)
+		if u&1 != 0 {
 			return 0, 0, 0, false
 		}
 	}
@@ -90,7 +91,8 @@ func skimPlain(p []byte) (size int, timestampDelta int64, offsetDelta int32, has
 		return 0, 0, 0, false
 	}
 	if u != 1 {
-		if i += int(u >> 1); u&1 != 0 {
+		i += int(u >> 1)
+		if u&1 != 0 {
 			return 0, 0, 0, false
 		}
 	}
@@ -161,7 +163,7 @@ type stepper struct {
 }
 
 func (s *stepper) byte() byte {
-	if s.left == 0 || s.failed || len(s.c.win) == 0 && !s.c.refill() {
+	if s.left == 0 || s.failed || (len(s.c.win) == 0 && !s.c.refill()) {
 		s.failed = true
 		return 0
 	}

@@ -55,11 +55,19 @@ var inflaters = sync.Pool{New: func() any { return new(inflater) }}
 // openInflater returns an inflater for the compressed bytes in src. close returns it to the pool.
 func openInflater(codec Codec, src []byte, maxRaw int64) *inflater {
 	d := inflaters.Get().(*inflater)
-	d.codec, d.src, d.raw, d.maxRaw = codec, src, 0, maxRaw
+	d.codec = codec
+	d.src = src
+	d.raw = 0
+	d.maxRaw = maxRaw
 	if d.maxRaw <= 0 {
 		d.maxRaw = defaultMaxRaw
 	}
-	d.begun, d.stream, d.oneShot, d.anySum, d.framed, d.err = false, false, false, false, false, nil
+	d.begun = false
+	d.stream = false
+	d.oneShot = false
+	d.anySum = false
+	d.framed = false
+	d.err = nil
 	if d.buf == nil {
 		d.buf = make([]byte, windowSize)
 	}

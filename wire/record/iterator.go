@@ -39,7 +39,10 @@ func NewIterator(b Batch, l Limits) *Iterator {
 // Reset makes it an iterator of b. The iterator keeps its buffers.
 func (it *Iterator) Reset(b Batch, l Limits) {
 	it.Close()
-	it.batch, it.read, it.err, it.record = b, 0, nil, Record{}
+	it.batch = b
+	it.read = 0
+	it.err = nil
+	it.record = Record{}
 	if b.Codec() == None {
 		it.cur = cursor{win: b.Records()}
 	} else {
@@ -108,7 +111,8 @@ func (it *Iterator) body() (p []byte, why string) {
 	length, n := varint(c.win)
 	if n == 0 {
 		s := stepper{c: c, left: maxVarint} // the length itself may cross the end of the window
-		if length = s.varint(); s.failed {
+		length = s.varint()
+		if s.failed {
 			return nil, "bad record length"
 		}
 	}
@@ -147,7 +151,9 @@ func (it *Iterator) Close() {
 	if it.cur.in != nil {
 		it.cur.in.close()
 	}
-	it.cur, it.batch, it.raw = cursor{}, nil, nil
+	it.cur = cursor{}
+	it.batch = nil
+	it.raw = nil
 	if cap(it.whole) > keptOutput {
 		it.whole = nil
 	}

@@ -65,7 +65,7 @@ func (f *lz4Frame) open(p []byte, anySum bool) (rest []byte, ok bool) {
 	if flags&0x08 != 0 {
 		end += 8
 	}
-	if len(p) <= end || !anySum && byte(xxh32(p[4:end])>>8) != p[end] {
+	if len(p) <= end || (!anySum && byte(xxh32(p[4:end])>>8) != p[end]) {
 		return nil, false
 	}
 	*f = lz4Frame{maxBlock: 1 << (8 + 2*(bd>>4)), blockSum: flags&0x10 != 0, contentSum: flags&0x04 != 0}
@@ -143,7 +143,12 @@ func (d *inflater) nextLZ4() []byte {
 		d.err = errBadBlock
 		return nil
 	}
-	f.stepping, f.block, f.made, f.literals, f.match, f.inLiterals = true, block, 0, 0, 0, false
+	f.stepping = true
+	f.block = block
+	f.made = 0
+	f.literals = 0
+	f.match = 0
+	f.inLiterals = false
 	return d.stepLZ4()
 }
 
@@ -191,7 +196,9 @@ func (d *inflater) stepLZ4() []byte {
 		switch {
 		case f.literals > 0:
 			m := copy(out[n:], src[:f.literals])
-			n, src, f.literals = n+m, src[m:], f.literals-m
+			n = n + m
+			src = src[m:]
+			f.literals = f.literals - m
 		case f.match > 0:
 			m, from := min(f.match, len(out)-n), n-f.offset
 			for done := 0; done < m; { // a match may overlap its own output
@@ -242,7 +249,8 @@ func lz4Length(p []byte, nibble byte) (rest []byte, length int, ok bool) {
 	}
 	for i, c := range p {
 		// A length cannot overflow, because it grows by 255 for each byte that is there.
-		if length += int(c); c != 255 {
+		length += int(c)
+		if c != 255 {
 			return p[i+1:], length, true
 		}
 	}

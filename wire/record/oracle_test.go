@@ -307,7 +307,7 @@ func TestVarints(t *testing.T) {
 					t.Errorf("%x is read as %d of %d bytes, want %d", p, got, n, v)
 				}
 				got, n := varint(p)
-				if fits := v == int64(int32(v)); fits != (n > 0) || fits && (int64(got) != v || n != len(p)) {
+				if fits := v == int64(int32(v)); fits != (n > 0) || (fits && (int64(got) != v || n != len(p))) {
 					t.Errorf("%x is read as int32 %d of %d bytes", p, got, n)
 				}
 				for cut := range p {

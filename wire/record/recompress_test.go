@@ -147,7 +147,8 @@ func TestRecompressTimes(t *testing.T) {
 		t.Errorf("base %d of records that all have the time 5", moved.BaseTimestamp())
 	}
 	for i, r := range recordsOf(t, moved) {
-		if want[i].Timestamp = 5; r.Timestamp != 5 {
+		want[i].Timestamp = 5
+		if r.Timestamp != 5 {
 			t.Errorf("record %d has the time %d", i, r.Timestamp)
 		}
 	}

@@ -40,7 +40,10 @@ func TestRetainKeepsTheRest(t *testing.T) {
 	for round := range 400 {
 		o := BuildOptions{Codec: Codec(round % 5), BaseOffset: 100 + r.Int64N(1000), LeaderEpoch: 7}
 		if r.IntN(2) == 0 {
-			o.Idempotent, o.ProducerID, o.ProducerEpoch, o.BaseSequence = true, 42, 3, r.Int32N(1000)
+			o.Idempotent = true
+			o.ProducerID = 42
+			o.ProducerEpoch = 3
+			o.BaseSequence = r.Int32N(1000)
 			o.Transactional = r.IntN(2) == 0
 		}
 		if r.IntN(3) == 0 {

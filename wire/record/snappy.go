@@ -118,17 +118,23 @@ func snappyScan(p []byte, raw int) bool {
 			if len(p) < 2 {
 				return false
 			}
-			length, offset, size = 4+int(tag>>2&7), int(tag>>5)<<8|int(p[1]), 2
+			length = 4 + int(tag>>2&7)
+			offset = int(tag>>5)<<8 | int(p[1])
+			size = 2
 		case 2:
 			if len(p) < 3 {
 				return false
 			}
-			length, offset, size = 1+int(tag>>2), int(binary.LittleEndian.Uint16(p[1:])), 3
+			length = 1 + int(tag>>2)
+			offset = int(binary.LittleEndian.Uint16(p[1:]))
+			size = 3
 		case 3:
 			if len(p) < 5 {
 				return false
 			}
-			length, offset, size = 1+int(tag>>2), int(binary.LittleEndian.Uint32(p[1:])), 5
+			length = 1 + int(tag>>2)
+			offset = int(binary.LittleEndian.Uint32(p[1:]))
+			size = 5
 		}
 		if offset == 0 || offset > made || length > raw-made {
 			return false

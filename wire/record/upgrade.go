@@ -15,7 +15,7 @@ type Upgrader struct {
 // Next works like the function Next, but accepts entries of formats 0 and 1, too. It returns these
 // as batches of format 2 in new memory.
 func (u *Upgrader) Next(p []byte, l Limits) (b Batch, rest []byte, err error) {
-	if b, rest, err = Next(p); err == nil || err == io.EOF || len(p) > atMagic && p[atMagic] > 1 {
+	if b, rest, err = Next(p); err == nil || err == io.EOF || (len(p) > atMagic && p[atMagic] > 1) {
 		return b, rest, err
 	}
 	old, rest, err := NextLegacy(p)

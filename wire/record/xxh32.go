@@ -20,7 +20,9 @@ func xxh32(p []byte) uint32 {
 	if len(p) >= 16 {
 		// Four lanes read 4 bytes each. Their start values are sums of the primes of the algorithm.
 		var a, b, c, d uint32
-		a, b, d = xxPrime1, xxPrime2, 0
+		a = xxPrime1
+		b = xxPrime2
+		d = 0
 		a += b
 		d -= xxPrime1
 		for ; len(p) >= 16; p = p[16:] {

@@ -265,7 +265,7 @@ func same(name string, ours, theirs reflect.Value) error {
 	}
 	switch ours.Kind() {
 	case reflect.Slice:
-		if nullable[name] && ours.IsNil() != theirs.IsNil() || ours.Len() != theirs.Len() {
+		if (nullable[name] && ours.IsNil() != theirs.IsNil()) || ours.Len() != theirs.Len() {
 			return differ()
 		}
 		for i := range ours.Len() {

@@ -47,7 +47,7 @@ func generatorBusy(r *bench.Result) bool { return r.Busy > 0.95 }
 // the machine delays fewer records.
 func generatorBehind(r *bench.Result) bool {
 	slip := r.Latency[bench.LatencySlip]
-	return generatorBusy(r) || slip != nil && slip.P50 > 1
+	return generatorBusy(r) || (slip != nil && slip.P50 > 1)
 }
 
 // latency returns a percentile of the time from produce to consume. A run in which the broker fell

@@ -150,7 +150,8 @@ func (g *group) timeEvent(ctx context.Context, longestPause time.Duration, event
 func (g *group) balancedFor(d time.Duration) bool {
 	owned, sum := map[*kgo.Client]int{}, 0
 	for _, r := range g.last {
-		if owned[r.by]++; time.Since(r.at) < d {
+		owned[r.by]++
+		if time.Since(r.at) < d {
 			return false
 		}
 	}

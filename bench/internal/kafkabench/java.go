@@ -73,7 +73,8 @@ func (j *javaClients) run(c *cluster, spec bench.Spec, keys int) (*bench.Result,
 	}
 	sampler := host.StartSampler(append([]int{j.cmd.Process.Pid}, c.target().Pids...), 0)
 	err := j.scan("begin")
-	if sampler.Mark(); err == nil {
+	sampler.Mark()
+	if err == nil {
 		err = j.scan("end")
 	}
 	used, e2e := sampler.Stop(), new(bench.Distribution)

@@ -37,7 +37,9 @@ func (s *session) scaled(spec bench.Spec) bench.Spec {
 	spec.Duration = cmp.Or(spec.Duration, 1500*time.Millisecond)
 	spec.Warmup = cmp.Or(spec.Warmup, 300*time.Millisecond)
 	if s.small {
-		spec.Warmup, spec.Duration, spec.Backlog = 50*time.Millisecond, 300*time.Millisecond, min(spec.Backlog, 300e3)
+		spec.Warmup = 50 * time.Millisecond
+		spec.Duration = 300 * time.Millisecond
+		spec.Backlog = min(spec.Backlog, 300e3)
 		spec.Rate, spec.BatchRecords = min(spec.Rate, 400), min(spec.BatchRecords, 2)
 	}
 	return spec
@@ -47,7 +49,7 @@ func (s *session) scaled(spec bench.Spec) bench.Spec {
 func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t summary.Table, err error) {
 	l.spec = s.scaled(l.spec)
 	pairs := manyPairs
-	if l.label == "" || s.old != "" && !l.steady() {
+	if l.label == "" || (s.old != "" && !l.steady()) {
 		pairs = fewPairs
 	}
 	if l.steady() {
@@ -97,7 +99,7 @@ func (s *session) warm(ctx context.Context, c *cluster, l load) error {
 		}
 		l = load{spec: s.scaled(everyday)} // the figures are of brokers that have had load
 	}
-	if s.small || !c.isKafka() && c.warm && !l.steady() {
+	if s.small || (!c.isKafka() && c.warm && !l.steady()) {
 		return nil
 	}
 	l.spec.Warmup, l.spec.Duration = 0, 3*time.Second

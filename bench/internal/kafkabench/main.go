@@ -98,7 +98,7 @@ type start struct {
 // begin notes the commit and the machine in the directory, or checks that its steps are of this
 // commit.
 func (s *session) begin() error {
-	if s.commit == "" || !s.small && len(s.only) == 0 && strings.HasSuffix(s.commit, "-dirty") {
+	if s.commit == "" || (!s.small && len(s.only) == 0 && strings.HasSuffix(s.commit, "-dirty")) {
 		return fmt.Errorf("the page names one commit, and the binary is of %q: commit the changes first", s.commit)
 	}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
@@ -145,7 +145,8 @@ func (s *session) run(ctx context.Context) error {
 		log.Printf("step %d of %d: %s-%s", i+1, len(steps), st.table, st.name)
 		part, err := s.measureStep(ctx, st)
 		if err != nil {
-			if failures = append(failures, fmt.Errorf("%s-%s: %w", st.table, st.name, err)); ctx.Err() != nil {
+			failures = append(failures, fmt.Errorf("%s-%s: %w", st.table, st.name, err))
+			if ctx.Err() != nil {
 				break
 			}
 			log.Print(failures[len(failures)-1])

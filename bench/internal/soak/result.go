@@ -71,8 +71,12 @@ type node struct {
 
 // add merges a later reading.
 func (n *node) add(later node) {
-	n.Memory, n.Descriptors, n.Mappings = max(n.Memory, later.Memory), max(n.Descriptors, later.Descriptors), max(n.Mappings, later.Mappings)
-	n.Threads, n.Goroutines, n.Disk = max(n.Threads, later.Threads), max(n.Goroutines, later.Goroutines), max(n.Disk, later.Disk)
+	n.Memory = max(n.Memory, later.Memory)
+	n.Descriptors = max(n.Descriptors, later.Descriptors)
+	n.Mappings = max(n.Mappings, later.Mappings)
+	n.Threads = max(n.Threads, later.Threads)
+	n.Goroutines = max(n.Goroutines, later.Goroutines)
+	n.Disk = max(n.Disk, later.Disk)
 	n.LogBytes, n.ISRShrinks = later.LogBytes, later.ISRShrinks
 }
 

@@ -78,13 +78,16 @@ func (s *soak) load(ctx context.Context) {
 	var errUpdates error
 	s.updater.brokers = s.cluster.addresses
 	loading.Go(func() {
-		if errUpdates = s.updater.run(ctx, s.interval, streaming.Done()); ctx.Err() == nil {
+		errUpdates = s.updater.run(ctx, s.interval, streaming.Done())
+		if ctx.Err() == nil {
 			s.fail(errUpdates)
 		}
 	})
 	for topic := range s.groups {
 		g := &s.groups[topic]
-		g.brokers, g.topic, g.fail = s.cluster.addresses, topic, s.fail
+		g.brokers = s.cluster.addresses
+		g.topic = topic
+		g.fail = s.fail
 		loading.Go(func() { g.run(streaming, max(s.interval/12, time.Second)) })
 	}
 	s.stream(ctx)

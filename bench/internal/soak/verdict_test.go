@@ -70,7 +70,7 @@ func TestVerdictNamesEachFault(t *testing.T) {
 		r := steadyHour(t)
 		c.change(r)
 		got := r.failures()
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], c.want)) {
+		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], c.want))) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 		if passed := strings.Contains(r.report(), "The run has passed"); passed != (c.want == "") {

@@ -42,7 +42,9 @@ type Table struct {
 
 // Add appends the content of another table.
 func (t *Table) Add(part Table) {
-	t.Rows, t.Notes, t.Usage = append(t.Rows, part.Rows...), append(t.Notes, part.Notes...), append(t.Usage, part.Usage...)
+	t.Rows = append(t.Rows, part.Rows...)
+	t.Notes = append(t.Notes, part.Notes...)
+	t.Usage = append(t.Usage, part.Usage...)
 }
 
 // Row is one figure of both brokers.

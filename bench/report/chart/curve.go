@@ -28,7 +28,9 @@ type CurveLine struct {
 type CurvePoint struct{ Nines, Millis float64 }
 
 func (f Curve) draw(c *canvas) float64 {
-	low, high, most := math.Inf(1), 0.0, 1.0
+	low := math.Inf(1)
+	high := 0.0
+	most := 1.0
 	var keys []key
 	dotted := false
 	for _, l := range f.Lines {
@@ -63,7 +65,8 @@ func (f Curve) draw(c *canvas) float64 {
 	for i, t := range x.ticks {
 		at := x.at(t.value)
 		c.line(at, top, at, floor, "grid")
-		if label := t.label; i == 0 || !c.narrow() || i%2 == 0 || len(x.ticks) < 5 {
+		label := t.label
+		if i == 0 || !c.narrow() || i%2 == 0 || len(x.ticks) < 5 {
 			anchor := "middle"
 			if at > c.width-30 {
 				anchor = "end"

@@ -28,7 +28,10 @@ func (f Forest) draw(c *canvas) float64 {
 	label, tooltip := 190.0, 210.0
 	height := 26.0
 	if c.width < 620 {
-		label, tooltip, height = 0, 0, 44 // The names are above the intervals.
+		// The names are above the intervals.
+		label = 0
+		tooltip = 0
+		height = 44
 	}
 	left, right := label+8, c.width-tooltip-8
 	if tooltip == 0 {

@@ -30,7 +30,10 @@ type KneePoint struct {
 }
 
 func (f Knee) draw(c *canvas) float64 {
-	low, high, least, most := math.Inf(1), f.Limit, math.Inf(1), 0.0
+	low := math.Inf(1)
+	high := f.Limit
+	least := math.Inf(1)
+	most := 0.0
 	if f.Limit > 0 {
 		low = f.Limit
 	}
@@ -50,7 +53,9 @@ func (f Knee) draw(c *canvas) float64 {
 	if c.narrow() {
 		height = 230
 	}
-	top, floor, right := c.top+18, c.top+height, c.width-14
+	top := c.top + 18
+	floor := c.top + height
+	right := c.width - 14
 	y := logarithmic(low, high, floor, top, Millis)
 	ticks := 8
 	if c.narrow() {

@@ -59,7 +59,8 @@ func (f Timeline) axis(c *canvas, spans []span, begin, left, right float64, seco
 	if len(f.Runs) == 1 {
 		step := 1
 		for _, s := range []int{1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 36000} {
-			if step = s; float64(seconds)/float64(s) <= c.width/55 {
+			step = s
+			if float64(seconds)/float64(s) <= c.width/55 {
 				break
 			}
 		}

@@ -31,7 +31,9 @@ func (l *TrackLine) value(s span) float64 {
 	if s.run >= len(l.Values) {
 		return math.NaN()
 	}
-	sum, n, peak := 0.0, 0, math.NaN()
+	sum := 0.0
+	n := 0
+	peak := math.NaN()
 	for _, v := range l.Values[s.run][min(s.from, len(l.Values[s.run])):min(s.to, len(l.Values[s.run]))] {
 		if math.IsNaN(v) {
 			continue

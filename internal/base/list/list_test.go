@@ -36,7 +36,8 @@ func TestListsEqualSlices(t *testing.T) {
 				x = model[at]
 				model = slices.Delete(model, at, at+1)
 			}
-			if l.Remove(&x.link); x.link.Linked() {
+			l.Remove(&x.link)
+			if x.link.Linked() {
 				t.Fatalf("step %d: a removed element is linked", step)
 			}
 		}

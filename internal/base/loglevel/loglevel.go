@@ -53,7 +53,8 @@ func Adjustable(log *slog.Logger) (*slog.Logger, *slog.LevelVar) {
 	}
 	level := new(slog.LevelVar)
 	for _, l := range levels {
-		if level.Set(l.level); log.Enabled(context.Background(), l.level) {
+		level.Set(l.level)
+		if log.Enabled(context.Background(), l.level) {
 			break
 		}
 	}

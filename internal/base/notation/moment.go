@@ -82,7 +82,9 @@ func parseDate(text string, now time.Time) (time.Time, error) {
 	case part[1] == "yesterday":
 		year, month, day = now.In(zone).AddDate(0, 0, -1).Date()
 	case part[2] != "":
-		year, month, day = number(part[2]), time.Month(number(part[3])), number(part[4])
+		year = number(part[2])
+		month = time.Month(number(part[3]))
+		day = number(part[4])
 	}
 	clock := part[5:9]
 	if part[1] == "" {
@@ -141,7 +143,7 @@ func at(wall time.Time, zone *time.Location, wholeDay bool) (time.Time, error) {
 			found = append(found, t)
 		}
 	}
-	if len(found) == 1 || wholeDay && len(found) > 0 {
+	if len(found) == 1 || (wholeDay && len(found) > 0) {
 		return found[0], nil
 	}
 	const layout = "2006-01-02T15:04:05Z07:00"

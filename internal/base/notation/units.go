@@ -15,7 +15,7 @@ func ParseSize(text string) (int64, error) {
 	unit := map[string]float64{"": 1, "b": 1, "kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12, "kib": 1 << 10,
 		"mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40}[text[len(number):]]
 	n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if err != nil || unit == 0 || n < 0 || n*unit > 1<<60 || n > 0 && n*unit < 1 {
+	if err != nil || unit == 0 || n < 0 || n*unit > 1<<60 || (n > 0 && n*unit < 1) {
 		return 0, errors.New("expected a number of bytes, such as 1000, 50MB or 2GiB")
 	}
 	return int64(n * unit), nil

@@ -81,7 +81,7 @@ func (h timerHeap[T]) Len() int { return len(h) }
 
 func (h timerHeap[T]) Less(i, j int) bool {
 	a, b := h[i], h[j]
-	return a.at < b.at || a.at == b.at && a.order < b.order
+	return a.at < b.at || (a.at == b.at && a.order < b.order)
 }
 
 func (h timerHeap[T]) Swap(i, j int) {

@@ -91,7 +91,8 @@ func (h *history) Yield() {
 // begin starts a wait. It reports whether the goroutine may keep its processor. In that case
 // the caller adds 1 to spare after its system call.
 func (h *history) begin(spare *atomic.Int32) (keep bool) {
-	if h.Yield(); !h.Frequent() {
+	h.Yield()
+	if !h.Frequent() {
 		return false
 	}
 	if spare.Add(-1) < 0 {
@@ -103,7 +104,8 @@ func (h *history) begin(spare *atomic.Int32) (keep bool) {
 
 // end ends a wait.
 func (h *history) end() {
-	if h.short = min(h.short+1, shortRun); time.Since(began)-h.since >= shortWait {
+	h.short = min(h.short+1, shortRun)
+	if time.Since(began)-h.since >= shortWait {
 		h.short = 0
 	}
 }

@@ -36,7 +36,9 @@ func bothWays(t *testing.T, test func(t *testing.T, choose func(*history))) {
 func TestNoSignalIsLost(t *testing.T) {
 	bothWays(t, func(t *testing.T, choose func(*history)) {
 		const rounds = 2000
-		ping, pong, turns := NewSignal(), NewSignal(), 0
+		ping := NewSignal()
+		pong := NewSignal()
+		turns := 0
 		go func() {
 			for range rounds {
 				choose(&ping.history)
@@ -48,7 +50,8 @@ func TestNoSignalIsLost(t *testing.T) {
 		for i := range rounds {
 			ping.Set()
 			choose(&pong.history)
-			if pong.Wait(); turns != i+1 {
+			pong.Wait()
+			if turns != i+1 {
 				t.Fatalf("wait %d ended after %d signals", i+1, turns)
 			}
 		}
@@ -90,7 +93,8 @@ func TestInput(t *testing.T) {
 				t.Fatalf("got %v, want %v", err, want)
 			}
 		}
-		if wait(shortWait, os.ErrDeadlineExceeded); in.Frequent() {
+		wait(shortWait, os.ErrDeadlineExceeded)
+		if in.Frequent() {
 			t.Error("events count as frequent after a long wait")
 		}
 		for range 500 {

@@ -9,7 +9,8 @@ import (
 //go:noinline
 func descend(kib int) {
 	var frame [1 << 10]byte
-	if use(frame[:]); kib > 1 {
+	use(frame[:])
+	if kib > 1 {
 		descend(kib - 1)
 	}
 }

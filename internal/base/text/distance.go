@@ -7,7 +7,9 @@ func Distance(name, other string, limit int) int {
 	if len(a)-len(b) >= limit || len(b)-len(a) >= limit {
 		return limit
 	}
-	before, last, next := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	last := make([]int, len(b)+1)
+	next := make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}

@@ -196,7 +196,9 @@ func newACLList() *cobra.Command {
 				r.pattern = meta.ACLAny
 			}
 			request := kmsg.NewPtrDescribeACLsRequest()
-			request.ResourceType, request.ResourcePatternType, request.ResourceName = kmsg.ACLResourceType(r.on), kmsg.ACLResourcePatternType(r.pattern), r.name
+			request.ResourceType = kmsg.ACLResourceType(r.on)
+			request.ResourcePatternType = kmsg.ACLResourcePatternType(r.pattern)
+			request.ResourceName = r.name
 			request.Operation, request.PermissionType = meta.ACLAny, meta.ACLAny
 			if *user != "" {
 				request.Principal = kmsg.StringPtr(principal(*user))
@@ -304,7 +306,8 @@ read on its topics and on its group. A producer needs write on its topics. Both 
 		}
 		var failed []string
 		for _, r := range document.ACLs {
-			if document.Applied = document.Applied || r.Error == ""; r.Error != "" {
+			document.Applied = document.Applied || r.Error == ""
+			if r.Error != "" {
 				failed = append(failed, r.text()+": "+r.Error)
 			}
 		}
@@ -348,8 +351,13 @@ func createACLs(ctx context.Context, cl *client.Cluster, acls []meta.ACL) ([]acl
 	request := kmsg.NewPtrCreateACLsRequest()
 	for _, a := range acls {
 		one := kmsg.NewCreateACLsRequestCreation()
-		one.ResourceType, one.ResourcePatternType, one.ResourceName = kmsg.ACLResourceType(a.Resource), kmsg.ACLResourcePatternType(a.Pattern), a.Name
-		one.Principal, one.Host, one.Operation, one.PermissionType = a.Principal, a.Host, kmsg.ACLOperation(a.Operation), kmsg.ACLPermissionType(a.Permission)
+		one.ResourceType = kmsg.ACLResourceType(a.Resource)
+		one.ResourcePatternType = kmsg.ACLResourcePatternType(a.Pattern)
+		one.ResourceName = a.Name
+		one.Principal = a.Principal
+		one.Host = a.Host
+		one.Operation = kmsg.ACLOperation(a.Operation)
+		one.PermissionType = kmsg.ACLPermissionType(a.Permission)
 		request.Creations = append(request.Creations, one)
 	}
 	response, err := request.RequestWith(ctx, cl.Raw)
@@ -513,8 +521,13 @@ func (f *aclFlags) filters() (requests []*kmsg.DescribeACLsRequest, err error) {
 			for _, op := range ops {
 				for _, host := range hosts {
 					x := kmsg.NewPtrDescribeACLsRequest()
-					x.ResourceType, x.ResourcePatternType, x.ResourceName = kmsg.ACLResourceType(r.on), kmsg.ACLResourcePatternType(r.pattern), r.name
-					x.Principal, x.Host, x.Operation, x.PermissionType = user.principal, host, kmsg.ACLOperation(op), kmsg.ACLPermissionType(user.permission)
+					x.ResourceType = kmsg.ACLResourceType(r.on)
+					x.ResourcePatternType = kmsg.ACLResourcePatternType(r.pattern)
+					x.ResourceName = r.name
+					x.Principal = user.principal
+					x.Host = host
+					x.Operation = kmsg.ACLOperation(op)
+					x.PermissionType = kmsg.ACLPermissionType(user.permission)
 					requests = append(requests, x)
 				}
 			}
@@ -533,8 +546,13 @@ func deleteACLs(ctx context.Context, cl *client.Cluster, rows []aclRow) (some bo
 		request := kmsg.NewPtrDeleteACLsRequest()
 		for i := range part {
 			a, x := &part[i].acl, kmsg.NewDeleteACLsRequestFilter()
-			x.ResourceType, x.ResourcePatternType, x.ResourceName = kmsg.ACLResourceType(a.Resource), kmsg.ACLResourcePatternType(a.Pattern), &a.Name
-			x.Principal, x.Host, x.Operation, x.PermissionType = &a.Principal, &a.Host, kmsg.ACLOperation(a.Operation), kmsg.ACLPermissionType(a.Permission)
+			x.ResourceType = kmsg.ACLResourceType(a.Resource)
+			x.ResourcePatternType = kmsg.ACLResourcePatternType(a.Pattern)
+			x.ResourceName = &a.Name
+			x.Principal = &a.Principal
+			x.Host = &a.Host
+			x.Operation = kmsg.ACLOperation(a.Operation)
+			x.PermissionType = kmsg.ACLPermissionType(a.Permission)
 			request.Filters = append(request.Filters, x)
 		}
 		response, err := request.RequestWith(ctx, cl.Raw)

@@ -98,7 +98,8 @@ func (f *quotaFlags) entity(c *cobra.Command) (parts map[string]*string, err err
 		if !c.Flags().Changed(flag) {
 			continue
 		}
-		if parts[flag] = value; *value == defaultName {
+		parts[flag] = value
+		if *value == defaultName {
 			parts[flag] = nil
 		}
 	}

@@ -242,7 +242,9 @@ func setPassword(ctx context.Context, cl *client.Cluster, user string, password 
 	salt := sasl.NewSalt()
 	request := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 	one := kmsg.NewAlterUserSCRAMCredentialsRequestUpsertion()
-	one.Name, one.Mechanism, one.Iterations = user, int8(m), int32(iterations)
+	one.Name = user
+	one.Mechanism = int8(m)
+	one.Iterations = int32(iterations)
 	one.Salt, one.SaltedPassword = salt, m.Salted(password, salt, iterations)
 	request.Upsertions = append(request.Upsertions, one)
 	return alterUser(ctx, cl, request)

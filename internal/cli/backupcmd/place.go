@@ -38,7 +38,7 @@ func addPlaceToRead(c *cobra.Command) *place {
 // open returns the bucket that an argument names, or nil for a path.
 func (p *place) open(c *cobra.Command, argument string, bar *progress) (*backup.Bucket, error) {
 	if !bucket.IsURL(argument) {
-		if p.flags.Given() && p.segments == "" || p.cluster != "" {
+		if (p.flags.Given() && p.segments == "") || p.cluster != "" {
 			return nil, cli.Usage(c,
 				fmt.Errorf("%q is a directory, so --cluster and --bucket-* have no effect; a bucket is named like s3://name/prefix", argument))
 		}

@@ -18,7 +18,9 @@ func printComparison(w io.Writer, c *trial.Comparison) error {
 	for _, m := range c.Metrics {
 		row := []string{m.Metric, m.Unit, trial.Digits(m.A), trial.Digits(m.B), trial.Digits(m.Ratio), "-", strconv.Itoa(m.N), verdict(m.Difference, c.B)}
 		if m.N == 0 {
-			row[2], row[3], row[4] = "-", "-", "-"
+			row[2] = "-"
+			row[3] = "-"
+			row[4] = "-"
 		}
 		if m.Interval != nil {
 			row[5] = trial.Digits(m.Interval.Low) + " to " + trial.Digits(m.Interval.High)

@@ -116,7 +116,9 @@ func (f *floorFlags) run(c *cobra.Command, args []string) error {
 	var results []*bench.Result
 	for _, cell := range cells {
 		spec := cell.Spec
-		spec.Name, spec.Warmup, spec.Duration = cell.Name, min(time.Second, f.duration/2), f.duration
+		spec.Name = cell.Name
+		spec.Warmup = min(time.Second, f.duration/2)
+		spec.Duration = f.duration
 		for _, variant := range f.variants {
 			err := launch.WithBroker(c.Context(), floorChild(variant, f.dataDir, where), func(ctx context.Context, server *launch.Broker) error {
 				r, err := runner.Run(ctx, server.Target(variant), spec)

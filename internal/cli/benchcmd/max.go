@@ -41,7 +41,9 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	d := workloadflags.UsualSpec()
-	d.Warmup, d.Duration, d.Consume = 300*time.Millisecond, time.Second, "after"
+	d.Warmup = 300 * time.Millisecond
+	d.Duration = time.Second
+	d.Consume = "after"
 	w := workloadflags.Add(c, d)
 	for _, flag := range strings.Fields(notForMax) {
 		c.Flags().Lookup(flag).Hidden = true
@@ -78,7 +80,8 @@ disk space for a minute at its peak. The exit code is 3 if records were lost, an
 			return err
 		}
 		// The times of a workload file are meant for one long run.
-		if spec.Rate, spec.Backlog = 0, 0; w.Translated["warmup"] {
+		spec.Rate, spec.Backlog = 0, 0
+		if w.Translated["warmup"] {
 			spec.Warmup = d.Warmup
 		}
 		if spec.ReplicationFactor > 1 && !w.Fixed["warmup"] {

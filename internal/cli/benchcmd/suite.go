@@ -110,7 +110,9 @@ func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 		return err
 	}
 	runner := benchrun.Runner{Live: *f.live, Command: asTyped(c, args), Secured: &f.own.client.Secured}
-	s.Run, s.Progress, s.Allow = runner.Run, runner.Step, f.allowDisturbed
+	s.Run = runner.Run
+	s.Progress = runner.Step
+	s.Allow = f.allowDisturbed
 	var found *trial.SuiteResult
 	do := func(ctx context.Context, targets []bench.Target, n *namedTargets) (err error) {
 		starts, err := f.startCommands(c, targets)
@@ -132,7 +134,8 @@ func (f *suiteFlags) run(c *cobra.Command, args []string) (err error) {
 	}
 	if found != nil && len(found.Cells) > 0 { // includes the finished part of an interrupted suite
 		found.Command = runner.Command
-		if failed := f.write(found); err == nil {
+		failed := f.write(found)
+		if err == nil {
 			err = failed
 		}
 	}
@@ -302,7 +305,7 @@ func (f *suiteFlags) judge(s *trial.SuiteResult) error {
 // machine is allowed, so is a generator that was late on it.
 func whyNoResult(cell trial.CellResult, target string, allowDisturbed bool) string {
 	last := lastOf(cell, target)
-	if last == nil || allowDisturbed && len(last.Disturbed) > 0 {
+	if last == nil || (allowDisturbed && len(last.Disturbed) > 0) {
 		return ""
 	}
 	_, why := benchrun.StateOf(last)

@@ -84,7 +84,9 @@ or a disturbed machine ended the search.`,
 		if run, err := w.Begin(sweep.Spec, *out.output); !run {
 			return err
 		}
-		sweep.Highest, sweep.AllowDisturbed, target.three = float64(highest), out.allowDisturbed, sweep.Spec.ReplicationFactor > 1
+		sweep.Highest = float64(highest)
+		sweep.AllowDisturbed = out.allowDisturbed
+		target.three = sweep.Spec.ReplicationFactor > 1
 		runner := benchrun.Runner{Live: *live, Command: asTyped(c, args), Secured: &target.client.Secured, Notes: w.Notes}
 		sweep.Run, sweep.Progress = w.WithRoom(runOf(&runner, warm)), runner.Step
 		var all []*trial.Swept
@@ -114,7 +116,8 @@ func sweptWorkload(c *cobra.Command, w *workloadflags.Flags, security *connect.S
 		return bench.Spec{}, cli.Usage(c, errors.New("--rate and --rates cannot be used together"))
 	}
 	// The rate of a file would be too high to begin with, and arrivals need a rate.
-	if w.FirstRate = 1000; len(rates) > 0 {
+	w.FirstRate = 1000
+	if len(rates) > 0 {
 		w.FirstRate = slices.Min(rates)
 	}
 	s, err := w.Workload(c, security)

@@ -50,7 +50,11 @@ verified  1,234,567 records, 0 errors`
 
 func TestLiveViewFitsItsTerminal(t *testing.T) {
 	l := aSecond()
-	l.Second.Backlog, l.Second.Asked, l.Second.Acked, l.Second.Bytes, l.Errors = 1<<60, 1<<50, 1<<50, 1<<60, 1<<40
+	l.Second.Backlog = 1 << 60
+	l.Second.Asked = 1 << 50
+	l.Second.Acked = 1 << 50
+	l.Second.Bytes = 1 << 60
+	l.Errors = 1 << 40
 	l.Second.OwnCPU = 1.99
 	v := liveView{title: strings.Repeat("a long name ", 20), open: true, cores: 2}
 	for range 200 {

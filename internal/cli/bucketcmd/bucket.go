@@ -60,7 +60,7 @@ is 6 if a permission is missing, and 1 if something else could not be read.`,
 		ValidArgsFunction: cli.CompleteNothing,
 	}
 	c.Args = func(c *cobra.Command, args []string) error {
-		if len(args) > 1 || len(args) == 1 && !bucket.IsURL(args[0]) {
+		if len(args) > 1 || (len(args) == 1 && !bucket.IsURL(args[0])) {
 			return cli.Usage(c, fmt.Errorf("%q: expected at most one URL, such as s3://name/prefix or file:///dir", strings.Join(args, " ")))
 		}
 		return nil

@@ -95,7 +95,8 @@ func (s *status) deletionRows() [][]string {
 			name += " (deleted topic)"
 		}
 		if d.Next != nil {
-			if next = "due"; time.Until(*d.Next) > 0 {
+			next = "due"
+			if time.Until(*d.Next) > 0 {
 				next = "in " + text.Duration(time.Until(*d.Next))
 			}
 		}

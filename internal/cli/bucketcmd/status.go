@@ -156,7 +156,8 @@ func (s *status) addTopics(ctx context.Context, cl *client.Cluster, im *meta.Ima
 	sizes, unread := localSizes(ctx, cl, im), false
 	for _, name := range names {
 		is, t := im.TopicByName(name), topic{Name: name}
-		if size := sizes[name]; sizes != nil {
+		size := sizes[name]
+		if sizes != nil {
 			t.LocalBytes = &size
 		}
 		for i := range int32(len(is.Partitions)) {
@@ -164,12 +165,17 @@ func (s *status) addTopics(ctx context.Context, cl *client.Cluster, im *meta.Ima
 			p := partition{Partition: i, Segments: l.Len(), Bytes: l.Bytes()}
 			if tier, ok := tiers[name][i]; ok && tier.Err == nil {
 				b := bounds[name][i]
-				p.Start, p.LocalStart, p.BucketEnd, p.End = &b.Start, &tier.LocalStart, &tier.BucketEnd, &b.End
+				p.Start = &b.Start
+				p.LocalStart = &tier.LocalStart
+				p.BucketEnd = &tier.BucketEnd
+				p.End = &b.End
 			} else if ok && !unread {
 				s.unseen(client.Gap(fmt.Sprintf("the offsets of %s/%d", name, i), tier.Err))
 				unread = true
 			}
-			t.Segments, t.Bytes, t.Partitions = t.Segments+p.Segments, t.Bytes+p.Bytes, append(t.Partitions, p)
+			t.Segments = t.Segments + p.Segments
+			t.Bytes = t.Bytes + p.Bytes
+			t.Partitions = append(t.Partitions, p)
 		}
 		s.Topics = append(s.Topics, t)
 	}
@@ -210,7 +216,8 @@ func (s *status) addDeletions(im *meta.Image, nodes []observe.Bucket) {
 				s.Deletions = append(s.Deletions, deletion{Topic: l.Topic, TopicID: l.TopicID.String(), Deleted: im.TopicByID(l.TopicID) == nil})
 			}
 			d := &s.Deletions[len(s.Deletions)-1]
-			if d.Bytes += drop.Bytes; drop.At != 0 && len(nodes) > 0 {
+			d.Bytes += drop.Bytes
+			if drop.At != 0 && len(nodes) > 0 {
 				if due := time.UnixMilli(drop.At).Add(nodes[0].DeleteDelay).UTC(); d.Next == nil || due.Before(*d.Next) {
 					d.Next = &due
 				}

@@ -105,7 +105,7 @@ func (f *moveFlags) check(args []string) (to []int32, err error) {
 		return nil, errors.New("use one of --to, --leaders, --list and --cancel")
 	case len(f.to) > 0 && len(args) == 0:
 		return nil, errors.New("TOPIC is missing: name the topics or partitions to move")
-	case f.replicas < 0 || f.replicas > 0 && len(f.to) == 0 || f.replicas > len(f.to):
+	case f.replicas < 0 || (f.replicas > 0 && len(f.to) == 0) || f.replicas > len(f.to):
 		return nil, fmt.Errorf("-r %d: expected a number from 1 to the number of brokers in --to", f.replicas)
 	case f.wait < 0:
 		return nil, errors.New("--wait must not be less than 0")

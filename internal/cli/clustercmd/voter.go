@@ -54,7 +54,9 @@ func newVoterList() *cobra.Command {
 		}
 		rows := [][]string{{"NODE", "ROLE", "STATE", "LAG", "ADDRESS", "BROKER"}}
 		for _, m := range slices.Concat(s.Quorum.Voters, s.Quorum.Observers) {
-			role, state, address := "observer", "down", "-"
+			role := "observer"
+			state := "down"
+			address := "-"
 			if m.ID == s.Quorum.Leader {
 				role = "leader"
 			} else if s.Votes(m.ID) {

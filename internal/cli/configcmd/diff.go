@@ -97,7 +97,7 @@ func newDiff() *cobra.Command {
 	return c
 }
 
-func equal(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func equal(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 // fromDefaults returns the settings whose value differs from the default.
 func fromDefaults(settings []client.Setting) []difference {

@@ -30,7 +30,8 @@ func reachBroker(ctx context.Context, cl *client.Cluster, r client.Resource, cha
 	for _, seed := range cl.Raw.SeedBrokers() {
 		one, cancel := context.WithTimeout(ctx, patience)
 		settings, err := cl.SettingsFrom(one, seed, r)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return seed, settings, nil
 		}
 	}

@@ -43,7 +43,7 @@ func TestEntriesOfListenersAreFoundInAnySpelling(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := withWholeLists(client.Resource{}, []alteration{a}, settings)
-		if (err != nil) != (want == "") || err == nil && got[0].value != want {
+		if (err != nil) != (want == "") || (err == nil && got[0].value != want) {
 			t.Errorf("%s: %v, %v; want %q", change, got, err, want)
 		}
 	}

@@ -13,12 +13,12 @@ import (
 // asks for its producer ID.
 func (f *Flags) AdviseACL(err error, op meta.ACLOperation, topic string) error {
 	var denial *cli.Failure
-	if !errors.As(err, &denial) || denial.Code != "topic_authorization_failed" && denial.Code != "cluster_authorization_failed" {
+	if !errors.As(err, &denial) || (denial.Code != "topic_authorization_failed" && denial.Code != "cluster_authorization_failed") {
 		return err
 	}
 	user := "NAME" // only the broker knows the name for a certificate or a token
 	switch s := f.Secured; {
-	case s == nil || !s.Login && s.TLS == nil:
+	case s == nil || (!s.Login && s.TLS == nil):
 		user = "ANONYMOUS"
 	case s.User != "":
 		user = s.User

@@ -93,7 +93,7 @@ func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
 // mechanismHint names a mechanism of the listener, if possible one that fits the command's secret.
 func mechanismHint(s *client.Security, o *client.Offer) string {
 	for _, name := range o.Mechanisms {
-		if _, isScram := sasl.ScramOf(name); isScram || name == sasl.Plain && !s.Delegated {
+		if _, isScram := sasl.ScramOf(name); isScram || (name == sasl.Plain && !s.Delegated) {
 			return "use --sasl-mechanism " + name
 		}
 	}

@@ -35,7 +35,9 @@ func (s *SecurityFlags) readKerberos(to *client.Security, set map[string]string)
 		}
 	}
 	login.Service = cmp.Or(s.service, login.Service)
-	to.User, to.Secret, to.Kerberos = login.Principal.String(), "", kerberos.NewInitiator(login)
+	to.User = login.Principal.String()
+	to.Secret = ""
+	to.Kerberos = kerberos.NewInitiator(login)
 	return nil
 }
 

@@ -139,7 +139,7 @@ func parseRegistryURL(text string) (*url.URL, error) {
 		text = "http://" + text
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" {
 		// The text is not quoted, because it may have a password.
 		return nil, cli.NewFailure(cli.ExitUsage, "usage", "the address of the registry is not a URL with http or https",
 			"for example --registry http://127.0.0.1:8081")
@@ -157,8 +157,11 @@ func (f *RegistryFlags) ownLogin(others map[string]string) (_ string, err error)
 		info := cmp.Or(others["schema.registry.basic.auth.user.info"], others["basic.auth.user.info"])
 		if strings.Contains(info, "${") {
 			return "", wrongSecurity("%s: basic.auth.user.info has a placeholder, which is not replaced there; use --registry-user", f.kafka.Security.File)
-		} else if user, password, _ := strings.Cut(info, ":"); info != "" {
-			return basicLogin(user, sasl.Secret(password)), nil
+		} else {
+			user, password, _ := strings.Cut(info, ":")
+			if info != "" {
+				return basicLogin(user, sasl.Secret(password)), nil
+			}
 		}
 		return "", nil
 	}

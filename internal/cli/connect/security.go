@@ -230,7 +230,9 @@ func takeLogin(to *client.Security, login *sasl.JAAS) {
 // readLogin takes user and password from the flags, the environment and the terminal.
 func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) error {
 	if s.user != "" && s.user != to.User {
-		to.User, to.Secret, to.Delegated = s.user, "", to.Delegated && to.User == ""
+		to.Secret = ""
+		to.Delegated = to.Delegated && to.User == ""
+		to.User = s.user
 	}
 	if s.mechanism != "" {
 		to.Mechanism = strings.ToUpper(s.mechanism)

@@ -34,7 +34,7 @@ func (f *TopicFilter) Parse(c *cobra.Command) (client.Selection, error) {
 			all = client.Selection{}
 		}
 		before, named := all[topic]
-		if !limited || named && before == nil {
+		if !limited || (named && before == nil) {
 			all[topic] = nil
 			continue
 		}

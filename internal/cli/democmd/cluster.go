@@ -313,7 +313,8 @@ func (m *clusterDemo) roles(ctx context.Context, id int32, leaders []int32) stri
 			coordinated = append(coordinated, name)
 		}
 	}
-	if slices.Sort(coordinated); len(coordinated) > 0 {
+	slices.Sort(coordinated)
+	if len(coordinated) > 0 {
 		roles = append(roles, "coordinator of "+strings.Join(coordinated, ", "))
 	}
 	return strings.Join(roles, ", ")

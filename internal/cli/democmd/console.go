@@ -109,8 +109,12 @@ func (d *consoleDemo) forward(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		out := r.Clone(r.Context())
-		out.RequestURI, out.URL.Scheme, out.URL.Host = "", "http", address
-		out.Body, out.ContentLength, out.TransferEncoding = http.NoBody, int64(len(body)), nil
+		out.RequestURI = ""
+		out.URL.Scheme = "http"
+		out.URL.Host = address
+		out.Body = http.NoBody
+		out.ContentLength = int64(len(body))
+		out.TransferEncoding = nil
 		if len(body) > 0 {
 			out.Body = io.NopCloser(bytes.NewReader(body))
 		}

@@ -53,7 +53,8 @@ func TestLedgerSeesWhatWentWrong(t *testing.T) {
 		}
 	}
 	d := demoClusterDocument{Orders: demoOrders{Sent: 2, Acknowledged: 2, InTopic: 3}}
-	if d.evaluate(); d.Proved || cli.Explain(d.failure()).Exit != cli.ExitFailed {
+	d.evaluate()
+	if d.Proved || cli.Explain(d.failure()).Exit != cli.ExitFailed {
 		t.Errorf("more records than orders: %+v", d)
 	}
 }

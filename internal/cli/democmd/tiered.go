@@ -76,7 +76,9 @@ func (f *demoFlags) countTiers(ctx context.Context, cl *client.Cluster, topic st
 	counts := &tierCounts{Bucket: "file://" + f.bucket}
 	for partition, t := range tiers[topic] {
 		b := bounds[topic][partition]
-		counts.OnlyInBucket, counts.OnDisk, err = counts.OnlyInBucket+t.LocalStart-b.Start, counts.OnDisk+b.End-t.LocalStart, errors.Join(err, t.Err)
+		counts.OnlyInBucket = counts.OnlyInBucket + t.LocalStart - b.Start
+		counts.OnDisk = counts.OnDisk + b.End - t.LocalStart
+		err = errors.Join(err, t.Err)
 	}
 	return counts, err
 }

@@ -143,7 +143,8 @@ func newFuzzList() *cobra.Command {
 			if t.known != nil {
 				row.About, row.Arguments = t.known.About, strings.Fields(t.known.Names)
 			}
-			if all = append(all, row); set.root == "" && !t.known.IsLinked() {
+			all = append(all, row)
+			if set.root == "" && !t.known.IsLinked() {
 				row.About += " (only in a checkout)"
 			}
 			rows = append(rows, []string{row.Name, strings.Join(row.Arguments, ", "), row.About})

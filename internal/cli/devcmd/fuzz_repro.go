@@ -84,7 +84,8 @@ go test runs it from then on. Elsewhere it writes it beside FILE.`,
 			if err != nil {
 				return err
 			}
-			if results = append(results, result); result.Found != "" {
+			results = append(results, result)
+			if result.Found != "" {
 				failed++
 			}
 		}
@@ -166,7 +167,8 @@ func (r *repro) runFile(file string) (result reproResult, err error) {
 		return result, err
 	}
 	took := time.Since(begin).Round(time.Microsecond)
-	if result.Ms = took.Seconds() * 1000; result.Found == "" {
+	result.Ms = took.Seconds() * 1000
+	if result.Found == "" {
 		where := "in the checkout"
 		if r.set.root == "" {
 			where = "in this binary"

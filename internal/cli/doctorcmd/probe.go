@@ -71,7 +71,8 @@ func probeCheck(s objstore.Store, f bucket.Finding) check {
 		}
 		return c
 	}
-	if c.Status = broken; f.Warning {
+	c.Status = broken
+	if f.Warning {
 		c.Status = doubtful
 	}
 	explained := cli.Explain(bucketflags.Explain(f.Err))

@@ -135,7 +135,7 @@ func (p *groupDeletions) carryOut(ctx context.Context, cl *client.Cluster, outpu
 			continue
 		}
 		found = append(found, g.Name)
-		if output == "json" || agreed.Yes && !agreed.DryRun {
+		if output == "json" || (agreed.Yes && !agreed.DryRun) {
 			continue
 		}
 		what := fmt.Sprintf("would delete %s: %s, ", cli.Printable(g.Name), g.State)

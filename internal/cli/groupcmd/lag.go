@@ -196,7 +196,9 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 		if err == nil && gaps == nil {
 			gaps = q.unseen(ctx, d, chosen, limit)
 		}
-		begun, d.At, f.Problem = true, time.Now(), cmp.Or(err, gaps, noTimes)
+		begun = true
+		d.At = time.Now()
+		f.Problem = cmp.Or(err, gaps, noTimes)
 		switch {
 		case err != nil:
 		case output == "json":

@@ -89,7 +89,9 @@ func parseOffsetsJSON(text []byte, group string) (client.Partitions[int64], erro
 // define other columns.
 func parseOffsetsCSV(text []byte, group string) (client.Partitions[int64], error) {
 	reader := csv.NewReader(bytes.NewReader(text))
-	reader.FieldsPerRecord, reader.TrimLeadingSpace, reader.Comment = -1, true, '#'
+	reader.FieldsPerRecord = -1
+	reader.TrimLeadingSpace = true
+	reader.Comment = '#'
 	for _, border := range ";\t" { // some locales use these separators
 		if first, _, _ := bytes.Cut(text, []byte("\n")); !bytes.Contains(first, []byte(",")) && bytes.ContainsRune(first, border) {
 			reader.Comma = border
@@ -141,7 +143,9 @@ func headings(first []string) map[string]int {
 	}
 	topic, partition := slices.Index(row, "topic"), slices.Index(row, "partition")
 	if topic >= 0 && partition >= 0 {
-		columns["heading"], columns["topic"], columns["partition"] = 1, topic, partition
+		columns["heading"] = 1
+		columns["topic"] = topic
+		columns["partition"] = partition
 		for _, name := range []string{"committed_offset", "offset", "new_offset"} {
 			if i := slices.Index(row, name); i >= 0 {
 				columns["offset"] = i
@@ -156,6 +160,8 @@ func headings(first []string) map[string]int {
 	if len(row) == 4 {
 		columns["group"], topic = 0, 1
 	}
-	columns["topic"], columns["partition"], columns["offset"] = topic, topic+1, topic+2
+	columns["topic"] = topic
+	columns["partition"] = topic + 1
+	columns["offset"] = topic + 2
 	return columns
 }

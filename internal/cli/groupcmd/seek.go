@@ -203,7 +203,8 @@ func (f *seekFlags) plan(ctx context.Context, cl *client.Cluster, group string, 
 				}
 				at = plus(*row.Committed, f.by)
 			}
-			if row.New = at; !to.current {
+			row.New = at
+			if !to.current {
 				row.New, row.Note = b.Clamp(at)
 			}
 			plan.Partitions = append(plan.Partitions, row)

@@ -278,7 +278,7 @@ func (d *dumping) file(path string) error {
 		return d.index(path)
 	}
 	b, err := inspect.Small(d.source, path)
-	if errors.Is(err, fs.ErrNotExist) || d.all && errors.Is(err, fs.ErrPermission) {
+	if errors.Is(err, fs.ErrNotExist) || (d.all && errors.Is(err, fs.ErrPermission)) {
 		return err
 	}
 	if err != nil {
@@ -351,7 +351,8 @@ func (d *dumping) log(path string) error {
 	d.beginLog(path)
 	var end int64
 	rest, err := inspect.Batches(d.ctx, d.source, path, math.MinInt64, math.MaxInt64, func(e *inspect.Entry) (err error) {
-		if end = e.Position + int64(e.Header.Size()); d.leavesOut(e.Header) {
+		end = e.Position + int64(e.Header.Size())
+		if d.leavesOut(e.Header) {
 			return nil
 		}
 		b, sound := e.Header, e.Sound()

@@ -51,7 +51,9 @@ func (d *dumping) beginLog(path string) {
 	if filepath.Dir(path) != filepath.Dir(o.path) || path <= o.path || base < 0 || o.base < 0 {
 		o.next = 0
 	}
-	o.path, o.base, o.position = path, base, 0
+	o.path = path
+	o.base = base
+	o.position = 0
 }
 
 // wrongOffset returns what is wrong with the offsets of the next batch of the file, or "". old
@@ -115,7 +117,7 @@ func (d *dumping) checkedFile(path string, printFile func(d *dumping) error) err
 		return fatal
 	}
 	// Further damage does not change the result, so it is not worth the wait.
-	certain := d.damaged != nil && d.found.err != nil || errors.Is(err, fs.ErrPermission) || errors.Is(err, inspect.ErrUnknownFile)
+	certain := (d.damaged != nil && d.found.err != nil) || errors.Is(err, fs.ErrPermission) || errors.Is(err, inspect.ErrUnknownFile)
 	if !certain && inUse(path) && !d.stays(path, order, printFile) {
 		cli.Tell("note: the broker has changed %s while it was read, so the dump may lack a part of it", cli.Printable(path))
 		return d.ctx.Err()
@@ -149,7 +151,7 @@ func (d *dumping) stays(path string, order offsetOrder, printFile func(d *dumpin
 			again.write = func(*kgo.Record) error { return nil }
 		}
 		delete(d.contiguous, filepath.Dir(path))
-		if err := again.printOnce(printFile); again.found.position != d.found.position || err == nil && again.found.err == nil {
+		if err := again.printOnce(printFile); again.found.position != d.found.position || (err == nil && again.found.err == nil) {
 			return false
 		}
 	}

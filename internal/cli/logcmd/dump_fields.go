@@ -297,7 +297,8 @@ type fieldRow struct {
 func (d *dumping) fieldRows(path string, p *fields.Part) (err error) {
 	for _, f := range p.Fields {
 		row := fieldRow{path, p.Name, p.Fields[0].Position, p.Note, f.Name, f.Position, len(f.Bytes), f.Value, f.Problem, ""}
-		if b := f.Bytes; d.hex {
+		b := f.Bytes
+		if d.hex {
 			if f.Name == "zeros" || f.Name == "padding" {
 				b = bytes.TrimRight(b, "\x00")
 			}

@@ -146,7 +146,8 @@ func verifyAll(ctx context.Context, args []string, list []engine.Folder, files v
 	defer end()
 	for i := range list {
 		r := &inspect.Result{Folder: list[i]}
-		if r.Checked, r.Err = inspect.Verify(ctx, files, &list[i], read); ctx.Err() != nil {
+		r.Checked, r.Err = inspect.Verify(ctx, files, &list[i], read)
+		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 		results = append(results, r)

@@ -350,7 +350,7 @@ func (r *reading) findEnds(ctx context.Context, chosen []part, committed client.
 func (r *reading) missing() error {
 	r.member.mu.Lock()
 	defer r.member.mu.Unlock()
-	if len(r.unread) == 0 || r.flags.count > 0 && r.printed >= r.flags.count {
+	if len(r.unread) == 0 || (r.flags.count > 0 && r.printed >= r.flags.count) {
 		return nil
 	}
 	var all []string

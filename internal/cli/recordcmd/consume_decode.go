@@ -78,12 +78,12 @@ func (d *decoder) print(ctx context.Context, cl *client.Cluster, r *kgo.Record) 
 	if key.NamesSchema() { // most keys are plain text
 		shown.Key, decoding.Key, keyErr = d.decode(ctx, &d.key, key)
 	}
-	if value.NamesSchema() || d.required && r.Value != nil {
+	if value.NamesSchema() || (d.required && r.Value != nil) {
 		shown.Value, decoding.Value, valueErr = d.decode(ctx, &d.value, value)
 	}
 	for _, err := range []error{keyErr, valueErr} {
 		// A group must not commit a record whose schema is only unavailable for the moment.
-		if err != nil && (ctx.Err() != nil || d.required && (schemareg.IsUnavailable(err) || client.IsDenial(err))) {
+		if err != nil && (ctx.Err() != nil || (d.required && (schemareg.IsUnavailable(err) || client.IsDenial(err)))) {
 			return err
 		}
 	}

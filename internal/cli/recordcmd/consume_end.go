@@ -91,7 +91,7 @@ func (r *reading) nothingBetween(ctx context.Context, topicID [16]byte, partitio
 			return false, err
 		}
 		part := fetch.Only(response)
-		if err := kerr.ErrorForCode(part.ErrorCode); err != nil || part.HighWatermark < end || r.flags.committed && part.LastStableOffset < end {
+		if err := kerr.ErrorForCode(part.ErrorCode); err != nil || part.HighWatermark < end || (r.flags.committed && part.LastStableOffset < end) {
 			return false, err
 		}
 		if len(part.RecordBatches) == 0 {

@@ -69,12 +69,13 @@ func (r *reading) prepareGroup(ctx context.Context, flags *connect.Flags) error 
 	f := r.flags
 	kind := groupinfo.TypeOf(ctx, cl, f.group)
 	if f.protocol == "" {
-		if f.protocol = groupinfo.Classic; slices.Contains(protocols, kind) {
+		f.protocol = groupinfo.Classic
+		if slices.Contains(protocols, kind) {
 			f.protocol = kind
 		}
 	}
 	// A classic member may take an empty streams group over. No other change of the type is possible.
-	if kind != "" && (kind == groupinfo.Share) != (f.protocol == groupinfo.Share) || kind == groupinfo.Streams && f.protocol == groupinfo.Consumer {
+	if (kind != "" && (kind == groupinfo.Share) != (f.protocol == groupinfo.Share)) || (kind == groupinfo.Streams && f.protocol == groupinfo.Consumer) {
 		return cli.NewFailure(cli.ExitFailed, "wrong_group_type", fmt.Sprintf("%q is a %s group, which cannot be joined with --protocol %s",
 			f.group, kind, f.protocol), "use another name for the group")
 	}
@@ -199,7 +200,8 @@ func (r *reading) checkAssigned(ctx context.Context) {
 func (r *reading) wakeWith(wake func()) {
 	r.member.mu.Lock()
 	defer r.member.mu.Unlock()
-	if r.member.wake = wake; r.flags.exit && r.member.assigned && len(r.ends) == 0 {
+	r.member.wake = wake
+	if r.flags.exit && r.member.assigned && len(r.ends) == 0 {
 		wake()
 	}
 }
@@ -225,7 +227,7 @@ func (r *reading) finished() bool {
 	}
 	r.member.mu.Lock()
 	defer r.member.mu.Unlock()
-	return len(r.ends) == 0 && (r.flags.group == "" || r.member.assigned) || r.member.err != nil
+	return (len(r.ends) == 0 && (r.flags.group == "" || r.member.assigned)) || r.member.err != nil
 }
 
 // pending returns the partitions that have not been read to their end, with their end offsets.

@@ -99,7 +99,8 @@ func (r *reading) consumeShare(ctx context.Context, flags *connect.Flags, option
 		if err != nil {
 			return err
 		}
-		if nearEnd = idle; idle {
+		nearEnd = idle
+		if idle {
 			continue
 		}
 		records := fetches.Records()

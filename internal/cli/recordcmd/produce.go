@@ -252,7 +252,9 @@ reading:
 	if flushErr := kc.Flush(flushing); flushErr != nil && err == nil {
 		err = flushErr
 	}
-	d.Records, d.Bytes, d.Failed = records.Load(), sent.Load(), lost.Load()
+	d.Records = records.Load()
+	d.Bytes = sent.Load()
+	d.Failed = lost.Load()
 	if badLine, ok := errors.AsType[*cli.Failure](err); ok && (badLine.Code == "no_key" || badLine.Code == codeInvalidRecord) && d.Records > 0 {
 		badLine.Message += "; " + "sent before it: " + cli.Counted(int(d.Records), "record")
 	}
@@ -311,7 +313,9 @@ func tellWhyWaiting(ctx context.Context, kc *kgo.Client, topic string, acked *at
 func deliveryFailure(err error, d *produceDocument) error {
 	f := *cli.Explain(err)
 	if errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) {
-		f.Exit, f.Code, f.Hint = cli.ExitTimeout, "timeout", "run millrace doctor --only cluster to find the cause"
+		f.Exit = cli.ExitTimeout
+		f.Code = "timeout"
+		f.Hint = "run millrace doctor --only cluster to find the cause"
 	}
 	if errors.Is(err, kerr.LeaderNotAvailable) {
 		// Kafka's text speaks of an election, but there may be none.

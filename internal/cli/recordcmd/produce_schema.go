@@ -146,7 +146,7 @@ func register(ctx context.Context, registry *schemareg.Client, subject string, f
 func (e *encoder) text(input []byte, isFile bool) (_ []byte, ok bool) {
 	if isFile && e.value.schema != nil {
 		return []byte(textfile.Decode(string(input))), true
-	} else if isFile || e.value.schema == nil && e.key.schema == nil {
+	} else if isFile || (e.value.schema == nil && e.key.schema == nil) {
 		return input, true
 	}
 	input = bytes.TrimPrefix(input, []byte("\ufeff"))

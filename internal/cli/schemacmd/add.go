@@ -88,7 +88,8 @@ TOPIC-value and TOPIC-key.
 		d := addDocument{Schema: "millrace.schema.add/v1", Imports: []schemareg.Version{}}
 		linker := schemafile.Linker{Added: func(path string, v schemareg.Version) {
 			v.Text = ""
-			if d.Imports = append(d.Imports, v); *output != "json" {
+			d.Imports = append(d.Imports, v)
+			if *output != "json" {
 				cli.Tell("added %s as %s", cli.Printable(path), schemafile.Describe(v))
 			}
 		}}
@@ -99,7 +100,8 @@ TOPIC-value and TOPIC-key.
 		if d.Version, d.Added, err = linker.Registry.Register(ctx, args[0], s); err != nil {
 			return err
 		}
-		if d.Text = ""; *output == "json" {
+		d.Text = ""
+		if *output == "json" {
 			return cli.PrintJSON(os.Stdout, d)
 		} else if d.Added {
 			return cli.PrintLine("added " + schemafile.Describe(d.Version))
@@ -165,7 +167,9 @@ func (d *checkDocument) check(ctx context.Context, registry *schemareg.Client, s
 	if err != nil && client.Classify(err).Code == schemareg.CodeInvalidSchema { // some registries respond with an error
 		reasons, err = []string{err.Error()}, nil
 	}
-	d.Compatible, d.Reasons, d.Level = compatible, append(d.Reasons, reasons...), registry.Level(ctx, d.Subject)
+	d.Compatible = compatible
+	d.Reasons = append(d.Reasons, reasons...)
+	d.Level = registry.Level(ctx, d.Subject)
 	return err
 }
 

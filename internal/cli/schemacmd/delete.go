@@ -92,7 +92,8 @@ func (d *deleteDocument) String() string {
 	if len(d.Versions) == 1 {
 		text = fmt.Sprint("version ", d.Versions[0])
 	}
-	if text += " of " + cli.Printable(d.Subject); d.Permanent {
+	text += " of " + cli.Printable(d.Subject)
+	if d.Permanent {
 		text += " permanently"
 	}
 	return text

@@ -92,7 +92,7 @@ func askBroker(ctx context.Context, flags *connect.Flags, options ...kgo.Opt) (*
 	}
 	controller, err := cl.Controller(ctx, m)
 	// A client without permission to see the controller has still reached the broker.
-	if err != nil && cli.Explain(err).Exit != cli.ExitDenied || err == nil && controller < 0 {
+	if (err != nil && cli.Explain(err).Exit != cli.ExitDenied) || (err == nil && controller < 0) {
 		return nil, errNoController
 	}
 	return &healthDocument{ClusterID: m.Cluster, Controller: controller, Brokers: len(m.Brokers)}, nil

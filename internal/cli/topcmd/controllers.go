@@ -11,7 +11,8 @@ import (
 // setControllers adds the separate controllers. states is nil if the leader of the quorum has not
 // responded.
 func (d *document) setControllers(ids []int32, states []client.ControllerState) {
-	if d.Controllers = client.EmptyIfNil(states); len(ids) > 0 && states == nil {
+	d.Controllers = client.EmptyIfNil(states)
+	if len(ids) > 0 && states == nil {
 		d.Notes = append(d.Notes, fmt.Sprintf("the controllers %s have no leader, or it does not respond", cli.JoinNumbers(ids)))
 	}
 }

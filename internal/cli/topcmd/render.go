@@ -117,7 +117,9 @@ func (d *document) groups() section {
 	w := []int{-16, 7, 7, 8, 7, 7, -20}
 	s := section{heading: cells(w, "GROUP", "MEMBERS", "LAG", "AGE", "IN/S", "OUT/S", "TREND")}
 	for _, g := range d.Groups {
-		age, in, out := "-", "-", "-"
+		age := "-"
+		in := "-"
+		out := "-"
 		if years := g.Age.Hours() / 24 / 365.25; years >= 2 { // 1,000 days do not fit
 			age = fmt.Sprintf("%.0f y", years)
 		} else if g.Age >= 0 {
@@ -168,7 +170,9 @@ func (d *document) slow() section {
 func (d *document) head() []row {
 	var partitions, behind, offline int
 	for _, b := range d.Brokers {
-		partitions, behind, offline = partitions+b.Leaders+b.Offline, behind+b.UnderReplicated, offline+b.Offline
+		partitions = partitions + b.Leaders + b.Offline
+		behind = behind + b.UnderReplicated
+		offline = offline + b.Offline
 	}
 	state := []string{cli.Counted(len(d.Brokers), "broker"), cli.Counted(partitions, "partition")}
 	if offline > 0 {

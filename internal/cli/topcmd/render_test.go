@@ -33,7 +33,7 @@ func TestTheViewFitsTheTerminal(t *testing.T) {
 	for _, height := range []int{0, 24, 50, 500} {
 		view := d.render(height, false)
 		lines := strings.Split(strings.TrimSuffix(view, "\n"), "\n")
-		if height > 0 && len(lines) > height || strings.Contains(view, "\x1b") {
+		if (height > 0 && len(lines) > height) || strings.Contains(view, "\x1b") {
 			t.Errorf("%d lines in a terminal of %d:\n%s", len(lines), height, view)
 		}
 		for _, line := range lines {

@@ -74,7 +74,8 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
 			}
 			d := newDocument(before, now)
 			d.setControllers(now.Controllers, client.GlanceAtControllers(ctx, cl.Raw, now.Controllers))
-			if before = now; *output == "json" {
+			before = now
+			if *output == "json" {
 				return cli.Frame{Document: d}, nil
 			}
 			return cli.Frame{Text: d.render(height, height > 0 && cli.UseColours(os.Stdout))}, nil
@@ -144,7 +145,10 @@ func newDocument(before, now *observe.Report) *document {
 		row := brokerRow{ID: n.ID, Controller: n.Controller, Leaders: n.Leaders, UnderReplicated: n.UnderReplicated,
 			Offline: n.Offline, Connections: n.Connections, DiskFree: n.DiskFree}
 		if r, ok := rates.Nodes[n.ID]; ok {
-			row.Rate, row.Busy, row.Produce, row.Fetch = r.Rate, r.Busy, recorder.QuantilesOf(r.Produce), recorder.QuantilesOf(r.Fetch)
+			row.Rate = r.Rate
+			row.Busy = r.Busy
+			row.Produce = recorder.QuantilesOf(r.Produce)
+			row.Fetch = recorder.QuantilesOf(r.Fetch)
 		}
 		d.Brokers = append(d.Brokers, row)
 	}

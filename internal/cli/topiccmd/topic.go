@@ -414,7 +414,7 @@ func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, outpu
 		if t.Name == schemas.Topic && output != "json" {
 			cli.Tell("warning: a schema registry keeps its schemas in %s; without the topic it gives the ids in existing records to other schemas", t.Name)
 		}
-		if output == "json" || agreed.Yes && !agreed.DryRun {
+		if output == "json" || (agreed.Yes && !agreed.DryRun) {
 			continue
 		}
 		more := ""
@@ -459,7 +459,7 @@ func (p *topicDeletions) apply(ctx context.Context, cl *client.Cluster, found []
 	var failed []string
 	for i, t := range p.Topics {
 		one := deleted[t.Name]
-		if one.Err == nil || lenient && errors.Is(one.Err, kerr.UnknownTopicOrPartition) {
+		if one.Err == nil || (lenient && errors.Is(one.Err, kerr.UnknownTopicOrPartition)) {
 			continue
 		}
 		p.Topics[i].Error = client.KafkaError(one.Err, one.ErrMessage)

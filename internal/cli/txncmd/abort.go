@@ -99,7 +99,8 @@ func (p *txnAborts) findHanging(ctx context.Context, cl *client.Cluster, chosen 
 				}
 			}
 		}
-		if t.Partitions = client.PartitionsByTopic(set); len(set) > 0 {
+		t.Partitions = client.PartitionsByTopic(set)
+		if len(set) > 0 {
 			p.Transactions = append(p.Transactions, t)
 		}
 	}

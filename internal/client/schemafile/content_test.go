@@ -28,7 +28,7 @@ func TestTypeOf(t *testing.T) {
 		{"a.json", `{"schema":"\"string\""}`, "not the schema itself"},
 		{"a.avdl", `protocol A {}`, "Avro IDL"},
 	} {
-		if kind, err := typeOf(c.path, c.text); err == nil && kind.String() != c.want || err != nil && !strings.Contains(err.Error(), c.want) {
+		if kind, err := typeOf(c.path, c.text); (err == nil && kind.String() != c.want) || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s with %s: %v, %v; want %s", c.path, c.text, kind, err, c.want)
 		}
 	}

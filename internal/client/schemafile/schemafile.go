@@ -26,7 +26,8 @@ type File struct {
 
 // Read reads a file. kind is avro, protobuf or json, or empty to find the type by name or content.
 func Read(path, kind string) (f File, err error) {
-	if f.Path = path; path == Stdin {
+	f.Path = path
+	if path == Stdin {
 		f.Text, err = textfile.ReadFrom(os.Stdin, "stdin")
 	} else {
 		f.Text, err = textfile.Read(path)

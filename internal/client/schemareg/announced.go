@@ -86,6 +86,6 @@ func IsLoopback(host string) bool {
 func HasHost(addresses []string, host string) bool {
 	return slices.ContainsFunc(addresses, func(address string) bool {
 		named, _, _ := net.SplitHostPort(client.WithPort(address))
-		return strings.EqualFold(named, host) || IsLoopback(named) && IsLoopback(host)
+		return strings.EqualFold(named, host) || (IsLoopback(named) && IsLoopback(host))
 	})
 }

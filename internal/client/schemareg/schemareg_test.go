@@ -200,7 +200,7 @@ func TestFailuresAreRememberedBriefly(t *testing.T) {
 		c, m := newClient(t, func(w http.ResponseWriter, r *http.Request) { respond(w, r) })
 		expect := func(id int, kind client.Kind, requests int64) {
 			t.Helper()
-			if _, err := c.Schema(t.Context(), ID{Number: id}); (err != nil || kind != client.Other) && !client.Is(err, kind) || m.requests.Load() != requests {
+			if _, err := c.Schema(t.Context(), ID{Number: id}); ((err != nil || kind != client.Other) && !client.Is(err, kind)) || m.requests.Load() != requests {
 				t.Fatalf("schema %d after %d requests: %v", id, m.requests.Load(), err)
 			}
 		}

@@ -250,7 +250,7 @@ func (c *Client) Delete(ctx context.Context, subject string, number int, permane
 		})
 		return err
 	}
-	if err := remove(sr.SoftDelete); !permanent || err != nil && !IsMissing(err) {
+	if err := remove(sr.SoftDelete); !permanent || (err != nil && !IsMissing(err)) {
 		return err
 	}
 	return remove(sr.HardDelete)

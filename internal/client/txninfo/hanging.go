@@ -51,7 +51,7 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 		}
 		suspects, missing = OpenProducers(ctx, cl, set)
 	}
-	if len(suspects) == 0 || missing != nil && !client.IsPartial(missing) {
+	if len(suspects) == 0 || (missing != nil && !client.IsPartial(missing)) {
 		return nil, missing
 	}
 	if err := dropCoordinated(ctx, cl, suspects); err != nil {
@@ -92,7 +92,8 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 			rows[p.ID], places[p.ID] = t, &kadm.TopicsSet{}
 		}
 		t.Starts = append(t.Starts, p)
-		if places[p.ID].Add(p.Topic, p.Partition); t.Since == nil || d.LastTimestamp > t.Since.UnixMilli() {
+		places[p.ID].Add(p.Topic, p.Partition)
+		if t.Since == nil || d.LastTimestamp > t.Since.UnixMilli() {
 			t.since(now, d.LastTimestamp)
 		}
 	}

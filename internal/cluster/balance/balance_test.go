@@ -27,7 +27,9 @@ func newCluster(r *rand.Rand, nodes, old, racks, partitions int, factor func() i
 		c.nodes = append(c.nodes, Node{ID: int32(id), Rack: fmt.Sprint(id % racks)})
 	}
 	for topic := 0; len(c.partitions) < partitions; topic++ {
-		name, replicas, typical := fmt.Sprint("t", topic), min(factor(), old), size()
+		name := fmt.Sprint("t", topic)
+		replicas := min(factor(), old)
+		typical := size()
 		for number := range min(1+r.IntN(20), partitions-len(c.partitions)) {
 			p := Partition{Topic: name, Number: int32(number), Size: typical + r.Int64N(typical/4+1)}
 			for len(p.Replicas) < replicas {
@@ -59,7 +61,9 @@ func (c cluster) totals(partitions []Partition) (replicas, leaders, bytes []int6
 	}
 	for id, n := range c.nodes {
 		if n.State == Open {
-			replicas, leaders, bytes = append(replicas, all[id][0]), append(leaders, all[id][1]), append(bytes, all[id][2])
+			replicas = append(replicas, all[id][0])
+			leaders = append(leaders, all[id][1])
+			bytes = append(bytes, all[id][2])
 		}
 	}
 	return replicas, leaders, bytes
@@ -110,7 +114,10 @@ func (c cluster) optimum() (crowding, squaredReplicas, moves int64) {
 	add := func(from, to int, cost int64) {
 		edges = append(edges, edge{from, to, cost, true}, edge{to, from, -cost, false})
 	}
-	source, sink, vertices, units := len(c.nodes), len(c.nodes)+1, len(c.nodes)+2, 0
+	source := len(c.nodes)
+	sink := len(c.nodes) + 1
+	vertices := len(c.nodes) + 2
+	units := 0
 	for _, p := range c.partitions {
 		partition, racks := vertices, map[string]int{}
 		vertices++
@@ -145,7 +152,9 @@ func (c cluster) optimum() (crowding, squaredReplicas, moves int64) {
 			again = false
 			for i, e := range edges {
 				if e.free && distance[e.from] != math.MaxInt64 && distance[e.from]+e.cost < distance[e.to] {
-					distance[e.to], via[e.to], again = distance[e.from]+e.cost, i, true
+					distance[e.to] = distance[e.from] + e.cost
+					via[e.to] = i
+					again = true
 				}
 			}
 		}
@@ -171,7 +180,7 @@ func (c cluster) planned(t *testing.T, plan func([]Node, []Partition) ([]Partiti
 		}
 		for _, n := range c.nodes {
 			had, has := slices.Contains(was, n.ID), slices.Contains(p.Replicas, n.ID)
-			if n.State == Leaving && has || n.State == Fixed && had != has {
+			if (n.State == Leaving && has) || (n.State == Fixed && had != has) {
 				t.Fatalf("%v becomes %v with %+v", was, p.Replicas, n)
 			}
 		}
@@ -302,7 +311,7 @@ func TestDrainMovesOnlyTheLeavingNode(t *testing.T) {
 		full := c.planned(t, Even)
 		for i, p := range after {
 			was := c.partitions[i].Replicas
-			if !slices.Contains(was, leaving) && !slices.Equal(was, p.Replicas) || copies(c.partitions[i:i+1], after[i:i+1]) > 1 {
+			if (!slices.Contains(was, leaving) && !slices.Equal(was, p.Replicas)) || copies(c.partitions[i:i+1], after[i:i+1]) > 1 {
 				t.Errorf("%v becomes %v when node %d leaves", was, p.Replicas, leaving)
 			}
 			if c.crowding(p.Replicas) != c.crowding(full[i].Replicas) {

@@ -38,7 +38,7 @@ func (l *layout) exchange(heavy, light int, tolerance int64) (changed bool) {
 	for _, index := range slices.Backward(l.movableBySize(heavy, light)) {
 		p := &l.parts[index]
 		difference := l.bytes[heavy] - l.bytes[light]
-		if difference <= tolerance/2 || changed && (float64(l.bytes[heavy]) <= l.meanBytes || float64(l.bytes[light]) >= l.meanBytes) {
+		if difference <= tolerance/2 || (changed && (float64(l.bytes[heavy]) <= l.meanBytes || float64(l.bytes[light]) >= l.meanBytes)) {
 			break
 		}
 		if float64(p.size) < l.meanBytes/l.meanReplicas {

@@ -53,10 +53,13 @@ func newLayout(nodes []Node, partitions []Partition, drain bool) *layout {
 		if _, known := racks[n.Rack]; !known {
 			racks[n.Rack] = len(racks)
 		}
-		if index[n.ID] = len(l.ids); n.State == Open {
+		index[n.ID] = len(l.ids)
+		if n.State == Open {
 			l.open = append(l.open, len(l.ids))
 		}
-		l.ids, l.rack, l.state = append(l.ids, n.ID), append(l.rack, racks[n.Rack]), append(l.state, n.State)
+		l.ids = append(l.ids, n.ID)
+		l.rack = append(l.rack, racks[n.Rack])
+		l.state = append(l.state, n.State)
 	}
 	for _, n := range nodes {
 		add(n)
@@ -72,7 +75,11 @@ func newLayout(nodes []Node, partitions []Partition, drain bool) *layout {
 	}
 	n := len(l.ids)
 	l.oneRack = len(racks) == 1
-	l.held, l.next, l.replicas, l.leaders, l.bytes = make([][]int32, n), make([]int, n), make([]int, n), make([]int, n), make([]int64, n)
+	l.held = make([][]int32, n)
+	l.next = make([]int, n)
+	l.replicas = make([]int, n)
+	l.leaders = make([]int, n)
+	l.bytes = make([]int64, n)
 	l.sample = max(8, searchBudget/max(total, 1))
 	lists := make([]int, 3*total)
 	for i := range partitions {
@@ -84,7 +91,11 @@ func newLayout(nodes []Node, partitions []Partition, drain bool) *layout {
 			p.topic.on = make([]int32, n)
 		}
 		count := len(from.Replicas)
-		p.size, p.was, p.on, p.slot, lists = from.Size, lists[:count], lists[count:2*count], lists[2*count:3*count], lists[3*count:]
+		p.size = from.Size
+		p.was = lists[:count]
+		p.on = lists[count : 2*count]
+		p.slot = lists[2*count : 3*count]
+		lists = lists[3*count:]
 		p.topic.replicas += count
 	}
 	// The order is scattered, so that the sample of a search has partitions of many topics.

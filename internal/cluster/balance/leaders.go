@@ -21,7 +21,8 @@ func (l *layout) evenLeaders() {
 		found := 0
 		l.search(from, func(index int32) bool {
 			if p := &l.parts[index]; p.on[0] == from && slices.Contains(p.on, to) && l.mayReorder(p) {
-				if found++; best == nil || p.leadChange(from, to) < best.leadChange(from, to) {
+				found++
+				if best == nil || p.leadChange(from, to) < best.leadChange(from, to) {
 					best = p
 				}
 			}
@@ -83,7 +84,8 @@ func (l *layout) cheapestInRole(from, to int, leads bool) (index int32, ok bool)
 	found := 0
 	l.search(from, func(candidate int32) bool {
 		if p := &l.parts[candidate]; (p.on[0] == from) == leads && l.mayMove(p, from, to) {
-			if found++; !ok || p.cost(from, to) < l.parts[index].cost(from, to) {
+			found++
+			if !ok || p.cost(from, to) < l.parts[index].cost(from, to) {
 				index, ok = candidate, true
 			}
 		}

@@ -38,7 +38,7 @@ func (l *layout) forcedMove(p *part) (from, to int, found bool) {
 		if l.state[node] != Open || !l.mayLeave(p, node) {
 			continue
 		}
-		if count := l.inRack(p, node); count > most || count == most && from >= 0 && l.replicas[node] > l.replicas[from] {
+		if count := l.inRack(p, node); count > most || (count == most && from >= 0 && l.replicas[node] > l.replicas[from]) {
 			from, most = node, count
 		}
 	}
@@ -125,7 +125,9 @@ func (l *layout) moveBest(from, to int) (index int32, ok bool) {
 	gives := (float64(l.bytes[from]) - l.meanBytes) / max(1, float64(l.replicas[from])-l.meanReplicas)
 	takes := (l.meanBytes - float64(l.bytes[to])) / max(1, l.meanReplicas-float64(l.replicas[to]))
 	ideal, usual := (gives+takes)/2, l.meanBytes/l.meanReplicas+smallSize
-	best, found, examined := math.Inf(1), 0, 0
+	best := math.Inf(1)
+	found := 0
+	examined := 0
 	l.search(from, func(candidate int32) bool {
 		if p := &l.parts[candidate]; p.cost(from, to) == cost && l.mayMove(p, from, to) {
 			score := math.Abs(float64(p.size)-ideal) / usual
@@ -133,12 +135,13 @@ func (l *layout) moveBest(from, to int) (index int32, ok bool) {
 				share := max(1, float64(t.replicas)/float64(len(l.open)))
 				score -= float64(t.on[from]-t.on[to]-1) / share * (float64(p.size) + smallSize) / usual
 			}
-			if found++; score < best {
+			found++
+			if score < best {
 				best, index = score, candidate
 			}
 		}
 		examined++
-		return found == 0 || found < l.sample && examined < 8*l.sample
+		return found == 0 || (found < l.sample && examined < 8*l.sample)
 	})
 	l.move(index, from, to)
 	return index, true
@@ -180,7 +183,9 @@ func (l *layout) negativeCycle() []step {
 		for _, from := range l.open {
 			for _, to := range l.open {
 				if s, cost, ok := l.cheapestStep(from, to); ok && distance[from]+cost < distance[to] {
-					distance[to], via[to], last = distance[from]+cost, s, to
+					distance[to] = distance[from] + cost
+					via[to] = s
+					last = to
 				}
 			}
 		}
@@ -208,7 +213,8 @@ func (l *layout) applyCycle(cycle []step) bool {
 			continue
 		}
 		index, ok := l.moveBest(s.from, s.to)
-		if complete = ok; !ok {
+		complete = ok
+		if !ok {
 			break
 		}
 		total += l.parts[index].cost(s.from, s.to)

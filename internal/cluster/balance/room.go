@@ -99,7 +99,8 @@ func (f *fitting) placeNew(was, p *Partition) {
 		places = append(places, place{position, node, f.chooseDisk(node, p.Disks[position], p.Size)})
 	}
 	for _, at := range places {
-		if f.room[at.node][at.disk] -= p.Size; len(f.room[at.node]) > 1 {
+		f.room[at.node][at.disk] -= p.Size
+		if len(f.room[at.node]) > 1 {
 			p.Disks[at.position] = f.nodes[at.node].Disks[at.disk]
 		}
 	}

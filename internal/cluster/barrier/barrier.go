@@ -59,7 +59,8 @@ func (b *Barrier) Wait(timers *work.Timers, now int64, done func()) {
 		x.Parked, x.parked.Wake = &x.parked, passed
 		x.parked.Arm(1)
 		patience := x.p.WaitUntil(&x.ReadWaiter, x.end, now)
-		if longest = max(longest, patience); patience == 0 {
+		longest = max(longest, patience)
+		if patience == 0 {
 			x.wake()
 		}
 	}

@@ -132,7 +132,10 @@ type state interface {
 
 // init prepares a runner without shards. A shard starts when it is first used, or by Load.
 func (r *runner) init(topic string, k kind, o Options) {
-	r.o, r.topic, r.kind, r.shards = o.withDefaults(), topic, k, map[int32]*shard{}
+	r.o = o.withDefaults()
+	r.topic = topic
+	r.kind = k
+	r.shards = map[int32]*shard{}
 	loads := max(1, sleep.Cores()/2)
 	if r.o.Simulation != nil {
 		loads = 1 // on every machine

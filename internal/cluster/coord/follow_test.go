@@ -59,7 +59,9 @@ func newPair(t *testing.T, partitions, memory int) *pair {
 
 // connect has broker 2 follow. Frames move on a goroutine until cut is called.
 func (x *pair) connect() {
-	wake, stop, done := make(chan struct{}, 1), make(chan struct{}), make(chan struct{})
+	wake := make(chan struct{}, 1)
+	stop := make(chan struct{})
+	done := make(chan struct{})
 	notify := func() {
 		select {
 		case wake <- struct{}{}:

@@ -34,7 +34,8 @@ func (g *Gate) Pass(submit func()) {
 func (g *Gate) Pause(d time.Duration) {
 	g.mu.Lock()
 	ended := g.pause
-	if g.pause = nil; d > 0 {
+	g.pause = nil
+	if d > 0 {
 		p := new(pause)
 		p.timer = time.AfterFunc(d, func() { g.expire(p) })
 		g.pause = p

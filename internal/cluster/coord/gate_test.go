@@ -14,7 +14,8 @@ func TestARequestWaitsForAtMostOnePause(t *testing.T) {
 		pass := func() { g.Pass(func() { passed.Add(1) }) }
 		want := func(n int32, when string) {
 			t.Helper()
-			if synctest.Wait(); passed.Load() != n {
+			synctest.Wait()
+			if passed.Load() != n {
 				t.Fatalf("%s: %d requests have passed, want %d", when, passed.Load(), n)
 			}
 		}

@@ -53,7 +53,9 @@ func (s *shard) load() error {
 		l.forget()
 		return err
 	}
-	s.state, s.epoch, s.end = l.state, l.epoch, l.next
+	s.state = l.state
+	s.epoch = l.epoch
+	s.end = l.next
 	s.now = max(s.now, s.runner.o.Now())
 	s.state.Loaded(s.now)
 	s.state.emit(&s.pending)
@@ -85,7 +87,9 @@ func (s *shard) loadIsLate() {
 func (l *loader) restart() {
 	l.forget()
 	l.state = l.s.runner.kind.newState(l.s)
-	l.next, l.last, l.records = l.s.partition.Log().LogStart(), -1, 0
+	l.next = l.s.partition.Log().LogStart()
+	l.last = -1
+	l.records = 0
 	l.version = l.s.partition.Log().Version()
 }
 
@@ -132,7 +136,8 @@ func (l *loader) look() error {
 	if leads != l.leads || again {
 		l.endTurn()
 		l.follow()
-		if l.leads = leads; leads {
+		l.leads = leads
+		if leads {
 			l.lead()
 		}
 	}

@@ -169,7 +169,9 @@ func TestAProducerWaitsForItsRecords(t *testing.T) {
 	release := w.holdFlushes()
 	first := w.commit("other", 1)
 	// the next ones wait for the flush
-	marker, late, next := w.end(0, 7, 1, true), w.commitIn(7, 0, "g", 2), w.commitIn(7, 1, "g", 3)
+	marker := w.end(0, 7, 1, true)
+	late := w.commitIn(7, 0, "g", 2)
+	next := w.commitIn(7, 1, "g", 3)
 	release()
 	answers(t, wire.None, first, marker)
 	answers(t, wire.InvalidProducerEpoch, late)

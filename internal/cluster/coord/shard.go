@@ -377,7 +377,7 @@ func (s *shard) due() int64 {
 // late gives up a batch that has waited too long. Its replicas may never respond.
 func (s *shard) late() bool {
 	// Cancel returns false when the batch has just finished.
-	if s.phase == idle || s.now < s.lateAt || s.phase == committing && !s.partition.Cancel(&s.ack) {
+	if s.phase == idle || s.now < s.lateAt || (s.phase == committing && !s.partition.Cancel(&s.ack)) {
 		return false
 	}
 	s.phase = idle
@@ -522,13 +522,16 @@ func (s *shard) build() (b record.Batch, next int, err error) {
 	producer := r.records[next].producer
 	o := record.BuildOptions{Codec: s.runner.o.Codec}
 	if producer != nil {
-		o.Transactional, o.Idempotent, o.ProducerID, o.ProducerEpoch = true, true, producer.ID, producer.Epoch
+		o.Transactional = true
+		o.Idempotent = true
+		o.ProducerID = producer.ID
+		o.ProducerEpoch = producer.Epoch
 	}
 	s.builder.Reset(o)
 	timestamp := s.runner.o.Wall()
 	for next < len(r.records) {
 		x := &r.records[next]
-		if x.producer != producer || x.marker != nil || producer == nil && next > r.next && s.builder.Size()+x.bytes() > s.runner.o.BatchBytes {
+		if x.producer != producer || x.marker != nil || (producer == nil && next > r.next && s.builder.Size()+x.bytes() > s.runner.o.BatchBytes) {
 			break
 		}
 		s.builder.Add(timestamp, x.Key, x.Value)
@@ -571,7 +574,9 @@ func (s *shard) drop(err error) {
 	if s.state != nil { // nil after a failed load
 		s.state.Release()
 	}
-	s.state, s.scratch, s.armed = nil, nil, 0
+	s.state = nil
+	s.scratch = nil
+	s.armed = 0
 }
 
 // awaitInFlight waits for the batch in progress, which may still become durable and be

@@ -39,7 +39,10 @@ func NewTask[S any](bytes int, decide func(s *S, now int64), respond func(code w
 
 // asJob returns the task in the form in which a shard queues it.
 func (t *Task[S]) asJob() *job {
-	t.task, t.done, t.quick, t.bytes = t, t.Respond, t.Quick, t.Bytes
+	t.task = t
+	t.done = t.Respond
+	t.quick = t.Quick
+	t.bytes = t.Bytes
 	return &t.job
 }
 
@@ -93,7 +96,10 @@ func (t *job) respond(code wire.Code) {
 		code = t.refused
 	}
 	// the owner may reuse the task inside Respond
-	t.shard, t.ready, t.waits, t.refused = nil, false, false, wire.None
+	t.shard = nil
+	t.ready = false
+	t.waits = false
+	t.refused = wire.None
 	t.done(code)
 }
 

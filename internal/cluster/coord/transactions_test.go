@@ -126,7 +126,8 @@ func TestMarkersWaitForTheDecision(t *testing.T) {
 	release := r.holdFlushes()
 	got, done := r.commit(p)
 	wait.For(r.t, "the decision", func() bool { return r.table.Lookup(meta.TransactionsTopic, 0).Log().LogEnd() == 3 })
-	if r.mu.Lock(); len(r.markers) > 0 || done.answered() {
+	r.mu.Lock()
+	if len(r.markers) > 0 || done.answered() {
 		t.Errorf("%d markers and an answer (%v) before the decision is durable", len(r.markers), done.answered())
 	}
 	r.mu.Unlock()

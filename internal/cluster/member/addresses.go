@@ -63,7 +63,9 @@ func newLocator(s *start, links *Links) *locator {
 	l := &locator{local: s.local, start: s, links: links}
 	l.search.local, l.search.heard = s.local, l.noteIntroduction
 	l.ctx, l.stop = context.WithCancel(context.Background())
-	l.mu.probing, l.mu.found, l.mu.foreign = map[config.Voter]bool{}, map[int32]location{}, map[int32]bool{}
+	l.mu.probing = map[config.Voter]bool{}
+	l.mu.found = map[int32]location{}
+	l.mu.foreign = map[int32]bool{}
 	return l
 }
 
@@ -131,7 +133,7 @@ func (l *locator) noteIntroduction(who *quorum.Introduction, address string) {
 // node ends its start if another process of it runs there.
 func (l *locator) consider(candidate config.Voter) {
 	present := l.links.to(candidate.ID)
-	if present != nil && present.address == candidate.Address() || candidate.ID == l.id && l.start.epoch.Load() >= 0 {
+	if (present != nil && present.address == candidate.Address()) || (candidate.ID == l.id && l.start.epoch.Load() >= 0) {
 		return
 	}
 	l.mu.Lock()
@@ -163,7 +165,7 @@ func (l *locator) locate(candidate config.Voter, present *nodeLinks) {
 		who := l.probe(address)
 		return who != nil && who.Node == candidate.ID && who.Founders != nil && l.sameCluster(who)
 	}
-	if !responds(candidate.Address()) || present != nil && responds(present.address) {
+	if !responds(candidate.Address()) || (present != nil && responds(present.address)) {
 		return
 	}
 	l.mu.Lock()
@@ -190,7 +192,7 @@ func (l *locator) checkNotRunningAt(address string) error {
 // node sends its first Raft message. A node that has neither moved nor been copied asks nobody.
 func (l *locator) checkNotRunning() error {
 	self := l.image().Node(l.id)
-	if self == nil || !l.quorum.Restored() && !l.mayHaveMoved(self) {
+	if self == nil || (!l.quorum.Restored() && !l.mayHaveMoved(self)) {
 		return nil
 	}
 	errs := make([]error, len(l.search.named)+1)
@@ -244,7 +246,7 @@ func (l *locator) mayHaveMoved(self *meta.Node) bool {
 		return false
 	}
 	host, port, known := l.address()
-	return port != self.Port || known && host != self.Host || !known && l.image().VoterCount() == 1 && self.Votes
+	return port != self.Port || (known && host != self.Host) || (!known && l.image().VoterCount() == 1 && self.Votes)
 }
 
 // selfAsMember returns this node as a member of the quorum. ok is false while its address is not known.
@@ -260,7 +262,9 @@ func (l *locator) selfAsMember(raftID uint64) (self meta.Node, ok bool) {
 		recorded = addressOf(l.image().Node(l.id))
 	}
 	if named, found := l.search.ownAddress(); found && (named == recorded || l.o.Config.ControllerListener().Everywhere()) {
-		self.Host, self.Port, ok = named.Host, named.Port, true
+		self.Host = named.Host
+		self.Port = named.Port
+		ok = true
 	}
 	return self, ok
 }
@@ -301,10 +305,11 @@ func (l *locator) connectNodes() {
 		_, there := at[v.ID]
 		_, located := locations[v.ID]
 		observes := n != nil && !n.Votes
-		if !there || observes && located {
+		if !there || (observes && located) {
 			continue
 		}
-		if at[v.ID] = v; observes && addressOf(n) != v {
+		at[v.ID] = v
+		if observes && addressOf(n) != v {
 			l.overridden = append(l.overridden, addressOf(n))
 		}
 	}
@@ -339,7 +344,7 @@ func (l *locator) address() (host string, port int, ok bool) {
 		recorded = addressOf(l.image().Node(l.id))
 	}
 	// After a restart, a configured name that still leads to this node is better than an IP address.
-	if named, ok := l.search.ownAddress(); ok && (host == "" || named == recorded && l.start.previousEpoch >= 0) {
+	if named, ok := l.search.ownAddress(); ok && (host == "" || (named == recorded && l.start.previousEpoch >= 0)) {
 		host = named.Host
 	}
 	host = cmp.Or(host, recorded.Host)

@@ -134,7 +134,7 @@ func (m *Member) keepInTouch(lost bool) {
 	if lost || moved {
 		m.locator.search.ask()
 	}
-	if !ok || !moved && m.quorum.Leader() != quorum.NoLeader {
+	if !ok || (!moved && m.quorum.Leader() != quorum.NoLeader) {
 		return
 	}
 	request := &controllerRequest{Admit: &self, details: details{Incarnation: m.o.Incarnation, Cluster: im.ClusterID(), Epoch: max(m.start.epoch.Load(), 0)}}

@@ -61,7 +61,8 @@ type Broker struct {
 func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 	br := &Broker{local: m.local, options: o, start: m.start, client: m.Client, address: m.locator.address, mayLeave: make(chan struct{})}
 	br.session = deadline.Milliseconds(br.o.Config.Int64("broker.session.timeout.ms"))
-	if p := &o.Partitions; !br.alone {
+	p := &o.Partitions
+	if !br.alone {
 		p.LagMax, p.AskMax = br.o.Config.Int64("replica.lag.time.max.ms"), alterWithin
 		p.Follow = func(r *replica.Receiver) {
 			if !br.controllerOnly { // an old image may have replicas from the node's time as a broker

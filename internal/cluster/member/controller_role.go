@@ -66,7 +66,7 @@ func (r *controllerRole) request(epoch int64) *controllerRequest {
 // image cannot tell. A voter is never removed.
 func (r *controllerRole) tick(count int, _ int32) {
 	epoch := r.epoch.Load()
-	if self := r.image().Node(r.id); count%contactEvery != 0 || epoch < 0 || self != nil && self.Votes {
+	if self := r.image().Node(r.id); count%contactEvery != 0 || epoch < 0 || (self != nil && self.Votes) {
 		return
 	}
 	r.client.askControllerOnce(r.request(epoch), func(b *controllerResponse) {

@@ -56,7 +56,8 @@ func (q *isrChanges) ask() {
 	q.mu.Lock()
 	n := min(len(q.mu.list), maxISRChanges)
 	asked := q.mu.list[:n:n]
-	if q.mu.list = q.mu.list[n:]; n == 0 {
+	q.mu.list = q.mu.list[n:]
+	if n == 0 {
 		q.mu.list, q.mu.asking = nil, false
 	}
 	q.mu.Unlock()

@@ -166,7 +166,8 @@ func New(o Options) *Member {
 		n.named = append(n.named, v.Address())
 	}
 	n.o.Dialer.Failed = func(err *peer.SetupError) {
-		if n.lastSetupError.Store(err); o.Dialer.Failed != nil {
+		n.lastSetupError.Store(err)
+		if o.Dialer.Failed != nil {
 			o.Dialer.Failed(err)
 		}
 	}
@@ -180,7 +181,9 @@ func New(o Options) *Member {
 	m.Client = &Client{local: n, links: m.Links, images: &m.images, sender: forward.NewSender(n.id, o.Incarnation)}
 	m.Controller = &Controller{local: n, links: m.Links, search: &m.locator.search, repeats: m.Client.Repeats}
 	m.Controller.sessions.Sessions = m.Controller.newSessions()
-	m.Client.controller, m.Links.died, m.role = m.Controller, m.Controller.onNodeDied, &controllerRole{start: m.start, client: m.Client}
+	m.Client.controller = m.Controller
+	m.Links.died = m.Controller.onNodeDied
+	m.role = &controllerRole{start: m.start, client: m.Client}
 	m.Controller.sessions.watches = map[int32]*brokerWatch{}
 	m.Links.offerTo = m.offerTo
 	m.Links.all.Store(&map[int32]*nodeLinks{})
@@ -216,7 +219,9 @@ func (m *Member) Open() (err error) {
 			return err
 		}
 		o.Transport, o.TrustCopy = m.Links, m.o.Config.Bool(trustCopy)
-		o.Found, o.HasPartitions, o.OthersVote = m.findQuorum, m.holdsPartitions, m.locator.othersVote
+		o.Found = m.findQuorum
+		o.HasPartitions = m.holdsPartitions
+		o.OthersVote = m.locator.othersVote
 	}
 	_, err = quorum.Open(o)
 	return err

@@ -130,7 +130,10 @@ func TestDataGoesAheadOfAcknowledgements(t *testing.T) {
 	}
 	x.mu.Lock()
 	before := x.most
-	x.frames, x.acks, x.ahead, x.most = 0, 0, 0, 0
+	x.frames = 0
+	x.acks = 0
+	x.ahead = 0
+	x.most = 0
 	x.mu.Unlock()
 	if len(acked) > 0 || before != held {
 		t.Errorf("%d Data frames before the first acknowledgement, want %d; %d records are acknowledged", before, held, len(acked))

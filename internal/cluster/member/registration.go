@@ -308,7 +308,7 @@ const initialVotersWithin = 5 * time.Second
 // all brokers of separate controllers. A topic that a client creates earlier would get fewer replicas than the default.
 func (br *Broker) awaitInitialVoters() error {
 	if !br.image().ReplicatesByDefault() || br.start.previousEpoch >= 0 || br.quorum.Restored() ||
-		!br.isInitialVoter() && !br.image().CreatedSeparate() {
+		(!br.isInitialVoter() && !br.image().CreatedSeparate()) {
 		return nil
 	}
 	done := make(chan struct{})

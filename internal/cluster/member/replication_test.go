@@ -224,7 +224,9 @@ func (x *replicas) contents(id int32) []byte {
 			if err != nil {
 				break
 			}
-			all, at, b = append(all, batch...), batch.NextOffset(), rest
+			all = append(all, batch...)
+			at = batch.NextOffset()
+			b = rest
 		}
 	}
 	return all

@@ -103,7 +103,7 @@ func (s *search) names(id int32) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, v := range s.o.Config.Voters() {
-		if a := s.mu.responses[i]; v.ID == id || v.ID == config.AnyNode && a != nil && a.Node == id {
+		if a := s.mu.responses[i]; v.ID == id || (v.ID == config.AnyNode && a != nil && a.Node == id) {
 			return true
 		}
 	}

@@ -25,7 +25,7 @@ func getsSchema(q *schemas.Request) bool {
 // isFinal reports whether a response without records may be sent by a node that may have been
 // deposed.
 func (o *outcome) isFinal(q *schemas.Request) bool {
-	return o.Status == http.StatusOK && getsSchema(q) || o.Status == http.StatusBadRequest || o.Status == http.StatusForbidden
+	return (o.Status == http.StatusOK && getsSchema(q)) || o.Status == http.StatusBadRequest || o.Status == http.StatusForbidden
 }
 
 // getLoaded is the short way for the most frequent request: a known id at the leader.
@@ -79,7 +79,7 @@ func (r *Registry) decideInTurn(ctx context.Context, state *schemas.State, who a
 // decideWithoutTopic decides a request for an empty registry. The first write creates the topic.
 func (r *Registry) decideWithoutTopic(ctx context.Context, who acl.Caller, q *schemas.Request) (schemas.Response, error) {
 	o, err := r.decideInTurn(ctx, schemas.NewState(), who, q)
-	if err != nil || len(o.records) == 0 && o.isFinal(q) {
+	if err != nil || (len(o.records) == 0 && o.isFinal(q)) {
 		return o.Response, err
 	}
 	if len(o.records) > 0 {

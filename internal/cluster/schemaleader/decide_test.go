@@ -58,7 +58,8 @@ func TestLongChecksDelayNoLookUp(t *testing.T) {
 		for range cap(parsing) {
 			go func() { _, _ = decide(schemas.Check, "slow") }()
 		}
-		if synctest.Wait(); len(parsing) != checksAtOnce {
+		synctest.Wait()
+		if len(parsing) != checksAtOnce {
 			t.Errorf("%d checks run at once", len(parsing))
 		}
 		for _, op := range []schemas.Op{schemas.LookUp, schemas.GetByID, schemas.GetVersion} {
@@ -112,7 +113,8 @@ func TestAStoredSchemaIsRegisteredDuringLongChecks(t *testing.T) {
 				go func() { _, _ = r.decideInTurn(context.Background(), state, acl.Caller{}, q) }()
 			}
 		}
-		if synctest.Wait(); blocked.Load() != checksAtOnce+largeAtOnce {
+		synctest.Wait()
+		if blocked.Load() != checksAtOnce+largeAtOnce {
 			t.Errorf("%d schemas are parsed at once", blocked.Load())
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), respondWithin)

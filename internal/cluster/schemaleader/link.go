@@ -157,14 +157,14 @@ func (r *Registry) confirm(ctx context.Context, own leadership) error {
 func (r *Registry) successors(own leadership) (nodes []int32, err error) {
 	im := r.o.Image()
 	t := im.TopicByName(schemas.Topic)
-	if t == nil && own != (leadership{}) || t != nil && own != (leadership{t.ID, t.Partitions[0].LeaderEpoch}) {
+	if (t == nil && own != (leadership{})) || (t != nil && own != (leadership{t.ID, t.Partitions[0].LeaderEpoch})) {
 		return nil, errMoved
 	}
 	im.EachBroker(func(b *meta.Broker) bool {
 		may := !b.Fenced
 		if t != nil {
 			p := &t.Partitions[0]
-			may = may && slices.Contains(p.Replicas, b.ID) || slices.Contains(p.ISR, b.ID) || slices.Contains(p.ELR, b.ID)
+			may = (may && slices.Contains(p.Replicas, b.ID)) || slices.Contains(p.ISR, b.ID) || slices.Contains(p.ELR, b.ID)
 		}
 		if may && b.ID != r.o.NodeID {
 			nodes = append(nodes, b.ID)

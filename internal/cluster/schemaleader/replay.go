@@ -114,7 +114,8 @@ func (l *replay) awaitMore(ctx context.Context, r *replica.ReadResult) error {
 	defer l.partition.Leave(&w)
 	err := await(ctx, func(done func(error)) {
 		parked.Wake = func() { done(nil) }
-		if parked.Arm(1); !l.partition.Wait(&w, r) {
+		parked.Arm(1)
+		if !l.partition.Wait(&w, r) {
 			done(nil)
 		}
 		l.partition.FlushSoon()
@@ -157,7 +158,8 @@ func (l *replay) read(ctx context.Context, r *replica.ReadResult) error {
 		case r.Slice.Length > 0:
 			buf = append(buf[:0], make([]byte, r.Slice.Length)...)
 			_, err := r.Slice.ReadAt(buf, 0)
-			if r.Slice.Release(); err == nil || err == io.EOF {
+			r.Slice.Release()
+			if err == nil || err == io.EOF {
 				err = l.applyBatches(buf)
 			}
 			if err != nil {
@@ -194,7 +196,8 @@ func (l *replay) readNext(r *replica.ReadResult) error {
 		l.outdated.Store(true)
 		return retry("the topic _schemas is read again")
 	}
-	if l.version = version; isMove(err) {
+	l.version = version
+	if isMove(err) {
 		return errMoved
 	}
 	return err

@@ -67,7 +67,7 @@ func (l *Leader) LeadersChanging(old, new *meta.Image) {
 // LeadersChanged must be called when the partitions of this broker have a new image. It hands over
 // the share partitions whose leader epoch has ended.
 func (l *Leader) LeadersChanged() {
-	for _, p := range l.partitionsWhere(func(p *partition) bool { return !p.leads() && !p.log.Removed() || p.nextLeaderEpoch() >= 0 }) {
+	for _, p := range l.partitionsWhere(func(p *partition) bool { return (!p.leads() && !p.log.Removed()) || p.nextLeaderEpoch() >= 0 }) {
 		p.giveUp()
 	}
 }
@@ -160,7 +160,9 @@ func (p *partition) handOverLocked() {
 }
 
 func (p *partition) endLocked() {
-	p.ended, p.later, p.atEnd = true, append(p.later, p.atEnd...), nil
+	p.ended = true
+	p.later = append(p.later, p.atEnd...)
+	p.atEnd = nil
 }
 
 // admitNextLeader ends the wait of the next leader, if there is one, and then the handover.

@@ -73,7 +73,8 @@ func (p *partition) lock(now int64, settings *Settings) {
 	if !p.active() {
 		return
 	}
-	if p.state.Settings = p.settings.Settings; p.l.overBudget() {
+	p.state.Settings = p.settings.Settings
+	if p.l.overBudget() {
 		p.state.Settings.MaxLocks = 1
 	}
 	if n := p.state.Expire(now); n > 0 {
@@ -155,7 +156,8 @@ func (p *partition) holds(member string) bool {
 
 // release ends the locks of a member.
 func (p *partition) release(member string) {
-	if p.lock(p.l.o.Now(), nil); p.active() {
+	p.lock(p.l.o.Now(), nil)
+	if p.active() {
 		p.state.Release(member)
 	}
 	p.unlock()
@@ -222,7 +224,7 @@ func (p *partition) leave(part *Part) {
 // setTimerLocked makes sure that the timer fires when the first lock ends, or earlier.
 func (p *partition) setTimerLocked() {
 	at := p.state.Deadline()
-	if at < 0 || p.l.stopping.Load() || p.timerAt != 0 && (p.timerAt <= at || !p.l.timers.Cancel(&p.timer)) {
+	if at < 0 || p.l.stopping.Load() || (p.timerAt != 0 && (p.timerAt <= at || !p.l.timers.Cancel(&p.timer))) {
 		return
 	}
 	p.timerAt = at
@@ -248,7 +250,8 @@ func (p *partition) sendLettersLocked() {
 	job := &deadletter.Job{Group: p.key.Group, Source: p.log, Letters: letters, Topic: p.settings.DeadLetterTopic, Copy: p.settings.CopyRecords}
 	job.Cancelled = p.dropped.Load
 	job.Done = func() {
-		if p.lock(p.l.o.Now(), nil); p.active() {
+		p.lock(p.l.o.Now(), nil)
+		if p.active() {
 			p.state.Archive(letters)
 		}
 		p.lettersOut = false

@@ -187,8 +187,13 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 		acquired, err := s.split(d.Ranges, r.Fetch.BatchSize), s.err
 		s.free()
 		if d.Records > 0 {
-			part.Slice, part.Acquired, part.version = got.Slice.Part(d.From, d.To-d.From), acquired, p.state.Version() // The part takes over the reference of the slice.
-			r.records, r.bytes, p.recordBytes = r.records+d.Records, r.bytes+part.Slice.Length, int64(part.Slice.Length)/d.Records
+			// The part takes over the reference of the slice.
+			part.Slice = got.Slice.Part(d.From, d.To-d.From)
+			part.Acquired = acquired
+			part.version = p.state.Version()
+			r.records = r.records + d.Records
+			r.bytes = r.bytes + part.Slice.Length
+			p.recordBytes = int64(part.Slice.Length) / d.Records
 			r.lastAttempt = p.state.IsLastAttempt(&d)
 			p.l.metrics.countDelivery(&d)
 			return
@@ -246,10 +251,14 @@ func (p *partition) warm(o replica.ReadOptions) {
 	var got replica.ReadResult
 	o.Block = true
 	err := p.log.Read(&o, &got)
-	if got.Slice.Release(); errors.Is(err, replica.ErrRemote) {
+	got.Slice.Release()
+	if errors.Is(err, replica.ErrRemote) {
 		err = nil // the next read waits for the download
 	}
 	p.mu.Lock()
-	p.busy, p.warmAt, p.warmed, p.warmErr = false, o.Offset, o.MaxBytes, err
+	p.busy = false
+	p.warmAt = o.Offset
+	p.warmed = o.MaxBytes
+	p.warmErr = err
 	p.unlock()
 }

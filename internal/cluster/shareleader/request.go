@@ -132,7 +132,9 @@ func (r *Request) hasAcks() bool {
 
 // openLocked finds the session, applies the changes in the request to it, and lists the partitions.
 func (r *Request) openLocked(later *calls) (code wire.Code) {
-	l, f, acks := r.l, r.Fetch, r.Fetch == nil || r.hasAcks()
+	l := r.l
+	f := r.Fetch
+	acks := r.Fetch == nil || r.hasAcks()
 	switch {
 	case f == nil || r.Epoch != share.OpenEpoch:
 		r.session, code = l.sessions.Continue(r.Group, r.Member, r.Epoch)
@@ -190,7 +192,9 @@ func (r *Request) updateSessionLocked(later *calls) bool {
 // that the limits of the requests starve none of them. A last attempt needs a response of its own,
 // so its partition goes first once it was passed over.
 func (r *Request) listFetchedLocked(later *calls) {
-	l, all, s := r.l, r.session.Parts(), &r.session.Data
+	l := r.l
+	all := r.session.Parts()
+	s := &r.session.Data
 	first := -1
 	if s.withheld != nil {
 		first, s.withheld = slices.Index(all, s.withheld), nil
@@ -206,7 +210,8 @@ func (r *Request) listFetchedLocked(later *calls) {
 		}
 		sp.Data.serial, sp.Data.index = l.serial, len(r.parts)
 		part, leaderEpoch := r.add(sp.TopicPartition)
-		if part.Fetched = true; part.Err != nil {
+		part.Fetched = true
+		if part.Err != nil {
 			continue
 		}
 		if part.p = l.attachLocked(r, sp, part.Log, leaderEpoch, later); part.p == nil {
@@ -289,7 +294,8 @@ func (r *Request) step() {
 		r.cancelled.Store(true)
 	}
 	waits := r.mayWait()
-	if r.visit(); !waits || r.records > 0 || r.mustRespond() {
+	r.visit()
+	if !waits || r.records > 0 || r.mustRespond() {
 		r.finish()
 		return
 	}
@@ -320,7 +326,7 @@ func (r *Request) mustRespond() bool {
 		if part.Err == wire.NotLeaderOrFollower || part.Err == wire.TopicAuthorizationFailed {
 			return true
 		}
-		healthy = healthy || part.Fetched && part.Err == nil
+		healthy = healthy || (part.Fetched && part.Err == nil)
 	}
 	return !healthy
 }

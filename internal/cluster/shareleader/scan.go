@@ -33,13 +33,20 @@ var scanners = sync.Pool{New: func() any { return &scanner{open: map[int64]bool{
 
 func newScanner(got *replica.ReadResult, offset int64) *scanner {
 	s := scanners.Get().(*scanner)
-	s.slice, s.next, s.bound, s.from, s.filled = got.Slice, offset, got.Bound, 0, 0
+	s.slice = got.Slice
+	s.next = offset
+	s.bound = got.Bound
+	s.from = 0
+	s.filled = 0
 	return s
 }
 
 func (s *scanner) free() {
 	clear(s.open)
-	s.slice, s.aborted, s.firsts, s.err = vfs.Slice{}, s.aborted[:0], s.firsts[:0], nil
+	s.slice = vfs.Slice{}
+	s.aborted = s.aborted[:0]
+	s.firsts = s.firsts[:0]
+	s.err = nil
 	scanners.Put(s)
 }
 
@@ -57,7 +64,7 @@ func (s *scanner) batches(yield func(share.Batch) bool) {
 			b.First = s.next // the header does not tell; the client acknowledges missing records as gaps
 		}
 		// An offset is not covered by the checksum, and a wrong one would archive records.
-		if b.Bytes < record.LegacyHeaderSize || b.First > b.Last || b.Last < s.next || b.Last >= s.bound || position > 0 && b.First < s.next {
+		if b.Bytes < record.LegacyHeaderSize || b.First > b.Last || b.Last < s.next || b.Last >= s.bound || (position > 0 && b.First < s.next) {
 			s.err = wire.CorruptMessage
 			return
 		}
@@ -88,7 +95,8 @@ func (s *scanner) header(position, lastSize int) record.Batch {
 			buf = buf[:record.HeaderSize]
 		}
 		n, err := s.slice.ReadAt(buf, position)
-		if s.from, s.filled = position, n; err != nil && err != io.EOF {
+		s.from, s.filled = position, n
+		if err != nil && err != io.EOF {
 			s.err = err
 			return nil
 		}

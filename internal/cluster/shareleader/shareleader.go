@@ -166,7 +166,9 @@ func (l *Leader) attachLocked(r *Request, sp *sessionPart, log *replica.Partitio
 		l.warnOfMemory(key)
 		return nil
 	default:
-		previous, next, until := p, newPartition(l, key, log, leaderEpoch, r.Settings), l.expected[key.TopicPartition]
+		previous := p
+		next := newPartition(l, key, log, leaderEpoch, r.Settings)
+		until := l.expected[key.TopicPartition]
 		p, l.partitions[key] = next, next
 		next.follows = previous != nil
 		later.add(func() { next.loadAfter(previous, until) })

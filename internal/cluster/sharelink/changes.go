@@ -74,7 +74,8 @@ func (l *Link) Change(c *group.ShareChange, then func(s *group.Shard, now int64)
 		t := &coord.Task[group.Shard]{}
 		t.Decide = func(s *group.Shard, now int64) {
 			if s.FinishShareChange(now, c) {
-				if outcome = wire.None; then != nil {
+				outcome = wire.None
+				if then != nil {
 					then(s, now)
 				}
 			}

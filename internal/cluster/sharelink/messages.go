@@ -212,7 +212,9 @@ func readResponse(op share.Op, body []byte, calls []*Call) {
 	version := versionOf(op)
 	set := func(topic wire.UUID, index int32, code wire.Code, message wire.NullString, result share.State) {
 		if len(calls) > 0 && calls[0].TopicPartition == (share.TopicPartition{Topic: topic, Index: index}) {
-			calls[0].Result, calls[0].Code, calls[0].Message = result, code, message.Value
+			calls[0].Result = result
+			calls[0].Code = code
+			calls[0].Message = message.Value
 			calls = calls[1:]
 		}
 	}

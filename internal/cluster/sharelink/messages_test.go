@@ -34,11 +34,13 @@ func TestEachRequestAndResponseReachesTheOtherNode(t *testing.T) {
 		}
 		received[2].Code, received[2].Message = wire.FencedStateEpoch, "why"
 		response := AppendResponse(nil, op, header.Version, received)
-		if readResponse(op, response, sent); !reflect.DeepEqual(sent, received) {
+		readResponse(op, response, sent)
+		if !reflect.DeepEqual(sent, received) {
 			t.Errorf("op %d: the results are %+v", op, sent)
 		}
 		for _, cut := range [][]byte{nil, response[:len(response)/2]} {
-			if readResponse(op, cut, sent); !sent[0].Retriable() || !sent[3].Retriable() {
+			readResponse(op, cut, sent)
+			if !sent[0].Retriable() || !sent[3].Retriable() {
 				t.Errorf("op %d: a lost response gives %v", op, sent[0].Code)
 			}
 		}

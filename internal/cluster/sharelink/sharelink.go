@@ -61,7 +61,9 @@ func (c *Call) Retriable() bool {
 
 func fail(calls []*Call, code wire.Code) {
 	for _, c := range calls {
-		c.Result, c.Code, c.Message = share.State{}, code, code.Message()
+		c.Result = share.State{}
+		c.Code = code
+		c.Message = code.Message()
 	}
 }
 

@@ -176,7 +176,7 @@ func (a *assignor) giveToOwner(task Task, class int, standby bool) bool {
 		if o.class > class {
 			break
 		}
-		if o.load() > a.share || o.load() == a.share && a.spare <= 0 || slices.Contains(a.holders[task], o.process) {
+		if o.load() > a.share || (o.load() == a.share && a.spare <= 0) || slices.Contains(a.holders[task], o.process) {
 			continue
 		}
 		if o.load() == a.share {

@@ -53,7 +53,9 @@ func TestAssign(t *testing.T) {
 func TestAssignWhileMembersChange(t *testing.T) {
 	r := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 1))
 	for range effort.Pick(100, 5000) {
-		stateless, stateful, standbys := 1+r.IntN(20), 1+r.IntN(20), r.IntN(3)
+		stateless := 1 + r.IntN(20)
+		stateful := 1 + r.IntN(20)
+		standbys := r.IntN(3)
 		l := parse("a; b +log").Resolve(topics(fmt.Sprintf("a:%d b:%d log:%[2]d", stateless, stateful)))
 		var members []Member
 		for range 20 {
@@ -79,7 +81,10 @@ func checkAssignment(t *testing.T, members []Member, result []Assignment, statel
 	t.Helper()
 	total := stateless + stateful
 	share, spare := total/len(members), total%len(members)
-	active, copies, inProcess, processes := map[Task]int{}, map[Task]int{}, map[string]bool{}, map[string]bool{}
+	active := map[Task]int{}
+	copies := map[Task]int{}
+	inProcess := map[string]bool{}
+	processes := map[string]bool{}
 	kept, keepable := 0, 0
 	for i, a := range result {
 		m := &members[i]
@@ -87,11 +92,13 @@ func checkAssignment(t *testing.T, members []Member, result []Assignment, statel
 		if n := len(a.Active); n != share && n != share+1 {
 			t.Fatalf("a member has %d of %d tasks among %d members", n, total, len(members))
 		}
-		if keepable += min(len(m.Previous.Active), share); len(m.Previous.Active) > share && spare > 0 {
+		keepable += min(len(m.Previous.Active), share)
+		if len(m.Previous.Active) > share && spare > 0 {
 			keepable, spare = keepable+1, spare-1
 		}
 		for _, task := range a.Active {
-			if active[task]++; slices.Contains(m.Previous.Active, task) {
+			active[task]++
+			if slices.Contains(m.Previous.Active, task) {
 				kept++
 			}
 		}

@@ -211,7 +211,8 @@ func (l *Layout) Partitions(topic *InternalTopic) int32 {
 // Copies returns the number of active and standby tasks of a group with enough processes.
 func (l *Layout) Copies(standbys int) (n int) {
 	for i, tasks := range l.tasks {
-		if n += int(tasks); len(l.Topology.record.Subtopologies[i].StateChangelogTopics) > 0 {
+		n += int(tasks)
+		if len(l.Topology.record.Subtopologies[i].StateChangelogTopics) > 0 {
 			n += int(tasks) * standbys
 		}
 	}

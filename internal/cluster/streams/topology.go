@@ -187,7 +187,12 @@ func (t *Topology) Topics() []string {
 
 // Size returns an estimate of the memory of the topology and of one layout of it, in bytes.
 func (t *Topology) Size() (n int) {
-	const perSubtopology, perName, perInternalTopic, perEntry = 256, 80, 256, 80
+	const (
+		perSubtopology   = 256
+		perName          = 80
+		perInternalTopic = 256
+		perEntry         = 80
+	)
 	for _, s := range t.record.Subtopologies {
 		n += perSubtopology + len(s.SubtopologyID)
 		for _, name := range slices.Concat(s.SourceTopics, s.SourceTopicRegex, s.RepartitionSinkTopics) {

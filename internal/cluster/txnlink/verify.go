@@ -99,7 +99,10 @@ func questionsBody(qs []*Question) []byte {
 	req := &wire.AddPartitionsToTxnRequest{Transactions: make([]wire.AddPartitionsToTxnRequestTransaction, len(qs))}
 	for i, q := range qs {
 		t := &req.Transactions[i]
-		t.TransactionalID, t.ProducerID, t.ProducerEpoch, t.VerifyOnly = q.TransactionalID, q.ProducerID, q.ProducerEpoch, q.Rules != Adds
+		t.TransactionalID = q.TransactionalID
+		t.ProducerID = q.ProducerID
+		t.ProducerEpoch = q.ProducerEpoch
+		t.VerifyOnly = q.Rules != Adds
 		for _, topic := range q.Topics {
 			t.Topics = append(t.Topics, wire.AddPartitionsToTxnRequestTopic{Name: topic.Topic, Partitions: topic.Partitions})
 		}

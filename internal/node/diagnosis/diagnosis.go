@@ -160,7 +160,7 @@ func (v *Values) has(role Role) bool {
 	if role == Producer && (v.Queue != nil || v.BatchBytes != nil || v.Retries != nil) {
 		return true
 	}
-	return role == Consumer && v.BetweenPolls != nil || len(v.Latencies[role]) > 0
+	return (role == Consumer && v.BetweenPolls != nil) || len(v.Latencies[role]) > 0
 }
 
 // lowestLatencies returns the lowest latency of all instances for each node. A broker cannot tell
@@ -272,11 +272,14 @@ func (e *evidence) row(u user, p received, lowest map[int32]time.Duration) Row {
 	}
 	paths := e.paths(u.role, w, latencies, lowest)
 	if worst := slowest(u.role, paths); worst != nil {
-		if r.Latency = worst.latency; worst.node != AllNodes {
+		r.Latency = worst.latency
+		if worst.node != AllNodes {
 			r.Node = &worst.node
 		}
 		if worst.Count > 0 {
-			r.InBroker, f.throttle, f.atQuota = &worst.inBroker, worst.inQuota, worst.muted >= 0.5
+			r.InBroker = &worst.inBroker
+			f.throttle = worst.inQuota
+			f.atQuota = worst.muted >= 0.5
 			if u.role == Consumer {
 				r.Wait = new(worst.mean(worst.Wait))
 			}
@@ -288,7 +291,10 @@ func (e *evidence) row(u user, p received, lowest map[int32]time.Duration) Row {
 	switch {
 	case p.Push == nil:
 	case u.role == Producer:
-		r.Queue, r.BatchBytes, r.Retries, r.InClient = p.Queue, p.BatchBytes, p.Retries, p.Queue
+		r.Queue = p.Queue
+		r.BatchBytes = p.BatchBytes
+		r.Retries = p.Retries
+		r.InClient = p.Queue
 		f.blocked = slices.ContainsFunc(paths, func(p path) bool { return p.isSaturated(len(e.pushes)) })
 	default:
 		r.BetweenPolls = p.BetweenPolls
@@ -310,7 +316,7 @@ func (e *evidence) addConsumer(r *Row, p *Push, paths []path) {
 	for _, h := range e.histories {
 		// The waits of fetches change quickly, so the steps must be shorter than the window. The last
 		// push of a client that begins anew after each push may cover only a moment.
-		if p.window().shortest < 2*h.part.StepLength || p.Closed && !p.isJava() {
+		if p.window().shortest < 2*h.part.StepLength || (p.Closed && !p.isJava()) {
 			r.Network = nil
 		}
 	}

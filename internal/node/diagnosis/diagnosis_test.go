@@ -176,7 +176,9 @@ func TestClosedInstancesDoNotFillTheTable(t *testing.T) {
 	var pushes []Push
 	for i := range 20 {
 		p := push(java, Producer, queue(200*ms), Latency{1, 2 * ms})
-		p.Instance, p.Closed, p.Age = fmt.Sprint(i), true, time.Duration(20-i)*time.Second
+		p.Instance = fmt.Sprint(i)
+		p.Closed = true
+		p.Age = time.Duration(20-i) * time.Second
 		pushes = append(pushes, p)
 	}
 	rows := Join([]Part{node(1, Producer, each(30, 20, ms, 0), pushes...)})

@@ -65,7 +65,9 @@ func (f *findings) judge(r *Row) (Cause, string) {
 }
 
 func (f *findings) cause(r *Row) (Cause, string) {
-	client, network, broker := orZero(r.InClient), orZero(r.Network), orZero(r.InBroker)
+	client := orZero(r.InClient)
+	network := orZero(r.Network)
+	broker := orZero(r.InBroker)
 	name, other := "The brokers take", "the brokers"
 	if r.Node != nil {
 		name, other = fmt.Sprintf("Broker %d takes", *r.Node), fmt.Sprintf("broker %d", *r.Node)

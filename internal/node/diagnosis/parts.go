@@ -93,7 +93,10 @@ type Step struct {
 
 // Add adds the requests of another step.
 func (s *Step) Add(other Step) {
-	s.Count, s.Total, s.Wait, s.Throttle = s.Count+other.Count, s.Total+other.Total, s.Wait+other.Wait, s.Throttle+other.Throttle
+	s.Count = s.Count + other.Count
+	s.Total = s.Total + other.Total
+	s.Wait = s.Wait + other.Wait
+	s.Throttle = s.Throttle + other.Throttle
 }
 
 // Append appends the step in the form of Requests.Steps.

@@ -77,7 +77,7 @@ func New(o Options) *Service {
 func (s *Service) Changed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.mu.started || s.mu.stopped || !s.concerned() && !s.mu.running && s.mu.failure == "" {
+	if !s.mu.started || s.mu.stopped || (!s.concerned() && !s.mu.running && s.mu.failure == "") {
 		return
 	}
 	s.mu.again = true

@@ -33,14 +33,16 @@ var errNoServer = errors.New("the server for clients could not be created")
 // If those cannot all be opened, the node gets config.FallbackListeners, or else all listeners of
 // its file. An error means that not even these can be opened.
 func (s *Service) Open() error {
-	if <-s.prepared; s.server == nil {
+	<-s.prepared
+	if s.server == nil {
 		return errNoServer
 	}
 	failure := s.applyWanted()
 	if failure != nil && !config.HasStoredListeners(s.o.Config) {
 		return failure
 	}
-	if s.report(failure); failure == nil {
+	s.report(failure)
+	if failure == nil {
 		return nil
 	}
 	if set := config.FallbackListeners(s.o.Config, s.usable); len(set.Listeners) > 0 && s.switchTo(set) == nil {

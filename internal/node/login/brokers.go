@@ -60,5 +60,5 @@ func (ls *Listeners) skips(borrowed bool) bool {
 // the listener between brokers. It must not serve records then.
 func (ls *Listeners) ControllerLessProtected() bool {
 	set := config.InterBrokerOf(ls.o.Config)
-	return set.Required || set.Borrowed() && ls.founders.Load() != foundersCombined
+	return set.Required || (set.Borrowed() && ls.founders.Load() != foundersCombined)
 }

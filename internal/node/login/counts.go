@@ -25,7 +25,8 @@ type counts struct {
 func (c *counts) add(listener, mechanism string, succeeded bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if count := c.findLocked(listener, cmp.Or(mechanism, "none")); succeeded {
+	count := c.findLocked(listener, cmp.Or(mechanism, "none"))
+	if succeeded {
 		count.Succeeded++
 	} else {
 		count.Failed++

@@ -107,7 +107,10 @@ func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool
 		key, now := keyOf(reply.Frame), ls.o.NowOn(conn)
 		switch {
 		case key == wire.KeySaslHandshake && l.expires != 0 && now-l.began >= minReauthentication:
-			l.began, l.state, l.repeated, l.headers = now, awaitsHandshake, true, false
+			l.began = now
+			l.state = awaitsHandshake
+			l.repeated = true
+			l.headers = false
 		case l.expires != 0 && now >= l.expires:
 			reply.Abort(errSessionExpired)
 			return false
@@ -121,7 +124,7 @@ func (ls *Listeners) admit(conn *netio.Conn, st *State, reply *netio.Reply) bool
 			return true
 		}
 	}
-	if l.state == awaitsMessage && !l.headers || l.state == refusesMessage {
+	if (l.state == awaitsMessage && !l.headers) || l.state == refusesMessage {
 		ls.step(conn, st, &saslRequest{reply: reply}, reply.Frame)
 		return false
 	}
@@ -198,7 +201,8 @@ func (ls *Listeners) serves(h wire.Header) bool {
 func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body []byte) {
 	l := st.sasl
 	req := new(wire.SaslHandshakeRequest)
-	if v := q.header.Version; !ls.serves(q.header) {
+	v := q.header.Version
+	if !ls.serves(q.header) {
 		q.reply.Abort(fmt.Errorf("%w: SaslHandshake version %d", errUnsupported, v))
 		return
 	}
@@ -217,7 +221,9 @@ func (ls *Listeners) handshake(conn *netio.Conn, st *State, q *saslRequest, body
 		ls.failAuthentication(conn, st, q, l.listener.unsupportedMechanism(req.Mechanism))
 		return
 	}
-	l.headers, l.mechanism, l.state = q.header.Version >= 1, req.Mechanism, awaitsMessage
+	l.headers = q.header.Version >= 1
+	l.mechanism = req.Mechanism
+	l.state = awaitsMessage
 	if l.repeated && req.Mechanism != l.sessionMechanism {
 		l.state = refusesMessage
 	} else {
@@ -241,7 +247,8 @@ func (l *saslListener) unsupportedMechanism(name string) error {
 
 // authenticate takes the next message out of a SaslAuthenticate request.
 func (ls *Listeners) authenticate(conn *netio.Conn, st *State, q *saslRequest, body []byte) {
-	if v := q.header.Version; !ls.serves(q.header) {
+	v := q.header.Version
+	if !ls.serves(q.header) {
 		q.reply.Abort(fmt.Errorf("%w: SaslAuthenticate version %d", errUnsupported, v))
 		return
 	}
@@ -303,12 +310,16 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 	}
 	var lifetime int64
 	if done {
-		l.session, l.sessionMechanism, l.server, l.state = session, l.mechanism, nil, authenticated
+		l.session = session
+		l.sessionMechanism = l.mechanism
+		l.server = nil
+		l.state = authenticated
 		l.checked = -1
 		ls.counts.add(conn.Listener(), l.mechanism, true)
 		var limited bool
 		lifetime, limited = l.listener.lifetime(l.mechanism, session, conn.Now())
-		if l.expires = 0; limited {
+		l.expires = 0
+		if limited {
 			l.expires = deadline.After(now, lifetime)
 		}
 		st.Principal = User(session.User)
@@ -339,7 +350,8 @@ func (ls *Listeners) stepped(conn *netio.Conn, st *State, q *saslRequest, respon
 // refuse appends the response to a failed message. Only a Refusal tells the client the cause.
 func (q *saslRequest) refuse(l *saslConn, err error) {
 	refusal := new(sasl.Refusal)
-	if errors.As(err, &refusal); !q.headers || refusal.Transient {
+	errors.As(err, &refusal)
+	if !q.headers || refusal.Transient {
 		return
 	}
 	verb := "authentication"

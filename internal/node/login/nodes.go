@@ -97,7 +97,9 @@ type nodeFailures struct {
 // noteNodeFailure logs a failed handshake or authentication at another node, each kind once in a
 // minute.
 func (ls *Listeners) noteNodeFailure(listener string, err *peer.SetupError) {
-	f, now, kind := &ls.nodeFailures, ls.o.Now(), fmt.Sprintf("%s %T", err.Address, err.Unwrap())
+	f := &ls.nodeFailures
+	now := ls.o.Now()
+	kind := fmt.Sprintf("%s %T", err.Address, err.Unwrap())
 	f.mu.Lock()
 	last, again := f.logged[kind]
 	if again && now-last < 60_000 {
@@ -164,5 +166,5 @@ func (ls *Listeners) tlsTo(listener, host string) *tls.Config {
 // unprotectedNodes reports whether the nodes also accept connections without TLS and SASL. That is
 // the case while a cluster migrates to them, and if the controllers may lack a borrowed protection.
 func (ls *Listeners) unprotectedNodes() bool {
-	return ls.o.Config.Bool("millrace.controller.allow.plaintext") || config.InterBrokerOf(ls.o.Config).Borrowed() && ls.founders.Load() != foundersCombined
+	return ls.o.Config.Bool("millrace.controller.allow.plaintext") || (config.InterBrokerOf(ls.o.Config).Borrowed() && ls.founders.Load() != foundersCombined)
 }

@@ -134,6 +134,8 @@ func (ls *Listeners) ClientTLS(listener, host string) *tls.Config {
 		return &tls.Config{ServerName: host}
 	}
 	config := s.tls.outgoing.To(host).Clone()
-	config.Certificates, config.GetClientCertificate, config.ClientSessionCache = nil, nil, nil
+	config.Certificates = nil
+	config.GetClientCertificate = nil
+	config.ClientSessionCache = nil
 	return config
 }

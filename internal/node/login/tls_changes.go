@@ -114,7 +114,7 @@ func (ls *Listeners) checkStores(l *securedListener, next *listenerSecurity, sto
 func (ls *Listeners) takeOver(l *securedListener, loaded *loadedStores) error {
 	return l.change(func(next *listenerSecurity) error {
 		next.settings = config.ScopeOf(ls.o.Config, next.listener.Name)
-		if certs.StoresOf(next.setting) != loaded.stores || next.tls.stores == loaded.stores && next.tls.material.Sum == loaded.material.Sum {
+		if certs.StoresOf(next.setting) != loaded.stores || (next.tls.stores == loaded.stores && next.tls.material.Sum == loaded.material.Sum) {
 			return nil
 		}
 		if err := ls.buildTLS(next, *loaded); err != nil {
@@ -164,7 +164,9 @@ func (ls *Listeners) ApplyStoredTLS() {
 // listener trusts no client certificate while the truststore cannot be read.
 func (ls *Listeners) applyStoredTrust(next *listenerSecurity) error {
 	set, t := certs.StoresOf(next.under(ls.o.Config).setting), *next.tls
-	t.stores.TrustFile, t.stores.TrustPassword, t.stores.Trusted = set.TrustFile, set.TrustPassword, set.Trusted
+	t.stores.TrustFile = set.TrustFile
+	t.stores.TrustPassword = set.TrustPassword
+	t.stores.Trusted = set.Trusted
 	if t.stores == next.tls.stores {
 		return nil
 	}

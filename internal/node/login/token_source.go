@@ -68,8 +68,11 @@ func (s *tokenSource) fetch() {
 	now := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err, s.askAt = err, now.Add(tokenRetry); err == nil {
-		s.token, s.end, s.askAt = token, now.Add(life), now.Add(min(life/2, tokenRenewal))
+	s.err, s.askAt = err, now.Add(tokenRetry)
+	if err == nil {
+		s.token = token
+		s.end = now.Add(life)
+		s.askAt = now.Add(min(life/2, tokenRenewal))
 	}
 	close(s.fetching)
 	s.fetching = nil

@@ -117,7 +117,7 @@ func (k *tokenKeys) unknown(now time.Time) {
 }
 
 func (k *tokenKeys) askLocked(now time.Time, pause time.Duration) {
-	if k.fetching || !k.tried.IsZero() && now.Sub(k.tried) < pause {
+	if k.fetching || (!k.tried.IsZero() && now.Sub(k.tried) < pause) {
 		return
 	}
 	k.fetching, k.tried = true, now
@@ -150,7 +150,9 @@ func (k *tokenKeys) fetch() {
 	case !keys.Empty() && (k.failing || k.keys.Empty()):
 		k.log.Info("the keys for tokens have been read", "url", plainURL(k.url))
 	}
-	k.keys, k.fetched, k.failing = keys, time.Now(), false
+	k.keys = keys
+	k.fetched = time.Now()
+	k.failing = false
 }
 
 // plainURL returns a URL without a user, a password and parameters.

@@ -17,7 +17,9 @@ func TestThrottleHoldsTheRate(t *testing.T) {
 				t.Fatalf("rate %d: a sleep of %v hides a change of the rate", rate, sleep)
 			}
 			most = min(most, 1<<20)
-			pace.debt, copied, now = pace.debt+float64(most), copied+most, now.Add(sleep+time.Millisecond)
+			pace.debt = pace.debt + float64(most)
+			copied = copied + most
+			now = now.Add(sleep + time.Millisecond)
 		}
 		if copied < 19*rate || copied > 21*rate {
 			t.Errorf("rate %d: %d bytes in 20 seconds", rate, copied)

@@ -145,13 +145,15 @@ func assessAccess(nodes []Bucket) (found []Finding) {
 	tiered, segments := false, false
 	for i := range nodes {
 		b := &nodes[i]
-		if tiered, segments = tiered || b.TieredTopics > 0, segments || b.Segments > 0; b.URL == "" {
+		tiered, segments = tiered || b.TieredTopics > 0, segments || b.Segments > 0
+		if b.URL == "" {
 			without = append(without, b.Node)
 		} else if url := strings.TrimSuffix(b.URL, "/"); !slices.Contains(urls, url) {
 			urls = append(urls, url)
 		}
 		if b.Failure != "" {
-			if failing = append(failing, b.Node); longest == nil || b.Failing > longest.Failing {
+			failing = append(failing, b.Node)
+			if longest == nil || b.Failing > longest.Failing {
 				longest = b
 			}
 		}

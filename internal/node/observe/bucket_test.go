@@ -11,13 +11,25 @@ func TestAssessBuckets(t *testing.T) {
 	for want, change := range map[string]func(first, second *Bucket){
 		"": func(_, _ *Bucket) {},
 		"true the bucket has failed for 3 min on brokers 1,2 (the key is wrong; change it)": func(a, b *Bucket) {
-			a.Failure, b.Failure, b.Failing = "later", "the key is wrong; change it", 3*time.Minute
+			a.Failure = "later"
+			b.Failure = "the key is wrong; change it"
+			b.Failing = 3 * time.Minute
 		},
-		"true no bucket is set on broker 2":                          func(_, b *Bucket) { b.URL = "" },
-		"false no bucket is set on broker 2":                         func(a, b *Bucket) { a.TieredTopics, b.TieredTopics, b.URL = 0, 0, "" },
-		"false the brokers name different buckets: s3://b/p, s3://c": func(a, b *Bucket) { a.Segments, b.Segments, b.URL = 0, 0, "s3://c" },
+		"true no bucket is set on broker 2": func(_, b *Bucket) { b.URL = "" },
+		"false no bucket is set on broker 2": func(a, b *Bucket) {
+			a.TieredTopics = 0
+			b.TieredTopics = 0
+			b.URL = ""
+		},
+		"false the brokers name different buckets: s3://b/p, s3://c": func(a, b *Bucket) {
+			a.Segments = 0
+			b.Segments = 0
+			b.URL = "s3://c"
+		},
 		"true the uploads of 2 partitions stall on broker 2 with a backlog of 1.0 GiB (t/7 for 6 min: a transaction is open)": func(_, b *Bucket) {
-			b.Stalled, b.BacklogBytes, b.Backlogs = 2, 1<<30, []Backlog{{"t", 7, 1, 6 * time.Minute, "a transaction is open"}}
+			b.Stalled = 2
+			b.BacklogBytes = 1 << 30
+			b.Backlogs = []Backlog{{"t", 7, 1, 6 * time.Minute, "a transaction is open"}}
 		},
 		"true broker 1 has found 4 objects of the bucket missing or damaged (t/0 from offset 10 to 19): name": func(a, _ *Bucket) {
 			a.LostObjects, a.Losses = 4, []Loss{{"t", 0, 10, 20, "name", ""}}
@@ -35,7 +47,9 @@ func TestAssessBuckets(t *testing.T) {
 	} {
 		well := Bucket{Node: 1, URL: "s3://b/p", TieredTopics: 1, Segments: 90, SegmentLimit: 100, DeleteDelay: 24 * time.Hour}
 		nodes := []Bucket{well, well}
-		nodes[0].Backup, nodes[1].Node, nodes[1].URL = &Backup{Exists: true, Age: time.Hour}, 2, "s3://b/p/"
+		nodes[0].Backup = &Backup{Exists: true, Age: time.Hour}
+		nodes[1].Node = 2
+		nodes[1].URL = "s3://b/p/"
 		change(&nodes[0], &nodes[1])
 		var got []string
 		for _, f := range AssessBuckets(nodes) {
@@ -51,11 +65,13 @@ func TestBucketsHideWhatAUserMayNotDescribe(t *testing.T) {
 	user := AllRights()
 	user.Topic = func(name string) bool { return name != "secret" }
 	r := Report{Buckets: []Bucket{{Backlogs: []Backlog{{Topic: "secret"}, {Topic: "open"}}, Losses: []Loss{{Topic: "secret", Object: "topics/secret-1"}}}}}
-	if r.restrict(user); strings.Contains(fmt.Sprint(r.Buckets), "secret") || r.Buckets[0].Backlogs[1].Topic != "open" {
+	r.restrict(user)
+	if strings.Contains(fmt.Sprint(r.Buckets), "secret") || r.Buckets[0].Backlogs[1].Topic != "open" {
 		t.Errorf("%+v", r.Buckets)
 	}
 	user.Cluster = false
-	if r.restrict(user); r.Buckets != nil {
+	r.restrict(user)
+	if r.Buckets != nil {
 		t.Errorf("without the right for the cluster: %+v", r.Buckets)
 	}
 }

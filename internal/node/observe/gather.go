@@ -125,7 +125,9 @@ func (r *Report) joinTelemetry() {
 			parts = append(parts, part)
 		}
 	}
-	r.Subscribed, r.Telemetry, r.TelemetryParts = len(r.TelemetryParts) > 0, diagnosis.Join(parts), nil
+	r.Subscribed = len(r.TelemetryParts) > 0
+	r.Telemetry = diagnosis.Join(parts)
+	r.TelemetryParts = nil
 }
 
 func (r *Report) sort() {
@@ -170,7 +172,8 @@ func (c *Cluster) SetAges(ctx context.Context, groups []Group) {
 		for _, t := range g.Topics {
 			for i := range t.Partitions {
 				p := &t.Partitions[i]
-				if at := (Record{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset - p.Done}); p.Lag > 0 {
+				at := (Record{Topic: t.Topic, Partition: p.Partition, Offset: p.Offset - p.Done})
+				if p.Lag > 0 {
 					if readers[at] = append(readers[at], p); len(readers[at]) == 1 {
 						wanted = append(wanted, at)
 					}

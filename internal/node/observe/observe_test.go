@@ -86,7 +86,8 @@ func TestHistoryOfALagIsBounded(t *testing.T) {
 		t.Errorf("an idle group has %d samples", len(l.series[[2]string{"g", "t"}].samples))
 	}
 	later := time.Now().Add(4 * time.Hour)
-	if l.Update(nil, later, later, 0); len(l.series) != 0 {
+	l.Update(nil, later, later, 0)
+	if len(l.series) != 0 {
 		t.Error("a deleted group is remembered")
 	}
 }
@@ -96,7 +97,8 @@ func TestResetsAndNewPartitionsAreNoTraffic(t *testing.T) {
 	start := time.Now()
 	for i, partitions := range [][]Committed{{{Offset: 1000}}, {{Lag: 1000}}, {{Partition: 1, Offset: 1e6, Lag: 5}, {Lag: 1000}}, {{Lag: -1}}} {
 		g, at := []Group{{Topics: []GroupTopic{{Partitions: partitions}}}}, start.Add(time.Duration(i)*SampleEvery)
-		if l.Update(g, at, at, 0); g[0].Topics[0].Recent.In != 0 || g[0].Topics[0].Recent.Out != 0 {
+		l.Update(g, at, at, 0)
+		if g[0].Topics[0].Recent.In != 0 || g[0].Topics[0].Recent.Out != 0 {
 			t.Errorf("step %d: %+v", i, g[0].Topics[0].Recent)
 		}
 	}

@@ -58,7 +58,8 @@ func (t *GroupTopic) Progress() Progress {
 	p := Progress{Flow: t.Recent}
 	var skipped float64 // the lag of partitions in which only markers and aborted records remain
 	for _, c := range t.Partitions {
-		if p.add(c.Lag, c.Age); c.Age == 0 {
+		p.add(c.Lag, c.Age)
+		if c.Age == 0 {
 			skipped += float64(max(c.Lag, 0))
 		}
 	}
@@ -66,7 +67,7 @@ func (t *GroupTopic) Progress() Progress {
 	// A timestamp in the future makes a record look young for ever. The records of a lag that is
 	// really young were written during the measurement; the factor allows for its error.
 	writtenLately := p.Over < 2*commitInterval || unread <= 2*p.In*p.Over.Seconds()
-	young := p.Age >= 0 && p.Age < 2*commitInterval && writtenLately || unread <= p.In*commitInterval.Seconds()
+	young := (p.Age >= 0 && p.Age < 2*commitInterval && writtenLately) || unread <= p.In*commitInterval.Seconds()
 	switch {
 	case p.Lag == 0 || p.Age == 0:
 		p.Trend = CaughtUp
@@ -80,7 +81,8 @@ func (t *GroupTopic) Progress() Progress {
 		p.Trend = Steady
 		for _, f := range []Flow{t.Recent, t.Longer} {
 			if gain := f.Out - f.In; math.Abs(gain) > f.noise() {
-				if p.Trend = FallingBehind; gain > 0 {
+				p.Trend = FallingBehind
+				if gain > 0 {
 					p.Trend, p.CaughtUpIn = CatchingUp, time.Duration(min(unread/gain, 1e9)*float64(time.Second))
 				}
 				break

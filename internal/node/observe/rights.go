@@ -24,12 +24,15 @@ func AllRights() Rights {
 // need the right to describe the cluster. The name of a topic or a group needs its own right.
 func (r *Report) restrict(user Rights) {
 	if r.Restricted = !user.Cluster; r.Restricted {
-		r.Nodes, r.Pauses, r.Latency, r.Buckets = nil, nil, nil, nil
+		r.Nodes = nil
+		r.Pauses = nil
+		r.Latency = nil
+		r.Buckets = nil
 	}
 	hidden := func(topic string) bool { return !user.Topic(topic) }
 	r.Topics = slices.DeleteFunc(r.Topics, func(t Topic) bool { return hidden(t.Name) })
 	r.Slow = slices.DeleteFunc(r.Slow, func(s recorder.Slow) bool {
-		return s.Principal != user.Principal && (!user.Cluster || s.Topic != "" && hidden(s.Topic))
+		return s.Principal != user.Principal && (!user.Cluster || (s.Topic != "" && hidden(s.Topic)))
 	})
 	r.Clients = slices.DeleteFunc(r.Clients, func(c Client) bool { return c.Principal != user.Principal && !user.Cluster })
 	r.Telemetry = slices.DeleteFunc(r.Telemetry, func(c diagnosis.Row) bool { return c.Principal != user.Principal && !user.Cluster })

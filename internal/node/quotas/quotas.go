@@ -55,9 +55,14 @@ func (l *Limiter) Update(c *Client, im *meta.Image, now int64, user, clientID st
 	if c.changed == changed && c.removals == removals && c.clientID == clientID && c.user == user {
 		return
 	}
-	c.changed, c.removals, c.user, c.clientID = changed, removals, user, strings.Clone(clientID)
+	c.changed = changed
+	c.removals = removals
+	c.user = user
+	c.clientID = strings.Clone(clientID)
 	find := func(key string) *quota.Bucket { return l.table.Find(im, now, key, user, c.clientID, l.burst) }
-	c.Produce, c.Fetch, c.Request = find(meta.ProducerByteRate), find(meta.ConsumerByteRate), find(meta.RequestPercentage)
+	c.Produce = find(meta.ProducerByteRate)
+	c.Fetch = find(meta.ConsumerByteRate)
+	c.Request = find(meta.RequestPercentage)
 }
 
 // Millis rounds a wait up to ms, as responses have it.

@@ -117,7 +117,7 @@ func (d *Decoded) descend(message []byte, path []protowire.Number) error {
 func (d *Decoded) addMetric(message []byte) {
 	var m otlp.Metric
 	options := proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: deepestMetric}
-	if len(message) > largestMetric || options.Unmarshal(message, &m) != nil || m.GetGauge() == nil && m.GetSum() == nil {
+	if len(message) > largestMetric || options.Unmarshal(message, &m) != nil || (m.GetGauge() == nil && m.GetSum() == nil) {
 		d.Dropped++
 		return
 	}
@@ -191,7 +191,7 @@ func (d *Decoded) addValue(name string, labels []*common.KeyValue, value float64
 // librdkafka node.id=1. Connections to bootstrap servers have negative ids.
 func nodeOf(labels []*common.KeyValue, latency float64) (node int32, ok bool) {
 	for _, l := range labels {
-		if l.Key == "node_id" || l.Key == "node.id" && latency > 0 { // librdkafka sends 0 for no requests
+		if l.Key == "node_id" || (l.Key == "node.id" && latency > 0) { // librdkafka sends 0 for no requests
 			id, err := strconv.ParseUint(strings.TrimPrefix(textOf(l.Value), "node-"), 10, 31)
 			return int32(id), err == nil
 		}

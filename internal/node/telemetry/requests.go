@@ -62,11 +62,12 @@ func (c *Collector) Count(conn *Connection, clientID, principal string, host net
 		request.Wait = min(time.Duration(max(trace.Finished-trace.Handled-trace.Disk, 0)), request.Total)
 	}
 	t := conn.tallies[role]
-	if t != nil && t.key.ID == clientID && t.key.Principal == principal && t.add(trace.Left, request) || trace.Left < conn.retryAt {
+	if (t != nil && t.key.ID == clientID && t.key.Principal == principal && t.add(trace.Left, request)) || trace.Left < conn.retryAt {
 		return
 	}
 	t = c.tallies.get(tallyKey{diagnosis.Client{ID: clientID, Principal: principal, Host: host.Unmap().String()}, role}, trace.Left)
-	if conn.tallies[role] = t; t == nil {
+	conn.tallies[role] = t
+	if t == nil {
 		conn.retryAt = trace.Left + int64(sweepEvery)
 		return
 	}
@@ -149,7 +150,8 @@ func (ts *tallies) addTo(part *diagnosis.Part, now int64) {
 			if number <= newest {
 				s = steps[number%keptSteps]
 			}
-			if packed = s.Append(packed); s.Count > 0 {
+			packed = s.Append(packed)
+			if s.Count > 0 {
 				used = len(packed)
 			}
 		}

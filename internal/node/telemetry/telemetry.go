@@ -87,7 +87,8 @@ func (c *Collector) Apply(im *meta.Image) {
 	if maps.EqualFunc(settings, c.settings, maps.Equal) {
 		return
 	}
-	if c.settings = settings; len(settings) == 0 {
+	c.settings = settings
+	if len(settings) == 0 {
 		c.settings = nil
 		c.forget()
 		return
@@ -109,7 +110,9 @@ func (c *Collector) Apply(im *meta.Image) {
 func (c *Collector) forget() {
 	c.mu.Lock()
 	c.current.Store(nil)
-	c.instances, c.byUse, c.series = nil, list.List[instance]{}, 0
+	c.instances = nil
+	c.byUse = list.List[instance]{}
+	c.series = 0
 	c.mu.Unlock()
 	c.tallies.restart(0)
 }
@@ -185,7 +188,10 @@ func (c *Collector) Stats() Stats {
 	defer c.mu.Unlock()
 	s := c.stats
 	s.Reported = reported
-	s.Pushes, s.Instances, s.Series, s.UncountedClients = maps.Clone(s.Pushes), len(c.instances), c.series, c.tallies.refused.Load()
+	s.Pushes = maps.Clone(s.Pushes)
+	s.Instances = len(c.instances)
+	s.Series = c.series
+	s.UncountedClients = c.tallies.refused.Load()
 	if current := c.current.Load(); current != nil {
 		s.Subscriptions = len(current.all)
 	}

@@ -191,11 +191,13 @@ func TestSilentClientsAreForgotten(t *testing.T) {
 	w.expect(wire.None, w.join(pushtest.Gauge("a", 1)))
 	w.request(new(Connection), "app", diagnosis.Producer, time.Millisecond)
 	w.now += 59 * time.Second
-	if w.Tick(); len(w.Part().Pushes) != 1 {
+	w.Tick()
+	if len(w.Part().Pushes) != 1 {
 		t.Error("the push is gone within a minute")
 	}
 	w.now += 3 * time.Minute
-	if w.Tick(); w.Stats().Instances+w.Stats().Series+len(w.tallies.all) > 0 {
+	w.Tick()
+	if w.Stats().Instances+w.Stats().Series+len(w.tallies.all) > 0 {
 		t.Errorf("%+v, %d tallies", w.Stats(), len(w.tallies.all))
 	}
 }
@@ -222,7 +224,8 @@ func TestAnInvalidMetricDoesNotEndThePushes(t *testing.T) {
 	req := w.join(pushtest.Gauge("good", 1), pushtest.Gauge("bad", 1, "topic=XX"), pushtest.Gauge("long", 1, "topic="+strings.Repeat("x", longestSeries)),
 		pushtest.Gauge("huge", 1, "topic="+strings.Repeat("x", largestMetric)))
 	req.Metrics = bytes.Replace(req.Metrics, []byte("XX"), []byte{0xff, 0xff}, 1)
-	if w.expect(wire.None, req); w.Stats().Series != 1 || w.Stats().DroppedSeries != 3 {
+	w.expect(wire.None, req)
+	if w.Stats().Series != 1 || w.Stats().DroppedSeries != 3 {
 		t.Errorf("%+v", w.Stats())
 	}
 	req = w.join(pushtest.Gauge("cut", 1))
@@ -295,7 +298,8 @@ func TestANodeDecodesOnlySoMuchEachSecond(t *testing.T) {
 	for accepted < 100 && pushLarge() == wire.None {
 		accepted++
 	}
-	if w.now += time.Second; accepted != 9 || pushLarge() != wire.None {
+	w.now += time.Second
+	if accepted != 9 || pushLarge() != wire.None {
 		t.Errorf("%d pushes of 1 MiB were accepted at once, and %+v", accepted, w.Stats())
 	}
 }
@@ -323,7 +327,9 @@ func TestRequestsAreCountedInSteps(t *testing.T) {
 }
 
 func BenchmarkCount(b *testing.B) {
-	w, conn, trace := newWorld(b, tenSeconds), new(Connection), recorder.Trace{Left: 1}
+	w := newWorld(b, tenSeconds)
+	conn := new(Connection)
+	trace := recorder.Trace{Left: 1}
 	for b.Loop() {
 		w.Count(conn, "app", w.who.Principal, netip.Addr{}, diagnosis.Producer, &trace)
 	}

@@ -126,7 +126,8 @@ func (b *bucket) note(k kind, err error) {
 		f.since = now
 	}
 	warns := err != nil && (f.warnedAt == 0 || now-f.warnedAt >= warnEvery)
-	if f.err, f.at = err, now; warns {
+	f.err, f.at = err, now
+	if warns {
 		f.warnedAt = now
 	}
 	b.mu.Unlock()
@@ -180,7 +181,7 @@ func (b *bucket) tick() {
 			f.err = nil
 		}
 	}
-	if b.probing || b.probedAt != 0 && ((b.failures[reading].err == nil && !b.markFails.Load()) || now-b.probedAt < probeEvery) {
+	if b.probing || (b.probedAt != 0 && ((b.failures[reading].err == nil && !b.markFails.Load()) || now-b.probedAt < probeEvery)) {
 		return
 	}
 	b.probing = true
@@ -243,7 +244,7 @@ func (b *bucket) mark() (string, error) {
 	if !exists {
 		exists, err = b.checkMark(im)
 	}
-	if err != nil || exists && im.OwnsBucketMark() {
+	if err != nil || (exists && im.OwnsBucketMark()) {
 		return im.BucketMark(), err
 	}
 	if err := b.put(proposed, nil); err != nil {

@@ -202,12 +202,13 @@ func (c *cache) startLocked() {
 			skipped := now-e.usedAt >= idleAfter || (!e.wanted && e.part >= 0 && c.debt > 0)
 			if skipped || (!c.makeRoomLocked(pl, e.size, e.wanted, e.settledAsk(now), now) && !e.wanted) {
 				queue.Remove(&e.link)
-				if delete(c.entries, e.key); e.wanted {
+				delete(c.entries, e.key)
+				if e.wanted {
 					c.s.o.Go(e.p.Downloaded) // a reader that still waits asks again
 				}
 				continue
 			}
-			if e.part >= 0 && (pl.used > 0 && pl.used+e.size > pl.limit || !c.admitLocked(e, now)) {
+			if e.part >= 0 && ((pl.used > 0 && pl.used+e.size > pl.limit) || !c.admitLocked(e, now)) {
 				c.retrySoonLocked()
 				c.wakeWaitersLocked(now)
 				break
@@ -216,7 +217,9 @@ func (c *cache) startLocked() {
 				c.debt = max(c.debt-e.size, 0)
 			}
 			queue.Remove(&e.link)
-			e.state, pl.used, pl.running = loading, pl.used+e.size, pl.running+1
+			e.state = loading
+			pl.used = pl.used + e.size
+			pl.running = pl.running + 1
 			c.s.o.Go(func() { c.download(e) })
 		}
 	}
@@ -327,7 +330,7 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 }
 
 // inUse reports whether a reader holds the file. New references are made only under cache.mu.
-func (e *entry) inUse() bool { return e.openers > 0 || e.pin != nil && e.pin.Shared() }
+func (e *entry) inUse() bool { return e.openers > 0 || (e.pin != nil && e.pin.Shared()) }
 
 // deleted reports whether the segment has left the list of its partition.
 func (e *entry) deleted() bool {
@@ -384,7 +387,11 @@ func (c *cache) download(e *entry) {
 	pl := c.poolOf(e)
 	pl.running, pl.used = pl.running-1, pl.used-e.size
 	if err == nil {
-		e.state, e.size, e.loadedAt, e.usedAt, pl.used = ready, size, now, now, pl.used+size
+		e.state = ready
+		e.size = size
+		e.loadedAt = now
+		e.usedAt = now
+		pl.used = pl.used + size
 		pl.ready.PushBack(e, &e.link)
 		c.setPinLocked(e, pin)
 		for i := 0; i < e.ahead && i < len(e.index.Parts); i++ {
@@ -465,7 +472,8 @@ func (c *cache) noteLost(p *replica.Partition, name string, err error) {
 	c.s.losses.add(name, loss{p: p})
 	c.mu.Lock()
 	logs := c.lastLost.at == 0 || now-c.lastLost.at >= warnEvery
-	if c.lastLost.text = fmt.Sprintf("%s: %v", name, err); logs {
+	c.lastLost.text = fmt.Sprintf("%s: %v", name, err)
+	if logs {
 		c.lastLost.at = now
 	}
 	c.mu.Unlock()
@@ -482,7 +490,8 @@ func (c *cache) tick() {
 	c.mu.Lock()
 	used, idle := c.parts.used, len(c.entries) == 0 && c.sweptAt != 0
 	c.mu.Unlock()
-	if c.files.forgetFailure(now); idle && now-c.sweptAt < sweepEvery {
+	c.files.forgetFailure(now)
+	if idle && now-c.sweptAt < sweepEvery {
 		return
 	}
 	limit := c.files.limit(used)
@@ -502,7 +511,7 @@ func (c *cache) sweepLocked(now int64) {
 	for _, pl := range [...]*pool{&c.indexes, &c.parts} {
 		for e := pl.ready.First(); e != nil; {
 			next := e.link.Next()
-			if !e.inUse() && (e.deleted() || e.part == theProducers && now-e.usedAt >= idleAfter) {
+			if !e.inUse() && (e.deleted() || (e.part == theProducers && now-e.usedAt >= idleAfter)) {
 				c.evictLocked(e)
 			}
 			e = next

@@ -33,7 +33,7 @@ func (s *Service) Check(maxAge int64) <-chan struct{} {
 	c, controls := &s.checker, s.o.Controls()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running || c.done != nil && s.o.Now()-c.checkedAt < maxAge && controls == (c.backup != nil) {
+	if c.running || (c.done != nil && s.o.Now()-c.checkedAt < maxAge && controls == (c.backup != nil)) {
 		return c.done
 	}
 	done := make(chan struct{})
@@ -49,7 +49,9 @@ func (s *Service) Check(maxAge int64) <-chan struct{} {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.running, c.checkedAt, c.backup = false, s.o.Now(), backup
+		c.running = false
+		c.checkedAt = s.o.Now()
+		c.backup = backup
 	})
 	return done
 }

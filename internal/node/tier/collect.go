@@ -61,7 +61,7 @@ func (c *collector) tick() {
 	delay := c.s.o.Config.Int64("millrace.bucket.delete.delay.ms")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.running > 0 || c.lastAt != 0 && now-c.lastAt < min(delay/10, collectEvery) {
+	if c.running > 0 || (c.lastAt != 0 && now-c.lastAt < min(delay/10, collectEvery)) {
 		return
 	}
 	c.lastAt = now

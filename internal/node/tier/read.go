@@ -42,7 +42,8 @@ func (c *cache) hold(p *replica.Partition, l *meta.RemoteList, i int, block bool
 	}
 	e, err := c.useLocked(p, l, s, x, part, now)
 	if err == nil && e.pin == nil {
-		if err = segment.ErrCold; block {
+		err = segment.ErrCold
+		if block {
 			err = c.reopenLocked(e)
 		}
 	}
@@ -62,7 +63,8 @@ func (c *cache) reopenLocked(e *entry) error {
 	c.mu.Unlock()
 	pin, err := c.files.open(e.path, int(e.info.Size))
 	c.mu.Lock()
-	switch e.openers--; {
+	e.openers--
+	switch {
 	case err != nil:
 		return c.discardLocked(e)
 	case e.pin != nil:
@@ -119,7 +121,7 @@ func (h *held) cut(o *replica.ReadOptions, bound int64) (vfs.Slice, error) {
 	if err == nil && bound < h.part.info.End {
 		end, _, err = h.locate(bound, o.Block)
 	}
-	if err != nil || end <= start || first > o.MaxBytes && !o.MinOne {
+	if err != nil || end <= start || (first > o.MaxBytes && !o.MinOne) {
 		return vfs.Slice{}, err
 	}
 	return h.whole.Part(start, min(end-start, max(first, o.MaxBytes))), nil
@@ -163,7 +165,7 @@ func (c *cache) noteRead(h held, l *meta.RemoteList, i, bytes int, atEnd bool) {
 	e.served, e.finished = e.served+bytes, atEnd
 	e.reads++
 	goesOn := atEnd || 2*e.served >= int(e.info.Size) || e.early
-	if !goesOn || e.lookedAheadAt != 0 && now-e.lookedAheadAt < lookAheadEvery && !atEnd {
+	if !goesOn || (e.lookedAheadAt != 0 && now-e.lookedAheadAt < lookAheadEvery && !atEnd) {
 		return
 	}
 	e.lookedAheadAt = now

@@ -49,7 +49,8 @@ func (r *retention) add(p *replica.Partition, total bool) {
 		r.total = map[*replica.Partition]bool{}
 	}
 	was, queued := r.total[p]
-	if r.total[p] = was || total; !queued {
+	r.total[p] = was || total
+	if !queued {
 		r.queue = append(r.queue, p)
 	}
 	if r.running < maxRetaining {
@@ -110,7 +111,8 @@ func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (star
 	log, wall := p.Log(), r.s.o.Wall()
 	segments, l := engine.SegmentsOf(log), p.RemoteList()
 	from, size := max(l.End(), log.LogStart()), l.Bytes()
-	if start = p.LogStart(); !c.CleanupDelete {
+	start = p.LogStart()
+	if !c.CleanupDelete {
 		return start, nil
 	}
 	bySize := c.RetentionBytes >= 0 && size+log.Size() >= c.RetentionBytes
@@ -123,7 +125,7 @@ func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (star
 	}
 	expires := func(bytes, timestamp int64) bool {
 		size -= bytes
-		return bySize && size >= c.RetentionBytes || c.RetentionMs >= 0 && timestamp >= 0 && wall-timestamp > c.RetentionMs
+		return (bySize && size >= c.RetentionBytes) || (c.RetentionMs >= 0 && timestamp >= 0 && wall-timestamp > c.RetentionMs)
 	}
 	for i := range l.Len() {
 		s := l.At(i)
@@ -150,11 +152,11 @@ func (r *retention) rollOld(p *replica.Partition, c *config.TopicConfig) error {
 	log := p.Log()
 	segments := engine.SegmentsOf(log)
 	from := max(p.RemoteList().End(), log.LogStart())
-	if c.CopyDisabled || from >= log.LogEnd() || c.LocalRetentionBytes != 0 && !segments.MayBeOlder(r.s.o.Now(), c.LocalRetentionMs) {
+	if c.CopyDisabled || from >= log.LogEnd() || (c.LocalRetentionBytes != 0 && !segments.MayBeOlder(r.s.o.Now(), c.LocalRetentionMs)) {
 		return nil
 	}
 	s, _, err := segments.From(from)
-	if err != nil || s.Sealed || c.LocalRetentionBytes != 0 && r.s.o.Wall()-s.LargestTimestamp <= c.LocalRetentionMs {
+	if err != nil || s.Sealed || (c.LocalRetentionBytes != 0 && r.s.o.Wall()-s.LargestTimestamp <= c.LocalRetentionMs) {
 		return err
 	}
 	return log.Roll()

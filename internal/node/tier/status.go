@@ -38,7 +38,10 @@ type Backlog struct {
 
 // Status returns the present state. It does not block.
 func (s *Service) Status() Status {
-	b, c, u, now := s.bucket, s.cache, &s.uploader, s.o.Now()
+	b := s.bucket
+	c := s.cache
+	u := &s.uploader
+	now := s.o.Now()
 	st := Status{
 		UploadedBytes: b.uploaded.Load(), UploadedSegments: u.segments.Load(), DownloadedBytes: b.downloaded.Load(), DeletedObjects: b.deleted.Load(),
 		Requests: b.requests.Load(), FailedRequests: b.errors.Load(), LostObjects: c.lost.Load(), Losses: s.losses.list(),
@@ -59,7 +62,9 @@ func (s *Service) Status() Status {
 	}
 	b.mu.Unlock()
 	c.mu.Lock()
-	st.CacheBytes, st.CacheLimit, st.LastLost = c.parts.used, c.parts.limit, c.lastLost.text
+	st.CacheBytes = c.parts.used
+	st.CacheLimit = c.parts.limit
+	st.LastLost = c.lastLost.text
 	c.mu.Unlock()
 	u.mu.Lock()
 	for p, l := range u.backlogs {

@@ -88,7 +88,9 @@ func New(o Options) *Service {
 	s.cancel, s.bucket = cancel, &bucket{s: s, ctx: ctx}
 	s.uploader.init(s)
 	s.starts = localStarts{s: s, sending: map[*replica.Partition]bool{}}
-	s.retention.s, s.collector.s, s.cache = s, s, newCache(s)
+	s.retention.s = s
+	s.collector.s = s
+	s.cache = newCache(s)
 	return s
 }
 

@@ -112,10 +112,12 @@ func (u *upload) plan() (o outcome, ok bool) {
 	log := u.p.Log()
 	start := log.LogStart()
 	u.list = listOf(u.p)
-	if u.base = u.list.End(); u.list.Len() == 0 {
+	u.base = u.list.End()
+	if u.list.Len() == 0 {
 		u.base = max(u.base, start)
 	}
-	if u.next = max(u.base, start, u.backlog.emptyTo); !u.isCurrent() {
+	u.next = max(u.base, start, u.backlog.emptyTo)
+	if !u.isCurrent() {
 		return outcome{}, false
 	}
 	if m := u.s.image.Load().TopicByID(u.p.Topic.ID); log.Damaged() && start > u.base && m != nil && len(m.Partition(u.p.Index).ISR) > 1 {
@@ -146,7 +148,7 @@ func (u *upload) plan() (o outcome, ok bool) {
 func copyDelay(c *config.TopicConfig, age, after int64) int64 {
 	const longest = 30_000
 	switch {
-	case c.CopyLagMs == 0 || c.CopyLagBytes >= 0 && after >= c.CopyLagBytes:
+	case c.CopyLagMs == 0 || (c.CopyLagBytes >= 0 && after >= c.CopyLagBytes):
 		return 0
 	case c.CopyLagMs < 0:
 		return longest
@@ -202,7 +204,8 @@ func (u *upload) fill(buf []byte) {
 	}
 	name := remote.PartName(u.folder, u.builder.EndPart(buf))
 	u.steps.Add(1)
-	if u.next = u.builder.End(); more && !u.builder.Full() {
+	u.next = u.builder.End()
+	if more && !u.builder.Full() {
 		u.s.uploader.wantBuffer(u)
 	} else {
 		u.stepDone()
@@ -284,7 +287,8 @@ func (u *upload) stepDone() {
 // must not get that gap, because the other replicas would then delete their copies.
 func (u *upload) skipGap() {
 	slice, err := u.p.Log().Read(u.next, u.local.End, 1, true, true)
-	if slice.Release(); err != nil {
+	slice.Release()
+	if err != nil {
 		u.end(u.failed(err))
 		return
 	}

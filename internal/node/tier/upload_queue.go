@@ -54,7 +54,9 @@ type backlog struct {
 
 func (u *uploader) init(s *Service) {
 	u.speed.s = s
-	u.s, u.partBytes, u.backlogs = s, cmp.Or(s.o.PartBytes, remote.PartBytes), map[*replica.Partition]*backlog{}
+	u.s = s
+	u.partBytes = cmp.Or(s.o.PartBytes, remote.PartBytes)
+	u.backlogs = map[*replica.Partition]*backlog{}
 }
 
 // pendingBytes returns the size of the closed segments that a partition has to upload.
@@ -103,7 +105,8 @@ func (u *uploader) noteLocked(p *replica.Partition, bytes, now int64) *backlog {
 		b = &backlog{p: p, since: now}
 		u.backlogs[p] = b
 	}
-	if b.bytes = bytes; !b.busy && (now >= b.notBefore || b.unlessAbove > 0 && p.Log().LogEnd() > b.unlessAbove) {
+	b.bytes = bytes
+	if !b.busy && (now >= b.notBefore || (b.unlessAbove > 0 && p.Log().LogEnd() > b.unlessAbove)) {
 		b.busy, u.queue = true, append(u.queue, b)
 	}
 	return b
@@ -131,7 +134,11 @@ func (u *uploader) finish(b *backlog, o outcome) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.running--
-	b.busy, b.bytes, b.problem, b.notBefore, b.unlessAbove = false, bytes, o.problem, now+o.pause, 0
+	b.busy = false
+	b.bytes = bytes
+	b.problem = o.problem
+	b.notBefore = now + o.pause
+	b.unlessAbove = 0
 	switch {
 	case bytes == 0:
 		delete(u.backlogs, b.p)
@@ -139,7 +146,9 @@ func (u *uploader) finish(b *backlog, o outcome) {
 		b.since = now
 		u.noteLocked(b.p, bytes, now)
 	case o.delayed:
-		b.since, b.unlessAbove, b.previous = 0, b.p.Log().LogEnd(), nil
+		b.since = 0
+		b.unlessAbove = b.p.Log().LogEnd()
+		b.previous = nil
 	default:
 		b.since, b.previous = cmp.Or(b.since, now), nil
 	}

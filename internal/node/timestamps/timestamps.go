@@ -68,7 +68,8 @@ func (f *Finder) Find(ctx context.Context, records []observe.Record) (found []ob
 			continue
 		}
 		if timestamp, remote := p.RemoteTimestamp(r.Offset); remote {
-			if r.Timestamp = timestamp; timestamp >= 0 {
+			r.Timestamp = timestamp
+			if timestamp >= 0 {
 				found = append(found, r)
 			}
 			continue

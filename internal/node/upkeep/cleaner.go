@@ -91,7 +91,8 @@ func (c *Cleaner) run() {
 			}
 			return
 		case e := <-c.ended:
-			if c.finished(e); e.err != nil {
+			c.finished(e)
+			if e.err != nil {
 				continue // the next cleaning waits for the pause
 			}
 		case <-pause.C:

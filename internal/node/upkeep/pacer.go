@@ -70,7 +70,9 @@ func (t *throttle) take(bytes int, rate float64, now time.Time) time.Duration {
 	due := func() time.Duration { return time.Duration(min(float64(t.counted)/rate, 3600) * float64(time.Second)) }
 	passed := now.Sub(t.began)
 	if passed > max(due(), throttleWindow) {
-		t.began, t.counted, passed = now, 0, 0
+		t.began = now
+		t.counted = 0
+		passed = 0
 	}
 	t.counted += bytes
 	return due() - passed

@@ -191,7 +191,8 @@ func (w *Watch) judge(m *Measurement, transfers []Transfer, waiting bool, now ti
 		}
 		copied += min(w.copied[t.ReplicaName], t.Size)
 	}
-	if w.count = len(transfers); advanced {
+	w.count = len(transfers)
+	if advanced {
 		w.advanced = now
 	}
 	if err := m.Failure(); err != nil || now.Sub(w.advanced) <= w.limit {

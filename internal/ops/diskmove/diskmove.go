@@ -146,7 +146,8 @@ func Carry(ctx context.Context, cl *client.Cluster, pending []Move, watch *copyw
 				}
 			}
 		}
-		if pending = rest; len(rest) == 0 {
+		pending = rest
+		if len(rest) == 0 {
 			return nil, nil
 		}
 		partial, err := watch.Check(ctx, transfers, false)

@@ -44,7 +44,7 @@ func TestDoctorJudgesTheHost(t *testing.T) {
 		{"inodes, none", freeFiles(1000, 1), Fail},
 		{"inodes, not limited", freeFiles(0, 0), OK},
 	} {
-		if c.got.Status != c.want || (c.got.Fix == "") == (c.want == Fail || c.want == Warn) || c.got.Found == "" && c.what[:4] != "open" {
+		if c.got.Status != c.want || (c.got.Fix == "") == (c.want == Fail || c.want == Warn) || (c.got.Found == "" && c.what[:4] != "open") {
 			t.Errorf("%s: %+v, want %s", c.what, c.got, c.want)
 		}
 	}

@@ -236,7 +236,7 @@ func freeSpace(total, free uint64) Check {
 	switch {
 	case int64(free) < diskspace.KeptFree(int64(total)):
 		return Check{"free space", Fail, found + ": a broker refuses producers", fix}
-	case free < 1<<30 || percent < 15 && free < 200<<30:
+	case free < 1<<30 || (percent < 15 && free < 200<<30):
 		return Check{"free space", Warn, found, fix}
 	}
 	return Check{"free space", OK, found, ""}

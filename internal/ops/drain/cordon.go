@@ -38,7 +38,7 @@ func (n *Node) Cordon(ctx context.Context, dir string) error {
 // directory by a link.
 func (n *Node) Uncordon(ctx context.Context, dir string) error {
 	values, err := n.readCordons(ctx)
-	if err != nil || !n.IsCordoned(dir) && !names(values.dynamic, dir) {
+	if err != nil || (!n.IsCordoned(dir) && !names(values.dynamic, dir)) {
 		return err
 	}
 	others := slices.DeleteFunc(n.CordonedPaths(), func(other string) bool { return other == dir })

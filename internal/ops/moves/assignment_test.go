@@ -11,7 +11,9 @@ import (
 
 // The broker that reports the replicas may be behind the controller that reports the end of a move.
 func TestAMoveWaitsForTheMetadataOfABroker(t *testing.T) {
-	from, to, between := []int32{1, 4}, []int32{1, 3}, []int32{1, 3, 4}
+	from := []int32{1, 4}
+	to := []int32{1, 3}
+	between := []int32{1, 3, 4}
 	for _, last := range [][]int32{to, from, between} {
 		row, begin := Assigned{From: from, To: to}, time.Now()
 		if row.settle(from, begin) || row.settle(between, begin.Add(metadataLag/2)) {

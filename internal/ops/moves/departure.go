@@ -148,7 +148,9 @@ func (d *Departure) takeControllerOut(ctx context.Context) error {
 }
 
 func (d *Departure) takeBrokerOut(ctx context.Context) error {
-	cl, s, id := d.cl, d.survey, d.Node
+	cl := d.cl
+	s := d.survey
+	id := d.Node
 	err := setCordon(ctx, cl, s, id, new("*"))
 	if errors.Is(err, kerr.InvalidRequest) || errors.Is(err, kerr.InvalidConfig) {
 		d.report.Tell("note: node %d is not cordoned, so it may get new partitions meanwhile: %v", id, err)

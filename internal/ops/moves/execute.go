@@ -77,7 +77,8 @@ func (e *executor) run(ctx context.Context, p *Plan) error {
 // stillInForce returns the error of a command that could not clean up. cause may be nil.
 func stillInForce(cause error, what string, failed error) error {
 	f := *problem.Explain(failed)
-	if f.Message = what + ": " + f.Message; cause != nil {
+	f.Message = what + ": " + f.Message
+	if cause != nil {
 		f.Message = problem.Explain(cause).Message + ", and " + f.Message
 	}
 	f.Remedy = "when millrace cluster health finds a controller, run the same command to continue, or add --cancel"
@@ -137,7 +138,7 @@ func nextWave(moves []Move) (wave, rest []Move) {
 		added := m.Added()
 		if slices.ContainsFunc(added, func(id int32) bool {
 			in := incoming[id]
-			return in.Replicas == waveNodeReplicas || in.Replicas > 0 && in.Bytes+m.Size > waveNodeBytes
+			return in.Replicas == waveNodeReplicas || (in.Replicas > 0 && in.Bytes+m.Size > waveNodeBytes)
 		}) {
 			rest = append(rest, m)
 			continue
@@ -198,7 +199,8 @@ func (e *executor) start(ctx context.Context, wave []Move, arrivals map[client.P
 		for _, m := range wave {
 			// A cancelled move may leave the replicas in another order.
 			if is := states[m.PartitionName]; err == nil && is != nil && (len(is.Replicas) != len(m.From) || len(without(is.Replicas, m.From...)) > 0) {
-				if err = changedByOther(m, is.Replicas); time.Since(begin) < changedAfter {
+				err = changedByOther(m, is.Replicas)
+				if time.Since(begin) < changedAfter {
 					return errors.New(err.Error()) // not final yet
 				}
 			}

@@ -143,7 +143,9 @@ func (p *Plan) compare(s *ops.Snapshot, before, after []balance.Partition, leavi
 	p.DiskMoves = p.DiskMoves[:0]
 	fewerRacks := 0
 	for i := range after {
-		state, was, is := &s.Partitions[i], &before[i], &after[i]
+		state := &s.Partitions[i]
+		was := &before[i]
+		is := &after[i]
 		name, changes := state.PartitionName, !slices.Equal(was.Replicas, is.Replicas)
 		if changes {
 			p.Moves = append(p.Moves, Move{name, was.Replicas, is.Replicas, is.Size})

@@ -80,7 +80,7 @@ func checkRemoval(s *ops.Snapshot, id int32, successors []int32) error {
 // findCandidates returns the observers that can take the vote of a leaving node.
 func findCandidates(ctx context.Context, cl *client.Cluster, s *ops.Snapshot, leaving int32) (ids []int32) {
 	for _, m := range s.Quorum.Observers {
-		if n := s.Node(m.ID); m.ID != leaving && s.TakesPart(m) && (n == nil || !n.Cordoned && mayVote(ctx, cl, m.ID)) {
+		if n := s.Node(m.ID); m.ID != leaving && s.TakesPart(m) && (n == nil || (!n.Cordoned && mayVote(ctx, cl, m.ID))) {
 			ids = append(ids, m.ID)
 		}
 	}
@@ -119,7 +119,9 @@ func chooseSuccessors(s *ops.Snapshot, leaving int32, candidates []int32) (chose
 	}
 	for len(candidates) > 0 && (len(voters) < 3 || len(voters)%2 == 0) {
 		best := slices.MinFunc(candidates, func(a, b int32) int { return cmp.Or(inRack(a)-inRack(b), cmp.Compare(a, b)) })
-		chosen, voters, candidates = append(chosen, best), append(voters, best), without(candidates, best)
+		chosen = append(chosen, best)
+		voters = append(voters, best)
+		candidates = without(candidates, best)
 	}
 	return chosen
 }
@@ -136,8 +138,10 @@ func addVoter(ctx context.Context, cl *client.Cluster, s *ops.Snapshot, id, leav
 			"start the node with the settings that name the voters")
 	}
 	request := kmsg.NewPtrAddRaftVoterRequest()
-	request.ClusterID, request.VoterID, request.VoterDirectoryID, request.TimeoutMillis =
-		&s.ClusterID, id, m.Directory, int32(min(cl.Timeout.Milliseconds()/2, 60_000))
+	request.ClusterID = &s.ClusterID
+	request.VoterID = id
+	request.VoterDirectoryID = m.Directory
+	request.TimeoutMillis = int32(min(cl.Timeout.Milliseconds()/2, 60_000))
 	return askOther(ctx, cl, leaving, func(ctx context.Context, broker kmsg.Requestor) error {
 		response, err := request.RequestWith(ctx, broker)
 		if err != nil || response.ErrorCode == kerr.DuplicateVoter.Code {
@@ -157,7 +161,9 @@ func removeVoter(ctx context.Context, cl *client.Cluster, id int32) error {
 		return err
 	}
 	request := kmsg.NewPtrRemoveRaftVoterRequest()
-	request.ClusterID, request.VoterID, request.VoterDirectoryID = &s.ClusterID, id, s.Member(id).Directory
+	request.ClusterID = &s.ClusterID
+	request.VoterID = id
+	request.VoterDirectoryID = s.Member(id).Directory
 	err = askOther(ctx, cl, id, func(ctx context.Context, broker kmsg.Requestor) error {
 		response, err := request.RequestWith(ctx, broker)
 		if err != nil {

@@ -83,11 +83,12 @@ func Read(ctx context.Context, cl *client.Cluster, brokers []int32, partitions [
 		}
 		for _, c := range described.Configs {
 			switch {
-			case c.Source.String() != r.OwnSource() || !slices.Contains(names, c.Name) || c.Value != nil && *c.Value == "":
+			case c.Source.String() != r.OwnSource() || !slices.Contains(names, c.Name) || (c.Value != nil && *c.Value == ""):
 			case c.Value != nil && strings.Contains(*c.Value, throttleMark):
 				t.marked[r.Name] = true
 			default:
-				if t.foreign[r] = c.Name; r.Kind != kmsg.ConfigResourceTypeBroker {
+				t.foreign[r] = c.Name
+				if r.Kind != kmsg.ConfigResourceTypeBroker {
 					continue
 				}
 				var rate int64

@@ -74,7 +74,7 @@ func promotes(from, to kind) bool {
 }
 
 func (c *checker) namesMatch(r, w *node) bool {
-	return r.name.short == w.name.short || c.Spend(len(r.aliases)) && slices.Contains(r.aliases, w.name)
+	return r.name.short == w.name.short || (c.Spend(len(r.aliases)) && slices.Contains(r.aliases, w.name))
 }
 
 // branchFor returns the branch of a union with which a reader reads w, or nil.
@@ -86,7 +86,7 @@ func (c *checker) branchFor(union, w *node) *node {
 		if !c.Spend(1) {
 			break
 		}
-		if promotes(w.kind, branch.kind) || branch.kind == w.kind && c.namesMatch(branch, w) {
+		if promotes(w.kind, branch.kind) || (branch.kind == w.kind && c.namesMatch(branch, w)) {
 			return branch
 		}
 	}

@@ -118,7 +118,7 @@ func (e *encoder) integer(n *node, v *jsontree.Value) error {
 		d, _ := v.Decimal()
 		number, fits = d.Int64() // such as 1.0 or 1e3
 	}
-	if !fits || n.kind == kindInt && number != int64(int32(number)) {
+	if !fits || (n.kind == kindInt && number != int64(int32(number))) {
 		return fmt.Errorf("%s is not an integer in the range of %s", v.Describe(), n.kind)
 	}
 	e.long(number)
@@ -212,7 +212,8 @@ func (e *encoder) encodeDefault(f *field, depth int) error {
 	wasInDefault := e.inDefault
 	e.inDefault = true
 	err := e.encode(f.typ, f.defaultValue, depth)
-	if e.inDefault = wasInDefault; err != nil && !wasInDefault {
+	e.inDefault = wasInDefault
+	if err != nil && !wasInDefault {
 		return fmt.Errorf("the default is invalid: %w", err)
 	}
 	return err

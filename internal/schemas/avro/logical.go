@@ -73,7 +73,7 @@ func (l logical) isTimeOfDay() bool { return strings.HasPrefix(l.layout, clockLa
 // appendInteger appends an int or a long, as a date or a time if it is one.
 func (l logical) appendInteger(dst []byte, n int64) []byte {
 	const startOfYear0, startOfYear10000 = -62167219200, 253402300800
-	if l.layout == "" || l.isTimeOfDay() && (n < 0 || n >= int64(day/l.unit)) {
+	if l.layout == "" || (l.isTimeOfDay() && (n < 0 || n >= int64(day/l.unit))) {
 		return strconv.AppendInt(dst, n, 10)
 	}
 	seconds, nanos := n*int64(day/time.Second), int64(0)
@@ -131,7 +131,8 @@ func (l logical) appendDecimal(dst, b []byte) ([]byte, error) {
 	digits := n.String()
 	digits = strings.Repeat("0", max(0, l.scale+1-len(digits))) + digits
 	point := len(digits) - l.scale
-	if dst = append(dst, digits[:point]...); l.scale > 0 {
+	dst = append(dst, digits[:point]...)
+	if l.scale > 0 {
 		dst = append(append(dst, '.'), digits[point:]...)
 	}
 	return dst, nil

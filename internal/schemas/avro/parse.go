@@ -146,7 +146,8 @@ func (p *parser) parseNamed(n *node, space string) error {
 	default:
 		size := n.source.Get("size")
 		parsed, parseErr := strconv.ParseInt(size.Text(), 10, 32)
-		if n.size = int(parsed); size.Kind() != jsontree.Number || parseErr != nil || parsed < 0 {
+		n.size = int(parsed)
+		if size.Kind() != jsontree.Number || parseErr != nil || parsed < 0 {
 			err = fmt.Errorf(`"size" must be a number of bytes, but is %s`, size.Describe())
 		}
 	}
@@ -223,7 +224,8 @@ func stringsOf(owner *jsontree.Value, key string) ([]string, error) {
 	}
 	texts := make([]string, len(list.Items()))
 	for i, item := range list.Items() {
-		if texts[i] = item.Text(); item.Kind() != jsontree.String {
+		texts[i] = item.Text()
+		if item.Kind() != jsontree.String {
 			return nil, fmt.Errorf("%q must be an array of strings, but has %s", key, item.Describe())
 		}
 	}

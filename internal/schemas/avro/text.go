@@ -163,7 +163,8 @@ func (p *printer) define(n *node, space string) {
 		if p.forKey && alias.space == "" {
 			alias.space = n.name.space // Java prints such an alias without its dot
 		}
-		if aliases[i] = p.reference(alias, n.name.space); alias.space == "" && n.name.space != "" {
+		aliases[i] = p.reference(alias, n.name.space)
+		if alias.space == "" && n.name.space != "" {
 			aliases[i] = "." + alias.short
 		}
 	}
@@ -195,7 +196,7 @@ func (p *printer) field(f *field, space string) {
 
 // quotedFloatDefault returns a default such as "1.5" of a float or a double. Java accepts it.
 func (f *field) quotedFloatDefault() (float64, bool) {
-	if f.defaultValue.Kind() != jsontree.String || f.typ.kind != kindFloat && f.typ.kind != kindDouble {
+	if f.defaultValue.Kind() != jsontree.String || (f.typ.kind != kindFloat && f.typ.kind != kindDouble) {
 		return 0, false
 	}
 	number, err := strconv.ParseFloat(f.defaultValue.Text(), 64)

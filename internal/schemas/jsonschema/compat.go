@@ -47,7 +47,8 @@ type checker struct {
 }
 
 func (c *checker) refuse(rule, message string, args ...any) {
-	if c.failures++; c.trials == 0 {
+	c.failures++
+	if c.trials == 0 {
 		c.Refuse(rule, message, args...)
 	}
 }
@@ -127,7 +128,7 @@ func (c *checker) compareLists(readers, writers []*rules, types typeSet) {
 	}
 	for i := 0; i < len(readers) && c.Spend(1); i++ {
 		implies := func(j int) bool { return c.try(func() { c.compareRules(pair{readers[i], writers[j], types}) }) }
-		if len(writers) == 1 || !c.anyFrom(i, len(writers), implies) && !c.hasBranchFor(readers[i], 0, writers, types) {
+		if len(writers) == 1 || (!c.anyFrom(i, len(writers), implies) && !c.hasBranchFor(readers[i], 0, writers, types)) {
 			c.compareRules(pair{readers[i], writers[i%len(writers)], types})
 		}
 	}
@@ -137,7 +138,7 @@ func (c *checker) compareRules(p pair) {
 	switch v := c.verdicts[p]; {
 	case v == accepted:
 		return
-	case v == reported || v == refused && c.trials > 0:
+	case v == reported || (v == refused && c.trials > 0):
 		c.failures++
 		return
 	case c.depth > 8*format.MaxDepth:
@@ -167,7 +168,8 @@ func (c *checker) compareRules(p pair) {
 			delete(c.verdicts, other)
 		}
 	}
-	if c.assumed, c.verdicts[p] = c.assumed[:assumed], refused; c.trials == 0 {
+	c.assumed, c.verdicts[p] = c.assumed[:assumed], refused
+	if c.trials == 0 {
 		c.verdicts[p] = reported
 	}
 }
@@ -215,8 +217,10 @@ func (c *checker) compareUnionWith(p pair) {
 				candidates = append(candidates, branch)
 			}
 		}
-		if before := c.failures; len(candidates) == 1 { // its reasons say more
-			if c.compareLists(c.flatten(candidates[0]), writers, typ); c.failures > before {
+		before := c.failures
+		if len(candidates) == 1 { // its reasons say more
+			c.compareLists(c.flatten(candidates[0]), writers, typ)
+			if c.failures > before {
 				continue
 			}
 		}

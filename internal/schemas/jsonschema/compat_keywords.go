@@ -38,7 +38,7 @@ func (c *checker) compareKeywords(r, w *rules, types typeSet) {
 	if r.not != nil && (w.not == nil || !c.accepts(w.not, r.not)) {
 		c.refuse("NOT_TYPE_EXTENDED", `the reader's "not" excludes values that the writer can write; exclude no more than the writer does`)
 	}
-	if r.condition == nil || r.then.isTrue() && r.otherwise.isTrue() {
+	if r.condition == nil || (r.then.isTrue() && r.otherwise.isTrue()) {
 		return
 	}
 	if w.condition == nil || !c.accepts(r.condition, w.condition) || !c.accepts(w.condition, r.condition) {
@@ -55,13 +55,13 @@ func (c *checker) compareEnums(r, w *rules, types typeSet) bool {
 		return true
 	}
 	before := c.failures
-	isComplete := types&^(typeNull|typeBoolean) == 0 && (types&typeBoolean == 0 || r.enum["true"] && r.enum["false"])
+	isComplete := types&^(typeNull|typeBoolean) == 0 && (types&typeBoolean == 0 || (r.enum["true"] && r.enum["false"]))
 	if w.enum == nil && !isComplete {
 		c.refuse("ENUM_ADDED", "the reader allows only the values of its enum or const, and the writer can write others; remove that keyword")
 	}
 	for _, value := range w.enumValues {
 		text := canonical(value)
-		if !c.Spend(1+len(text)/16) || c.trials > 0 && c.failures > before {
+		if !c.Spend(1+len(text)/16) || (c.trials > 0 && c.failures > before) {
 			break
 		}
 		if typeOf(value)&types != 0 && !r.enum[text] {
@@ -78,7 +78,7 @@ func (c *checker) compareNumbers(r, w *rules, types typeSet) {
 		return
 	}
 	one := jsontree.Decimal{Digits: "1"}
-	if w.multipleOf != nil && isMultiple(w.multipleOf.value, r.multipleOf.value) || types&typeFraction == 0 && isMultiple(one, r.multipleOf.value) {
+	if (w.multipleOf != nil && isMultiple(w.multipleOf.value, r.multipleOf.value)) || (types&typeFraction == 0 && isMultiple(one, r.multipleOf.value)) {
 		return
 	}
 	c.refuse("MULTIPLE_OF_CHANGED", "the reader needs a multiple of %s, and the writer can write other numbers; use a divisor of the writer's multipleOf",
@@ -91,7 +91,7 @@ func (c *checker) compareBounds(readers, writers []bound, tighter int, rule, key
 	for _, r := range readers {
 		if !slices.ContainsFunc(writers, func(w bound) bool {
 			order := w.value.Compare(r.value)
-			return order == tighter || order == 0 && (w.exclusive || !r.exclusive)
+			return order == tighter || (order == 0 && (w.exclusive || !r.exclusive))
 		}) {
 			c.refuse(rule, "the reader has the %s %s, and the writer can write numbers beyond it; a bound may only loosen", keyword, r.describe())
 		}
@@ -113,7 +113,7 @@ func (c *checker) compareArrays(r, w *rules) {
 		c.refuse("UNIQUE_ITEMS_ADDED", "the reader has uniqueItems and the writer does not; remove it")
 	}
 	if r.contains != nil {
-		if w.contains == nil || !c.accepts(r.contains, w.contains) || r.containsCount.hasMax && !c.accepts(w.contains, r.contains) {
+		if w.contains == nil || !c.accepts(r.contains, w.contains) || (r.containsCount.hasMax && !c.accepts(w.contains, r.contains)) {
 			c.refuse("CONTAINS_CHANGED", `the reader's "contains" asks for more than the writer's; keep the writer's, or have none`)
 		} else {
 			c.compareCounts(r.containsCount, w.containsCount, "Contains")
@@ -160,8 +160,8 @@ func (c *checker) declarations(n *node, typ typeSet) map[declaration]bool {
 		}
 		add(typeObject, true, "properties", r.properties.names...)
 		add(typeObject, true, "patternProperties", r.patternProperties.names...)
-		add(typeObject, r.additional != nil || i > 0 && r.unevaluatedProperties != nil, "additionalProperties", "")
-		add(typeArray, r.items != nil || i > 0 && r.unevaluatedItems != nil, "items", "")
+		add(typeObject, r.additional != nil || (i > 0 && r.unevaluatedProperties != nil), "additionalProperties", "")
+		add(typeArray, r.items != nil || (i > 0 && r.unevaluatedItems != nil), "items", "")
 		add(typeArray, r.contains != nil, "contains", "")
 		for position := range r.tuple {
 			add(typeArray, true, "prefixItems", strconv.Itoa(position))
@@ -178,9 +178,13 @@ func (c *checker) declarations(n *node, typ typeSet) map[declaration]bool {
 // compareUnevaluated checks the reader's unevaluatedItems or unevaluatedProperties. The writer must
 // have that keyword too, and must declare no member that the reader does not.
 func (c *checker) compareUnevaluated(r, w *rules, typ typeSet) {
-	keyword, reader, writer := "unevaluatedItems", r.unevaluatedItems, cmp.Or(w.unevaluatedItems, w.items)
+	keyword := "unevaluatedItems"
+	reader := r.unevaluatedItems
+	writer := cmp.Or(w.unevaluatedItems, w.items)
 	if typ == typeObject {
-		keyword, reader, writer = "unevaluatedProperties", r.unevaluatedProperties, cmp.Or(w.unevaluatedProperties, w.additional)
+		keyword = "unevaluatedProperties"
+		reader = r.unevaluatedProperties
+		writer = cmp.Or(w.unevaluatedProperties, w.additional)
 	}
 	if reader.isTrue() {
 		return
@@ -190,7 +194,7 @@ func (c *checker) compareUnevaluated(r, w *rules, typ typeSet) {
 		declared := c.declarations(r.owner, typ)
 		for d := range c.declarations(w.owner, typ) {
 			// The writer's additional members have just been compared.
-			ok = ok && (declared[d] || d.keyword == "items" && w.items != nil || d.keyword == "additionalProperties" && w.additional != nil)
+			ok = ok && (declared[d] || (d.keyword == "items" && w.items != nil) || (d.keyword == "additionalProperties" && w.additional != nil))
 		}
 	}
 	if !ok {

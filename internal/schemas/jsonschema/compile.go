@@ -121,10 +121,10 @@ func (c *compiler) schema(v *jsontree.Value) (*node, error) {
 // mean the same.
 func (r *rules) simplify() {
 	isAlone := len(r.owner.all) == 0 && len(r.owner.unions) == 0 && r.condition == nil
-	if r.additional != nil || isAlone && len(r.dependentSchemas.names) == 0 {
+	if r.additional != nil || (isAlone && len(r.dependentSchemas.names) == 0) {
 		r.additional, r.unevaluatedProperties = cmp.Or(r.additional, r.unevaluatedProperties), nil
 	}
-	if r.items != nil || isAlone && r.contains == nil {
+	if r.items != nil || (isAlone && r.contains == nil) {
 		r.items, r.unevaluatedItems = cmp.Or(r.items, r.unevaluatedItems), nil
 	}
 }
@@ -193,7 +193,8 @@ func (c *compiler) keyword(r *rules, owner *jsontree.Value, key string, v *jsont
 	case "items", "prefixItems":
 		r.tuple, err = c.list(v)
 	case "uniqueItems":
-		if r.uniqueItems = v.IsTrue(); v.Kind() != jsontree.Bool {
+		r.uniqueItems = v.IsTrue()
+		if v.Kind() != jsontree.Bool {
 			err = invalid("the value", "a boolean", v)
 		}
 	case "properties":
@@ -286,7 +287,8 @@ func (r *rules) readType(v *jsontree.Value) error {
 				found = typ.set
 			}
 		}
-		if types |= found; found == 0 {
+		types |= found
+		if found == 0 {
 			return invalid("a type", "null, boolean, number, integer, string, array or object, in quotes", name)
 		}
 	}
@@ -301,7 +303,9 @@ func (r *rules) restrict(values []*jsontree.Value) {
 	var types typeSet
 	for _, v := range values {
 		if text := canonical(v); earlier == nil || earlier[text] {
-			r.enum[text], r.enumValues, types = true, append(r.enumValues, v), types|typeOf(v)
+			r.enum[text] = true
+			r.enumValues = append(r.enumValues, v)
+			types = types | typeOf(v)
 		}
 	}
 	r.types &= types

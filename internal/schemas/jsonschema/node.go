@@ -138,7 +138,7 @@ func (n *node) isFalse() bool { return n != nil && n.own != nil && n.own.types =
 
 // isTrue reports whether the schema plainly accepts all values.
 func (n *node) isTrue() bool {
-	return n == nil || n.own == nil && len(n.unions) == 0 && len(n.all) == 0
+	return n == nil || (n.own == nil && len(n.unions) == 0 && len(n.all) == 0)
 }
 
 // inPlace returns the schemas that apply to the same value as n. Some may be nil.

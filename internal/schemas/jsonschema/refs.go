@@ -147,7 +147,7 @@ func (r *resolver) identify(v *jsontree.Value, res *resource) *resource {
 		id = v.Get("id")
 	}
 	// Up to draft 7 the keywords beside $ref have no effect. Generators put an $id there at the root.
-	if id.Kind() != jsontree.String || res.draft <= 7 && v.Get("$ref") != nil && v != res.root {
+	if id.Kind() != jsontree.String || (res.draft <= 7 && v.Get("$ref") != nil && v != res.root) {
 		return res
 	}
 	name, anchor, _ := strings.Cut(id.Text(), "#")

@@ -49,7 +49,7 @@ func (v *validator) validate(n *node, value *jsontree.Value, outer evaluated) er
 		return nil
 	}
 	var seen evaluated
-	if outer != nil || n.own != nil && (n.own.unevaluatedItems != nil || n.own.unevaluatedProperties != nil) {
+	if outer != nil || (n.own != nil && (n.own.unevaluatedItems != nil || n.own.unevaluatedProperties != nil)) {
 		seen = make(evaluated, len(value.Items()))
 		v.spend(len(seen) / 16)
 	}
@@ -111,7 +111,8 @@ func (v *validator) union(r *rules, value *jsontree.Value, seen evaluated) error
 	for _, branch := range r.branches {
 		err := v.validate(branch, value, seen)
 		if err == nil {
-			if matches++; !r.exclusive && seen == nil {
+			matches++
+			if !r.exclusive && seen == nil {
 				break
 			}
 		} else if _, wasType := closest.(wrongType); closest == nil || wasType || format.PathLength(err) > format.PathLength(closest) {
@@ -148,7 +149,8 @@ func (v *validator) rules(r *rules, value *jsontree.Value, seen evaluated) (err 
 	}
 	if r.enum != nil {
 		text := canonical(value)
-		if v.spend(len(text) / 4); !r.enum[text] {
+		v.spend(len(text) / 4)
+		if !r.enum[text] {
 			return v.errorf("%s is not one of the values of enum or const", value.Describe())
 		}
 	}
@@ -212,12 +214,12 @@ func (b bound) describe() string {
 func (v *validator) number(r *rules, value *jsontree.Value) error {
 	d, _ := value.Decimal()
 	for _, b := range r.minimum {
-		if order := d.Compare(b.value); order < 0 || order == 0 && b.exclusive {
+		if order := d.Compare(b.value); order < 0 || (order == 0 && b.exclusive) {
 			return v.errorf("the minimum is %s, but the value is %s", b.describe(), value.Describe())
 		}
 	}
 	for _, b := range r.maximum {
-		if order := d.Compare(b.value); order > 0 || order == 0 && b.exclusive {
+		if order := d.Compare(b.value); order > 0 || (order == 0 && b.exclusive) {
 			return v.errorf("the maximum is %s, but the value is %s", b.describe(), value.Describe())
 		}
 	}
@@ -260,7 +262,8 @@ func (v *validator) array(r *rules, value *jsontree.Value, seen evaluated) error
 		}
 		if r.uniqueItems {
 			text := canonical(item)
-			if v.spend(len(text) / 4); texts[text] {
+			v.spend(len(text) / 4)
+			if texts[text] {
 				return format.AtIndex(i, v.errorf("the item repeats an earlier one, and uniqueItems is set"))
 			}
 			texts[text] = true

@@ -75,7 +75,11 @@ func AppendBytes(dst, b []byte) []byte {
 }
 
 func appendEscape(dst []byte, c byte) []byte {
-	const special, letters, hex = "\"\\\b\t\n\f\r", `"\btnfr`, "0123456789ABCDEF"
+	const (
+		special = "\"\\\b\t\n\f\r"
+		letters = `"\btnfr`
+		hex     = "0123456789ABCDEF"
+	)
 	for i := range len(special) {
 		if special[i] == c {
 			return append(dst, '\\', letters[i])

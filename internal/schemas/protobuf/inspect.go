@@ -30,7 +30,8 @@ func (in *inspector) message(m protoreflect.MessageDescriptor, b []byte, depth i
 	}
 	for i, fields := 0, m.Fields(); i < fields.Len(); i++ {
 		// Fields without presence are printed also if the record lacks them.
-		if in.room--; !fields.Get(i).HasPresence() {
+		in.room--
+		if !fields.Get(i).HasPresence() {
 			in.room -= len(fields.Get(i).Name()) + 4
 		}
 	}

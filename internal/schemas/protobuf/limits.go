@@ -24,10 +24,13 @@ const (
 func checkTokens(text string) error {
 	var depth, dots, length int
 	// The parser computes the column of each reserved name by reading its line from the start.
-	lineStart, columns, inReserved := 0, 0, false
+	lineStart := 0
+	columns := 0
+	inReserved := false
 	for i := 0; i < len(text); i++ {
 		c := text[i]
-		if length++; c != '_' && (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'z') {
+		length++
+		if c != '_' && (c < '0' || c > '9') && (c|0x20 < 'a' || c|0x20 > 'z') {
 			length = 0
 		}
 		if inReserved && (c == ',' || c == ';') {

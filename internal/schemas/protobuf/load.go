@@ -64,7 +64,9 @@ func (l *loader) load(path string) (linker.File, error) {
 		delete(l.files, path)
 		return nil, err
 	}
-	l.files[path], l.loaded, l.reach[path] = file, append(l.loaded, file), 1
+	l.files[path] = file
+	l.loaded = append(l.loaded, file)
+	l.reach[path] = 1
 	for i := range file.Imports().Len() {
 		if imp := file.Imports().Get(i); imp.IsPublic {
 			l.reach[path] = min(l.reach[path]+l.reach[imp.Path()], maxLookups)
@@ -290,7 +292,8 @@ func libraryError(err error) error {
 	}
 	place := ""
 	if e, ok := errors.AsType[reporter.ErrorWithPos](err); ok {
-		if err = e.Unwrap(); e.GetPosition().Line > 0 {
+		err = e.Unwrap()
+		if e.GetPosition().Line > 0 {
 			place = fmt.Sprintf("line %d, column %d: ", e.GetPosition().Line, e.GetPosition().Col)
 		}
 	}

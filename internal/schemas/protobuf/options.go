@@ -48,7 +48,8 @@ func (p *printer) optionsIn(options proto.Message) (texts []string) {
 	p.eachValue(decoded, 0, func(f protoreflect.FieldDescriptor, value string) {
 		name := string(f.Name())
 		if f.IsExtension() {
-			if name, p.hasCustomOptions = string(f.FullName()), true; p.rootsOptions {
+			name, p.hasCustomOptions = string(f.FullName()), true
+			if p.rootsOptions {
 				name = "." + name
 			}
 			name = "(" + name + ")"

@@ -35,7 +35,7 @@ type timestampRewriter struct {
 // message inMap. Both are nil for other types.
 func (r *timestampRewriter) value(m, inMap protoreflect.MessageDescriptor, depth int) {
 	start := int(r.decoder.InputOffset())
-	if depth > format.MaxDepth || m == nil && inMap == nil {
+	if depth > format.MaxDepth || (m == nil && inMap == nil) {
 		_ = r.decoder.Decode(new(json.RawMessage)) // the text is valid
 		return
 	}

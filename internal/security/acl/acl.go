@@ -91,8 +91,8 @@ func (a *Authorizer) AllowedOnAny(im *meta.Image, who *Caller, op meta.ACLOperat
 		if r.Resource != on {
 			return false
 		}
-		if r.Permission != meta.Allow || r.Operation != op && r.Operation != meta.OpAll ||
-			r.Principal != who.Principal && r.Principal != Everyone || !hostCovers(r.Host, who.Host) {
+		if r.Permission != meta.Allow || (r.Operation != op && r.Operation != meta.OpAll) ||
+			(r.Principal != who.Principal && r.Principal != Everyone) || !hostCovers(r.Host, who.Host) {
 			return true
 		}
 		s := search{im: im, who: who, op: op}

@@ -182,7 +182,7 @@ func TestRightOnAnyTopic(t *testing.T) {
 func plain(acls []meta.ACL, open bool, who *Caller, op meta.ACLOperation, name string) bool {
 	covered, allowed := false, false
 	for _, a := range acls {
-		if !(a.Pattern == meta.LiteralPattern && (a.Name == name || a.Name == "*") || a.Pattern == meta.PrefixedPattern && strings.HasPrefix(name, a.Name)) {
+		if !((a.Pattern == meta.LiteralPattern && (a.Name == name || a.Name == "*")) || (a.Pattern == meta.PrefixedPattern && strings.HasPrefix(name, a.Name))) {
 			continue
 		}
 		covered = true
@@ -196,7 +196,7 @@ func plain(acls []meta.ACL, open bool, who *Caller, op meta.ACLOperation, name s
 			allowed = true
 		}
 	}
-	return allowed || open && !covered
+	return allowed || (open && !covered)
 }
 
 func TestDecisionsEqualThoseOfAFullScan(t *testing.T) {
@@ -224,7 +224,9 @@ func TestDecisionsEqualThoseOfAFullScan(t *testing.T) {
 		}
 		im, open := image(t, acls...), r.IntN(2) == 0
 		for range 10 {
-			who, op, topic := caller("a", "192.0.2.7"), meta.OpRead+meta.ACLOperation(r.IntN(2)), name()
+			who := caller("a", "192.0.2.7")
+			op := meta.OpRead + meta.ACLOperation(r.IntN(2))
+			topic := name()
 			if got, _ := New(nil, open).Allowed(im, who, op, meta.ACLTopic, topic); got != plain(acls, open, who, op, topic) {
 				t.Fatalf("%s of %q is %t with\n%s", op, topic, got, im)
 			}
@@ -267,7 +269,9 @@ func many(t testing.TB, n int) *meta.Image {
 }
 
 func TestDecisionAllocatesNothing(t *testing.T) {
-	im, a, who := many(t, 2000), New([]string{"User:admin"}, false), caller("alice", "192.0.2.7")
+	im := many(t, 2000)
+	a := New([]string{"User:admin"}, false)
+	who := caller("alice", "192.0.2.7")
 	if n := testing.AllocsPerRun(100, func() {
 		if ok, _ := a.Allowed(im, who, meta.OpRead, meta.ACLTopic, "orders-eu-1"); !ok {
 			t.Fatal("denied")
@@ -278,7 +282,9 @@ func TestDecisionAllocatesNothing(t *testing.T) {
 }
 
 func BenchmarkAllowed(b *testing.B) {
-	im, a, who := many(b, 5000), New(nil, false), caller("alice", "192.0.2.7")
+	im := many(b, 5000)
+	a := New(nil, false)
+	who := caller("alice", "192.0.2.7")
 	b.ReportAllocs()
 	for b.Loop() {
 		a.Allowed(im, who, meta.OpRead, meta.ACLTopic, "orders-eu-1")

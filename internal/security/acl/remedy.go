@@ -15,10 +15,14 @@ var resourceFlags = map[meta.ACLResource]string{
 // Remedy returns the command that allows a denied operation. rule is the ACL that has denied it, or
 // nil.
 func Remedy(who *Caller, op meta.ACLOperation, on meta.ACLResource, name string, rule *meta.ACL) string {
-	verb, principal, effect := "add", who.Principal, "--allow"
+	verb := "add"
+	principal := who.Principal
+	effect := "--allow"
 	command := []string{"millrace", "acl"}
 	if rule != nil && rule.Permission == meta.Deny {
-		verb, principal, effect = "remove", rule.Principal, "--deny"
+		verb = "remove"
+		principal = rule.Principal
+		effect = "--deny"
 		op, name = rule.Operation, rule.Name
 	}
 	command = append(command, verb, effect, quote(principal), "--operation", strings.ToLower(strings.ReplaceAll(op.String(), "_", "-")), resourceFlags[on])
@@ -40,7 +44,7 @@ func Remedy(who *Caller, op meta.ACLOperation, on meta.ACLResource, name string,
 // copied from the log.
 func quote(s string) string {
 	plain := func(r rune) bool {
-		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("._-:/@,+=", r)
+		return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || strings.ContainsRune("._-:/@,+=", r)
 	}
 	if s != "" && strings.IndexFunc(s, func(r rune) bool { return !plain(r) }) < 0 {
 		return s

@@ -183,7 +183,9 @@ func (k *JKSKey) open(p *password) (any, error) {
 		s := sha1.Sum(append(slices.Clip(secret), p...))
 		return s[:]
 	}
-	link, sealed, sum := info.Data[:sha1.Size], info.Data[sha1.Size:len(info.Data)-sha1.Size], info.Data[len(info.Data)-sha1.Size:]
+	link := info.Data[:sha1.Size]
+	sealed := info.Data[sha1.Size : len(info.Data)-sha1.Size]
+	sum := info.Data[len(info.Data)-sha1.Size:]
 	plain := make([]byte, len(sealed))
 	for at := 0; at < len(sealed); at += sha1.Size {
 		link = hash(link)

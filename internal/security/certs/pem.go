@@ -26,7 +26,11 @@ func plainText(b []byte) []byte {
 // blocks returns the PEM blocks of a text. Unlike encoding/pem it accepts blocks on a single line, as
 // they are in properties files, and blanks around the lines.
 func blocks(text []byte) (list []*pem.Block, err error) {
-	const begin, end, dashes = "-----BEGIN ", "-----END ", "-----"
+	const (
+		begin  = "-----BEGIN "
+		end    = "-----END "
+		dashes = "-----"
+	)
 	rest := string(plainText(text))
 	for {
 		_, after, found := strings.Cut(rest, begin)

@@ -106,7 +106,7 @@ func parsePKCS12(b []byte, text string) (*pkcs12Store, error) {
 		s.password.bmp = nil
 		err = file.MAC.verify(s.password, content)
 	}
-	if err == nil || text == "" && err == errPassword {
+	if err == nil || (text == "" && err == errPassword) {
 		err = unmarshal(content, &safes)
 	}
 	for i := 0; i < len(safes) && err == nil; i++ {

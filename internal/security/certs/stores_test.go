@@ -131,7 +131,8 @@ func handshake(t *testing.T, client, server *tls.Config) (state tls.ConnectionSt
 		_, _ = c.Read(make([]byte, 1)) // the server refuses a certificate of TLS 1.3 later
 	}
 	_ = a.Close()
-	if err := <-result; failed == nil {
+	err := <-result
+	if failed == nil {
 		failed = err
 	}
 	return c.ConnectionState(), failed

@@ -130,7 +130,8 @@ func TestTruststoresHaveWhatJavaTrusts(t *testing.T) {
 		for _, c := range m.Trusted {
 			names = append(names, c.Subject.CommonName)
 		}
-		if slices.Sort(names); strings.Join(names, " ") != test.want || len(m.Skipped) != test.skipped {
+		slices.Sort(names)
+		if strings.Join(names, " ") != test.want || len(m.Skipped) != test.skipped {
 			t.Errorf("%s: got %v and skipped %v, want %s", test.file, names, m.Skipped, test.want)
 		}
 	}

@@ -116,7 +116,9 @@ func TestLoginNeedsAValidTokenOfThisKey(t *testing.T) {
 }
 
 func TestTokensOfAnotherKeyAreNeitherShownNorRenewed(t *testing.T) {
-	c, old, ts := &cluster{t: t, im: meta.Empty()}, &Tokens{key: "old", lifetime: 10, maxLifetime: 10}, &Tokens{key: "new", lifetime: 10, maxLifetime: 10}
+	c := &cluster{t: t, im: meta.Empty()}
+	old := &Tokens{key: "old", lifetime: 10, maxLifetime: 10}
+	ts := &Tokens{key: "new", lifetime: 10, maxLifetime: 10}
 	before, after := c.create(old, 0, 0), c.create(ts, 0, 0)
 	resp, foreign := ts.Describe(c.im, Caller{User: "alice"}, new(wire.DescribeDelegationTokenRequest))
 	if len(resp.Tokens) != 1 || resp.Tokens[0].TokenID != after.TokenID || foreign != 1 {

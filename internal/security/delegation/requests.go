@@ -72,7 +72,11 @@ func (ts *Tokens) Create(
 		return nil, nil, err
 	}
 	resp := CreateResponse(req, c.User, wire.None)
-	resp.IssueTimestampMs, resp.ExpiryTimestampMs, resp.MaxTimestampMs, resp.TokenID, resp.HMAC = t.Issued, t.Expires, t.Max, t.ID, secret
+	resp.IssueTimestampMs = t.Issued
+	resp.ExpiryTimestampMs = t.Expires
+	resp.MaxTimestampMs = t.Max
+	resp.TokenID = t.ID
+	resp.HMAC = secret
 	return records, resp, nil
 }
 
@@ -223,8 +227,15 @@ func (c Caller) maySee(t *meta.Token) bool {
 }
 
 func describe(x *wire.DescribeDelegationTokenResponseToken, t *meta.Token, secret []byte) {
-	x.PrincipalType, x.PrincipalName, x.TokenRequesterPrincipalType, x.TokenRequesterPrincipalName = userType, t.Owner, userType, t.Requester
-	x.IssueTimestamp, x.ExpiryTimestamp, x.MaxTimestamp, x.TokenID, x.HMAC = t.Issued, t.Expires, t.Max, t.ID, secret
+	x.PrincipalType = userType
+	x.PrincipalName = t.Owner
+	x.TokenRequesterPrincipalType = userType
+	x.TokenRequesterPrincipalName = t.Requester
+	x.IssueTimestamp = t.Issued
+	x.ExpiryTimestamp = t.Expires
+	x.MaxTimestamp = t.Max
+	x.TokenID = t.ID
+	x.HMAC = secret
 	for _, name := range t.Renewers {
 		r := x.AddRenewer()
 		r.PrincipalType, r.PrincipalName = userType, name

@@ -192,7 +192,7 @@ func TestRefusedTokens(t *testing.T) {
 	}
 	two := invite(2, start)
 	for n, want := range []string{"", "", "has been used, by 127.0.0.1 at "} {
-		if err := i.admit(from(two), new(response), here, start); (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "join-token")) {
+		if err := i.admit(from(two), new(response), here, start); (err == nil) != (want == "") || (err != nil && (!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "join-token"))) {
 			t.Errorf("use %d of a token for two nodes: %v", n+1, err)
 		}
 	}

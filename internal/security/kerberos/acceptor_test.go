@@ -130,7 +130,7 @@ func (b *testBroker) first(message []byte) (*Acceptor, []byte, error) {
 // checkError checks that an error has a text, and that it has no key.
 func checkError(t *testing.T, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		t.Errorf("got the error %v, want %q", err, want)
 	}
 	checkNoKey(t, fmt.Sprintf("%v %#v", err, err))
@@ -147,7 +147,10 @@ func TestFirstMessages(t *testing.T) {
 	client := func(name string) func(*forged) {
 		return func(f *forged) {
 			p := named(name)
-			f.ticket.CName, f.ticket.CRealm, f.authenticator.CName, f.authenticator.CRealm = nameOf(p), p.Realm, nameOf(p), p.Realm
+			f.ticket.CName = nameOf(p)
+			f.ticket.CRealm = p.Realm
+			f.authenticator.CName = nameOf(p)
+			f.authenticator.CRealm = p.Realm
 		}
 	}
 	for _, c := range []struct {
@@ -200,7 +203,8 @@ func TestFirstMessages(t *testing.T) {
 			a, _, err := newTestBroker(t).first(f.message())
 			checkError(t, err, c.want)
 			refusal := new(sasl.Refusal)
-			if errors.As(err, &refusal); refusal.Transient != c.transient || strings.Contains(refusal.Client, "kafka.keytab") {
+			errors.As(err, &refusal)
+			if refusal.Transient != c.transient || strings.Contains(refusal.Client, "kafka.keytab") {
 				t.Errorf("the refusal is %+v", *refusal)
 			}
 			if err == nil && a.Session().User != "alice" {
@@ -246,7 +250,8 @@ func TestLastMessages(t *testing.T) {
 				t.Fatalf("the offer is %x, %v", offer, err)
 			}
 			_, done, err := a.Step(c.message)
-			if checkError(t, err, c.want); done != (c.want == "") || a.Session().User != "alice" {
+			checkError(t, err, c.want)
+			if done != (c.want == "") || a.Session().User != "alice" {
 				t.Errorf("done is %v, for the user %q", done, a.Session().User)
 			}
 		})
@@ -289,7 +294,8 @@ func TestAReplayIsKnownWhileItsTimeCanPass(t *testing.T) {
 			t.Errorf("after %d minutes the authenticator is new: %v", minutes, isNew)
 		}
 	}
-	if c.Sweep(noon.Add(12 * time.Minute)); len(c.clients) != 0 || c.entries != 0 {
+	c.Sweep(noon.Add(12 * time.Minute))
+	if len(c.clients) != 0 || c.entries != 0 {
 		t.Errorf("%d entries of %d clients are left", c.entries, len(c.clients))
 	}
 }
@@ -315,7 +321,9 @@ func TestAFullReplayCacheAdmitsNoReplayAndLocksNobodyOut(t *testing.T) {
 }
 
 func TestKeytabsChangeWithoutARestart(t *testing.T) {
-	b, old, next := newTestBroker(t), validRequest(), validRequest()
+	b := newTestBroker(t)
+	old := validRequest()
+	next := validRequest()
 	next.key, next.version = testKey(18, "b"), 3
 	check := func(f *forged, want string) {
 		t.Helper()
@@ -338,7 +346,8 @@ func TestKeytabsChangeWithoutARestart(t *testing.T) {
 	b.Service.Refresh()
 	check(old, "key version 2, but the keytab has version 3")
 	log := b.log.String()
-	if checkNoKey(t, log); b.Service.Failed() || strings.Count(log, "the old keys stay in use") != 1 || strings.Count(log, "took over") != 2 {
+	checkNoKey(t, log)
+	if b.Service.Failed() || strings.Count(log, "the old keys stay in use") != 1 || strings.Count(log, "took over") != 2 {
 		t.Errorf("the log is:\n%s", log)
 	}
 }

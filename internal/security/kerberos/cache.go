@@ -52,7 +52,7 @@ func cacheInDirectory(dir string, login krbconfig.Login, conf *krb5Conf) string 
 	for _, path := range paths {
 		content, _ := readFile(path) // parseCache refuses nil
 		owner, _, ok := parseCache(content)
-		if want := wantedOwner(login, conf, owner); want.IsZero() || ok && want.Equal(owner) {
+		if want := wantedOwner(login, conf, owner); want.IsZero() || (ok && want.Equal(owner)) {
 			return path
 		}
 	}

@@ -30,7 +30,7 @@ func FuzzKerberosLogin(f *testing.F) {
 		first := func(message []byte) (user string, accepted bool) {
 			a := Acceptor{Service: service, Rules: rules, Replays: new(ReplayCache), Now: func() time.Time { return noon }}
 			_, done, err := a.Step(message)
-			if done || err != nil && len(err.Error()) > 5000 {
+			if done || (err != nil && len(err.Error()) > 5000) {
 				t.Fatalf("done is %v, with the error %v", done, err)
 			}
 			return a.user, err == nil

@@ -100,16 +100,24 @@ func TestLoginsWithAKDC(t *testing.T) {
 		change func(*krbconfig.Login)
 		want   string
 	}{
-		"first principal":     {func(l *krbconfig.Login) { l.Principal = principal{} }, "alice"},
-		"second principal":    {func(l *krbconfig.Login) { l.Principal = named("bob/admin@" + kdc.Realm) }, "bob"},
-		"cache":               {func(l *krbconfig.Login) { l.Keytab, l.Environment.Cache = "", "FILE:"+cache }, "alice"},
-		"cache before keytab": {func(l *krbconfig.Login) { l.Keytab, l.UseCache, l.Cache = "missing", true, cache }, "alice"},
-		"keytab after cache":  {func(l *krbconfig.Login) { l.UseCache = true }, "alice"},
-		"no cache":            {func(l *krbconfig.Login) { l.Keytab = "" }, "default.cache; run kinit"},
-		"cut cache":           {func(l *krbconfig.Login) { l.Keytab, l.Cache = "", cut }, "is incomplete"},
-		"foreign cache":       {func(l *krbconfig.Login) { l.Keytab, l.Cache, l.Principal = "", cache, named("bob") }, `belongs to "alice@`},
-		"keyring":             {func(l *krbconfig.Login) { l.Keytab, l.Cache = "", "KEYRING:persistent:0" }, "only files can be read"},
-		"unknown service":     {func(l *krbconfig.Login) { l.Service = "other" }, `does not know the principal "other/localhost@EXAMPLE.TEST"`},
+		"first principal":  {func(l *krbconfig.Login) { l.Principal = principal{} }, "alice"},
+		"second principal": {func(l *krbconfig.Login) { l.Principal = named("bob/admin@" + kdc.Realm) }, "bob"},
+		"cache":            {func(l *krbconfig.Login) { l.Keytab, l.Environment.Cache = "", "FILE:"+cache }, "alice"},
+		"cache before keytab": {func(l *krbconfig.Login) {
+			l.Keytab = "missing"
+			l.UseCache = true
+			l.Cache = cache
+		}, "alice"},
+		"keytab after cache": {func(l *krbconfig.Login) { l.UseCache = true }, "alice"},
+		"no cache":           {func(l *krbconfig.Login) { l.Keytab = "" }, "default.cache; run kinit"},
+		"cut cache":          {func(l *krbconfig.Login) { l.Keytab, l.Cache = "", cut }, "is incomplete"},
+		"foreign cache": {func(l *krbconfig.Login) {
+			l.Keytab = ""
+			l.Cache = cache
+			l.Principal = named("bob")
+		}, `belongs to "alice@`},
+		"keyring":         {func(l *krbconfig.Login) { l.Keytab, l.Cache = "", "KEYRING:persistent:0" }, "only files can be read"},
+		"unknown service": {func(l *krbconfig.Login) { l.Service = "other" }, `does not know the principal "other/localhost@EXAMPLE.TEST"`},
 		"unknown user": {func(l *krbconfig.Login) {
 			l.Principal, l.Keytab = named("eve"), write(t, filepath.Join(t.TempDir(), "k"), keytabOf(keytabEntry("eve@"+kdc.Realm, 1, testKey(18, "e"))))
 		}, `does not know the principal "eve@`},
@@ -162,7 +170,8 @@ func TestLoginsWithAKDC(t *testing.T) {
 			own := "kafka/" + name
 			kdc.Admin("addprinc -randkey "+own, "setstr "+own+" session_enctypes "+name, "ktadd -e "+name+":normal -k "+path+" "+own)
 			i := NewInitiator(kdc.Login(own, path))
-			if checkLogin(t, i, name, acceptorOf(kdc.Login(own, path)), "kafka"); !t.Failed() && i.hosts[name].ticket.key.KeyType != etype {
+			checkLogin(t, i, name, acceptorOf(kdc.Login(own, path)), "kafka")
+			if !t.Failed() && i.hosts[name].ticket.key.KeyType != etype {
 				t.Errorf("the session key does not have the type %s", name)
 			}
 		}
@@ -181,7 +190,8 @@ func TestTicketsAreRenewedAndOutliveTheKDC(t *testing.T) {
 	at := func(after time.Duration, want string, requests int) {
 		t.Helper()
 		passed = after
-		if checkLogin(t, i, "localhost", broker, want); strings.Count(kdc.Log(), "TGS_REQ") != requests {
+		checkLogin(t, i, "localhost", broker, want)
+		if strings.Count(kdc.Log(), "TGS_REQ") != requests {
 			t.Errorf("after %s the KDC has not got %d requests:\n%s", after, requests, kdc.Log())
 		}
 	}
@@ -241,7 +251,8 @@ func TestAKDCThatMisbehaves(t *testing.T) {
 			defer cancel()
 		}
 		_, err := NewInitiator(fakeKDC(t, response)).Client(ctx, "localhost").Step(nil)
-		if checkError(t, err, want); !errors.As(err, new(*Error)) {
+		checkError(t, err, want)
+		if !errors.As(err, new(*Error)) {
 			t.Errorf("the error has the type %T", err)
 		}
 	}

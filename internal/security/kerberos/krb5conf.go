@@ -98,7 +98,7 @@ func (c *krb5Conf) read(path string) error {
 // isIncluded reports whether includedir takes a file. MIT's rule skips the copies of editors.
 func isIncluded(name string) bool {
 	const plain = "abcdefghijklmnopqrstuvwxyz0123456789-_"
-	return strings.Trim(strings.ToLower(name), plain) == "" || strings.HasSuffix(name, ".conf") && name[0] != '.'
+	return strings.Trim(strings.ToLower(name), plain) == "" || (strings.HasSuffix(name, ".conf") && name[0] != '.')
 }
 
 func (c *krb5Conf) parse(path, text string) error {

@@ -55,7 +55,7 @@ func (c *ReplayCache) add(client string, ciphertext []byte, made, now time.Time,
 		return false
 	}
 	h.seen[id], h.skew = made.UnixMicro(), max(h.skew, skew)
-	if c.entries++; c.entries > maxReplayEntries || c.limit > 0 && c.entries > c.limit {
+	if c.entries++; c.entries > maxReplayEntries || (c.limit > 0 && c.entries > c.limit) {
 		c.forgetLargestLocked()
 	}
 	return true
@@ -91,7 +91,8 @@ func (c *ReplayCache) sweepLocked(now time.Time) {
 		// The margin covers a login that has read the clock and waits for the lock.
 		oldest := now.Add(-h.skew - 10*time.Second).UnixMicro()
 		maps.DeleteFunc(h.seen, func(_ [16]byte, made int64) bool { return made < oldest })
-		if c.entries += len(h.seen); len(h.seen) == 0 && h.forgotten < oldest {
+		c.entries += len(h.seen)
+		if len(h.seen) == 0 && h.forgotten < oldest {
 			delete(c.clients, client)
 		}
 	}

@@ -53,7 +53,8 @@ func (s *Service) Refresh() (changed bool) {
 	changed, err := s.loadLocked()
 	switch {
 	case err == nil:
-		if s.logged = ""; changed {
+		s.logged = ""
+		if changed {
 			k := s.current.Load().keys
 			s.log.Info("took over the keys of a keytab", "keytab", s.login.Keytab, "principal", k.principal.String(), "version", k.entries[0].KVNO)
 		}
@@ -79,7 +80,7 @@ func (s *Service) loadLocked() (changed bool, err error) {
 		}
 	}
 	content, err := readFile(s.login.Keytab)
-	if err != nil || s.content != nil && bytes.Equal(content, s.content) {
+	if err != nil || (s.content != nil && bytes.Equal(content, s.content)) {
 		return false, err
 	}
 	k, err := parseKeytab(s.login.Keytab, content, s.login.Principal, s.conf.defaultRealm)

@@ -90,7 +90,9 @@ func quotas(t *testing.T, entities ...meta.QuotaEntity) *meta.Image {
 }
 
 func TestMostSpecificQuotaApplies(t *testing.T) {
-	alice, app, others := meta.QuotaName{Kind: meta.QuotaNamed, Name: "alice"}, meta.QuotaName{Kind: meta.QuotaNamed, Name: "app"}, meta.QuotaName{Kind: meta.QuotaDefault}
+	alice := meta.QuotaName{Kind: meta.QuotaNamed, Name: "alice"}
+	app := meta.QuotaName{Kind: meta.QuotaNamed, Name: "app"}
+	others := meta.QuotaName{Kind: meta.QuotaDefault}
 	order := []meta.QuotaEntity{{User: alice, ClientID: app}, {User: alice, ClientID: others}, {User: alice}, {User: others, ClientID: app}, {User: others, ClientID: others}, {User: others},
 		{ClientID: app}, {ClientID: others}}
 	for from := range order {

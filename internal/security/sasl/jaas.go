@@ -209,7 +209,7 @@ func (t *tokens) skip() error {
 
 // wordByte reports whether a byte belongs to a word. Bytes of characters beyond ASCII do.
 func wordByte(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' ||
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') ||
 		c == '-' || c == '_' || c == '$' || c == '.' || c >= 0x80
 }
 

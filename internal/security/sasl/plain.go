@@ -47,7 +47,9 @@ func (s *PlainServer) Step(message []byte) ([]byte, bool, error) {
 		text := fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
 		return nil, false, &Refusal{Reason: text, Client: text}
 	}
-	asked, user, password := parts[0], parts[1], parts[2]
+	asked := parts[0]
+	user := parts[1]
+	password := parts[2]
 	switch {
 	case user == "":
 		return nil, false, &Refusal{Reason: "the PLAIN message has no user", Client: "Authentication failed: username not specified"}

@@ -235,7 +235,8 @@ func (s *ScramServer) lookUp(first *clientFirst) (err error) {
 	if s.LookupNode != nil && first.has(NodeExtension) {
 		s.credential, s.known = s.LookupNode(first.user)
 	}
-	if s.session = (Session{User: first.user, OfNode: s.known}); !s.known {
+	s.session = (Session{User: first.user, OfNode: s.known})
+	if !s.known {
 		s.credential, s.known = s.Lookup(first.user)
 	}
 	return nil
@@ -257,7 +258,7 @@ func (s *ScramServer) finish(message string) ([]byte, error) {
 	}
 	// The Java client always sends the binding of the header n,, here.
 	bound, err := base64.StdEncoding.DecodeString(fields[0][2:])
-	if err != nil || string(bound) != s.header && string(bound) != "n,," {
+	if err != nil || (string(bound) != s.header && string(bound) != "n,,") {
 		return nil, refuse("the final SCRAM message repeats another header than the first one")
 	}
 	// librdkafka before 2.6.1 puts its own part in front once more. The whole nonce is still there, and

@@ -70,7 +70,8 @@ func TestTokens(t *testing.T) {
 	claims := func(change ...any) object {
 		c := object{"sub": "alice", "iss": "https://id", "aud": "kafka", "iat": now.Unix(), "exp": now.Unix() + 60}
 		for i := 0; i < len(change); i += 2 {
-			if c[change[i].(string)] = change[i+1]; change[i+1] == nil {
+			c[change[i].(string)] = change[i+1]
+			if change[i+1] == nil {
 				delete(c, change[i].(string))
 			}
 		}
@@ -187,7 +188,7 @@ func TestNamesOfClaimsAreExact(t *testing.T) {
 		{`"sub":"a"`, `"SUB":"a"`, "no user"},
 	} {
 		token := sign(t, jose.ES256, key, "1", json.RawMessage(strings.Replace(good, test.was, test.is, 1)))
-		if _, err := rules.Verify(keys, token, now); (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if _, err := rules.Verify(keys, token, now); (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: got %v, want %q", test.is, err, test.want)
 		}
 	}

@@ -100,7 +100,9 @@ func parseAddScram(m Scram, body string) (NewUser, error) {
 		set[key] = value
 	}
 	take := func(key string) string { value := set[key]; delete(set, key); return value }
-	name, password, salted := take("name"), take("password"), take("saltedpassword")
+	name := take("name")
+	password := take("password")
+	salted := take("saltedpassword")
 	iterations, salt := DefaultIterations, NewSalt()
 	var err error
 	if text := take("iterations"); text != "" {

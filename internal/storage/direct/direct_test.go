@@ -150,7 +150,8 @@ func TestMoreWaitingPiecesThanOneWriteTakes(t *testing.T) {
 	for range 2*maxVector + 5 {
 		a.must(a.add(1000))
 	}
-	if a.must(a.WriteOut()); a.Waiting() || !bytes.HasPrefix(contents(t, fs, "/f"), a.want) {
+	a.must(a.WriteOut())
+	if a.Waiting() || !bytes.HasPrefix(contents(t, fs, "/f"), a.want) {
 		t.Error("the file lacks appended bytes")
 	}
 }
@@ -176,10 +177,12 @@ func TestWaitingAndBorrowedPiecesStay(t *testing.T) {
 	if end, buffered := a.Run(0, fileSize); end != block || buffered {
 		t.Errorf("the first run ends at %d, buffered: %v", end, buffered)
 	}
-	if ring.Trim(); ring.Memory() == 0 {
+	ring.Trim()
+	if ring.Memory() == 0 {
 		t.Error("a ring in use has returned its memory")
 	}
-	if ring.Trim(); ring.Memory() != 0 {
+	ring.Trim()
+	if ring.Memory() != 0 {
 		t.Error("an unused ring keeps its memory")
 	}
 	a.must(errors.Join(a.add(10), a.Sync()))
@@ -217,7 +220,8 @@ func TestRefusedBytesWaitUntilTheyAreWrittenOrDiscarded(t *testing.T) {
 		if err := a.Stop(); !errors.Is(err, vfs.ErrNoSpace) || !a.Waiting() {
 			t.Fatalf("the write gave %v", err)
 		}
-		if fs.SetHook(nil); discard {
+		fs.SetHook(nil)
+		if discard {
 			a.Discard()
 		}
 		err, got := a.Sync(), make([]byte, 100)
@@ -259,7 +263,9 @@ func TestAStreamAllocatesNothing(t *testing.T) {
 // An owner that writes only when it is asked never finds the ring full, wherever the pieces wrap. It
 // is asked once for all its waiting pieces, and not before they are in the older half.
 func TestOldPiecesAreRequestedBeforeTheirSpaceIsNeeded(t *testing.T) {
-	r, fs, ring := rand.New(rand.NewPCG(effort.Seed(t), 2)), vfs.NewMem(), NewRing(64*block, 3)
+	r := rand.New(rand.NewPCG(effort.Seed(t), 2))
+	fs := vfs.NewMem()
+	ring := NewRing(64*block, 3)
 	var files, asked []*appender
 	waitingSince := map[*appender]int64{} // Taken before the oldest waiting piece
 	for i := range 3 {

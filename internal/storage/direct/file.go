@@ -184,7 +184,7 @@ func (f *File) Append(b []byte, position int64) error {
 // evictLocked forgets the oldest piece of the ring, unless it is still needed. The pieces of a
 // failed file are never written, and must not keep other files out of the ring.
 func (f *File) evictLocked(p *piece) bool {
-	if p.to > f.to.Load() || p.to > f.written.Load() && f.err == nil {
+	if p.to > f.to.Load() || (p.to > f.written.Load() && f.err == nil) {
 		return false
 	}
 	f.from.Store(p.to)
@@ -231,7 +231,8 @@ func (f *File) WriteOut() error {
 		clear(f.vector)
 		switch {
 		case err == nil:
-			if f.written.Store(to); bypass {
+			f.written.Store(to)
+			if bypass {
 				f.ring.written.Add(to - from)
 			}
 		case !errors.Is(err, vfs.ErrNoSpace):

@@ -96,7 +96,9 @@ func (r *Ring) Trim() {
 	r.mu.Lock()
 	var unused []byte
 	if !r.active && r.freeLocked(r.blocks) {
-		unused, r.memory, r.pieces = r.memory, nil, nil
+		unused = r.memory
+		r.memory = nil
+		r.pieces = nil
 	}
 	r.active = false
 	r.mu.Unlock()
@@ -152,7 +154,11 @@ func (r *Ring) addLocked(f *File, from, to int64, blocks int) *piece {
 	r.used, r.young = r.used+blocks, r.young+blocks
 	r.taken.Add(int64(blocks) * block)
 	p := &r.pieces[first]
-	p.file, p.from, p.to, p.first, p.blocks = f, from, to, int32(first), int32(blocks)
+	p.file = f
+	p.from = from
+	p.to = to
+	p.first = int32(first)
+	p.blocks = int32(blocks)
 	return p
 }
 
@@ -160,7 +166,7 @@ func (r *Ring) addLocked(f *File, from, to int64, blocks int) *piece {
 func (r *Ring) freeLocked(n int) bool {
 	for r.blocks-r.used < n {
 		p := &r.pieces[r.oldest]
-		if p.loans.Load() > 0 || p.file != nil && !p.file.evictLocked(p) {
+		if p.loans.Load() > 0 || (p.file != nil && !p.file.evictLocked(p)) {
 			return false
 		}
 		p.file = nil

@@ -28,7 +28,7 @@ func (w *walker) batches() {
 			continue
 		}
 		end := w.nextBatch(dataEnd)
-		if end-w.at > atMagic && p[atMagic] == 2 || end == w.end && len(p) <= atMagic {
+		if (end-w.at > atMagic && p[atMagic] == 2) || (end == w.end && len(p) <= atMagic) {
 			w.within(end, w.batchFields)
 			continue
 		}
@@ -90,12 +90,15 @@ func (w *walker) batchFields() {
 		length := w.varint("length", 32)
 		if length <= 0 {
 			w.stop("too small")
-		} else if end := w.plus(length); !w.stopped {
-			if end > w.end {
-				w.problem("the record is longer than the batch")
-				count = 0
+		} else {
+			end := w.plus(length)
+			if !w.stopped {
+				if end > w.end {
+					w.problem("the record is longer than the batch")
+					count = 0
+				}
+				w.within(end, func() { w.recordFields(bits&controlBit != 0) })
 			}
-			w.within(end, func() { w.recordFields(bits&controlBit != 0) })
 		}
 	}
 	w.depth--

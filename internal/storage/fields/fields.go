@@ -125,7 +125,7 @@ func KindOf(path string) Kind {
 func IsLeftOver(path string) bool {
 	name := filepath.Base(path)
 	suffixes := furtherSuffixes().FindString(name)
-	return suffixes != "" && suffixes != ".swap" || strings.HasSuffix(name, ".torn")
+	return (suffixes != "" && suffixes != ".swap") || strings.HasSuffix(name, ".torn")
 }
 
 // Walk calls fn for the parts of a file in their order, and returns the first error of fn. The path

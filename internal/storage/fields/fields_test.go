@@ -65,11 +65,12 @@ func walk(t *testing.T, name string, content []byte) (all, invalid []fields.Fiel
 			if f.Position != at || !bytes.HasPrefix(content[at:], f.Bytes) || f.Name == "" || p.Name == "" {
 				t.Fatalf("%s: at position %d comes %+v", name, at, f)
 			}
-			if strings.ContainsFunc(f.Value+f.Problem, func(r rune) bool { return r < ' ' || r >= 0x7f && r < 0xa0 }) {
+			if strings.ContainsFunc(f.Value+f.Problem, func(r rune) bool { return r < ' ' || (r >= 0x7f && r < 0xa0) }) {
 				t.Fatalf("%s: control characters in %q, %q", name, f.Value, f.Problem)
 			}
 			at += len(f.Bytes)
-			if all = append(all, f); f.Problem != "" {
+			all = append(all, f)
+			if f.Problem != "" {
 				invalid = append(invalid, f)
 			}
 		}

@@ -92,7 +92,8 @@ func (w *walker) metadataRecord() {
 	var problem error
 	w.take(w.uvarint("recordLength"), "record", func(p []byte) string {
 		r, err := meta.DecodeRecord(p)
-		if problem = err; err != nil {
+		problem = err
+		if err != nil {
 			return ""
 		}
 		return text.Printable(meta.Describe(r))

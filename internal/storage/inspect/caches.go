@@ -116,7 +116,9 @@ func (v *verifier) checkSnapshots(next int64) {
 
 // openCursors opens the indexes of a segment.
 func (v *verifier) openCursors() error {
-	v.offsets, v.times, v.txns = &offsetCursor{}, &timeCursor{largest: record.NoTimestamp}, &txnCursor{}
+	v.offsets = &offsetCursor{}
+	v.times = &timeCursor{largest: record.NoTimestamp}
+	v.txns = &txnCursor{}
 	for _, x := range []struct {
 		suffix string
 		use    func(b []byte)
@@ -234,7 +236,7 @@ func (c *offsetCursor) see(b record.Batch, position int) {
 		if at > int64(position) {
 			break
 		}
-		if at < int64(position) || offset < b.LastOffset() && (b.Magic() == 2 || offset < b.BaseOffset()) || c.open > 0 {
+		if at < int64(position) || (offset < b.LastOffset() && (b.Magic() == 2 || offset < b.BaseOffset())) || c.open > 0 {
 			c.failed = fmt.Errorf("entry %d: offset %d at position %d, the log has %d-%d at position %d",
 				c.at, offset, at, b.BaseOffset(), b.LastOffset(), position)
 			return
@@ -314,7 +316,7 @@ func (c *timeCursor) see(b record.Batch) {
 		if offset > b.LastOffset() {
 			return
 		}
-		if timestamp != c.largest && timestamp != c.largestEmpty && !c.blind || c.at > 0 && timestamp <= c.last {
+		if (timestamp != c.largest && timestamp != c.largestEmpty && !c.blind) || (c.at > 0 && timestamp <= c.last) {
 			c.failed = fmt.Errorf("entry %d: timestamp %d at offset %d, the largest up to there is %d", c.at, timestamp, offset, c.largest)
 		}
 		c.last = timestamp
@@ -362,7 +364,7 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 		c.at++ // the transaction began before the start of the log
 	}
 	if c.at == len(c.list) || c.list[c.at].LastOffset != a.LastOffset || c.list[c.at].ProducerID != a.ProducerID ||
-		c.list[c.at].FirstOffset != a.FirstOffset && c.list[c.at].FirstOffset >= v.out.Folder.Bases[0] {
+		(c.list[c.at].FirstOffset != a.FirstOffset && c.list[c.at].FirstOffset >= v.out.Folder.Bases[0]) {
 		c.lacks(v, a)
 		return
 	}

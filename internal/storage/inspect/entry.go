@@ -34,7 +34,9 @@ const attributesAt = 21
 // headerOf makes a header for an old entry. The first offset comes from the records. Without
 // readable records it is the last offset.
 func headerOf(old record.LegacyBatch) record.Batch {
-	first, count, earliest := old.LastOffset(), 0, old.MaxTimestamp()
+	first := old.LastOffset()
+	count := 0
+	earliest := old.MaxTimestamp()
 	// The caller checks the records where it needs them.
 	_ = old.Iterate(record.Limits{}, func(r record.Record) error {
 		if count == 0 {

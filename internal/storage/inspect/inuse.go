@@ -113,11 +113,13 @@ func (r *Result) readAgain(ctx context.Context, fsys vfs.FS, f engine.Folder) {
 	if err == nil && f.Swapping && len(c.Damages) > 0 {
 		err = errors.New("the broker does not finish replacing compacted segments")
 	}
-	if r.Err = err; err != nil {
+	r.Err = err
+	if err != nil {
 		r.failures++
 		return
 	}
-	if r.readings++; r.Checked == nil {
+	r.readings++
+	if r.Checked == nil {
 		r.Checked = c
 		return
 	}
@@ -165,7 +167,8 @@ func (c *Checked) uncount(d Damage) {
 func (c *Checked) skipSoundSegments(f *engine.Folder) {
 	first := c.Damages[0].File
 	for _, d := range c.Damages {
-		if first = min(first, d.File); filepath.Ext(d.File) != ".log" {
+		first = min(first, d.File)
+		if filepath.Ext(d.File) != ".log" {
 			return
 		}
 	}

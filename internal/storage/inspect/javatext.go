@@ -26,7 +26,9 @@ func javaText(p []byte) []byte {
 func illFormed(p []byte) int {
 	// more is the number of bytes that may follow the first one. low and high are the range of the
 	// second byte.
-	more, low, high := 0, byte(0x80), byte(0xbf)
+	more := 0
+	low := byte(0x80)
+	high := byte(0xbf)
 	switch b := p[0]; {
 	case b >= 0xe0 && b <= 0xef:
 		more = 2

@@ -296,7 +296,8 @@ func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 	ends := 0
 	if _, err := Batches(t.Context(), m, segment.Path(folder, 0, ".log"), 0, math.MaxInt64, func(e *Entry) error {
 		if end, err := record.ParseControl(e.Header); err == nil {
-			if ends++; !end.Commit {
+			ends++
+			if !end.Commit {
 				t.Errorf("producer %d has an abort marker at offset %d", end.ProducerID, e.Header.BaseOffset())
 			}
 		}

@@ -53,7 +53,7 @@ type checkedSegment struct {
 
 // changed reports whether the log has to be written again.
 func (s *checkedSegment) changed() bool {
-	return s.rest || len(s.pieces) > 1 || len(s.pieces) == 1 && (s.pieces[0].from != 0 || s.pieces[0].patches != nil || s.pieces[0].first < s.pieces[0].next)
+	return s.rest || len(s.pieces) > 1 || (len(s.pieces) == 1 && (s.pieces[0].from != 0 || s.pieces[0].patches != nil || s.pieces[0].first < s.pieces[0].next))
 }
 
 // smallFile is the correct content of a file beside the logs. nil removes the file, because a
@@ -314,7 +314,8 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		v.commitBefore(a)
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epoch(a.LastOffset))
-		if _, ended := v.replay.Apply(marker); pieces != &v.pieces { // an earlier segment
+		_, ended := v.replay.Apply(marker)
+		if pieces != &v.pieces { // an earlier segment
 			v.indexRestored(base, a)
 		} else if ended {
 			v.aborted = append(v.aborted, a) // the index knows the begin, the batches may not
@@ -387,7 +388,9 @@ func (v *verifier) endLostRange(to int64) {
 
 // segment reads one log file and the files beside it.
 func (v *verifier) segment(base, nextBase int64) error {
-	v.path, v.base, v.nextBase = segment.Path(v.out.Folder.Path, base, ".log"), base, nextBase
+	v.path = segment.Path(v.out.Folder.Path, base, ".log")
+	v.base = base
+	v.nextBase = nextBase
 	if v.out.noLogFile && base == v.out.Folder.Bases[0] {
 		return v.walk(&mapped{})
 	}
@@ -400,14 +403,20 @@ func (v *verifier) segment(base, nextBase int64) error {
 }
 
 func (v *verifier) walk(m *mapped) error {
-	v.b, v.pieces, v.aborted, v.reindex, v.lastWhole = m.b, nil, nil, false, 0
+	v.b = m.b
+	v.pieces = nil
+	v.aborted = nil
+	v.reindex = false
+	v.lastWhole = 0
 	v.resyncLeft = 4*int64(len(m.b)) + maxMended
 	if err := v.openCursors(); err != nil {
 		return err
 	}
 	defer v.closeCursors()
 	gone := v.previousGone
-	v.previousGone, v.incomplete, v.endsMissing = false, v.incomplete || gone, v.endsMissing || gone
+	v.previousGone = false
+	v.incomplete = v.incomplete || gone
+	v.endsMissing = v.endsMissing || gone
 	switch {
 	case len(v.out.segments) == 0:
 		v.next = v.base
@@ -431,7 +440,8 @@ func (v *verifier) walk(m *mapped) error {
 	if err := m.scan(func(content []byte, at int) (int, error) {
 		v.b = content
 		to, done := v.step(at)
-		if used = to; done {
+		used = to
+		if done {
 			to = len(content)
 		}
 		v.read(int64(to - at))
@@ -475,7 +485,7 @@ func (v *verifier) step(at int) (to int, done bool) {
 		return at + len(e.Old), false
 	}
 	size := len(b)
-	if to = at + size; size == 0 || to < len(v.b) && !v.begins(to, 0) && !zeros(v.b[to:]) {
+	if to = at + size; size == 0 || (to < len(v.b) && !v.begins(to, 0) && !zeros(v.b[to:])) {
 		to = v.resume(at + 1)
 	}
 	if to == len(v.b) && zeros(v.b[at:]) {
@@ -624,7 +634,7 @@ func (v *verifier) batch(b record.Batch, at int) {
 		v.fill(&v.pieces, v.base, b.BaseOffset(), b.LeaderEpoch())
 	}
 	v.endLostRange(b.BaseOffset())
-	if e := b.LeaderEpoch(); e < v.epoch || e > v.epoch && afterEpoch == v.epoch && afterEpoch >= 0 && v.out.Batches > 0 {
+	if e := b.LeaderEpoch(); e < v.epoch || (e > v.epoch && afterEpoch == v.epoch && afterEpoch >= 0 && v.out.Batches > 0) {
 		fixed := binary.BigEndian.AppendUint32(nil, uint32(v.epoch))
 		v.reportMendable(BadEpoch, at, patch{epochAt, fixed}, fmt.Sprintf("leader epoch %d after %d", e, v.epoch))
 		b = patched(b, patch{epochAt, fixed})
@@ -679,7 +689,7 @@ func (v *verifier) hasOffsetGaps() bool {
 					break
 				}
 				b := e.Header
-				v.compacted = e.Old != nil || b.DeleteHorizon() || b.Count() >= 0 && !isBlank(b) && int64(b.Count()) < int64(b.LastOffsetDelta())+1
+				v.compacted = e.Old != nil || b.DeleteHorizon() || (b.Count() >= 0 && !isBlank(b) && int64(b.Count()) < int64(b.LastOffsetDelta())+1)
 				rest = behind
 			}
 			return nil

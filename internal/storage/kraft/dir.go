@@ -154,7 +154,7 @@ func (d *Dir) hold() error {
 		return err
 	}
 	err = unix.FcntlFlock(f.Fd(), command, &lock)
-	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) || err == nil && command == unix.F_OFD_GETLK && lock.Type != unix.F_UNLCK {
+	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) || (err == nil && command == unix.F_OFD_GETLK && lock.Type != unix.F_UNLCK) {
 		err = fmt.Errorf("%s is in use: stop Kafka first, or copy from the running one with `millrace log mirror`", d.Path)
 	}
 	if err != nil {

@@ -89,7 +89,7 @@ func TestRefusals(t *testing.T) {
 			if c.want == unclean && err == nil {
 				return
 			}
-			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+			if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 				t.Fatalf("%v, want %q", err, c.want)
 			}
 		})

@@ -200,7 +200,8 @@ func (l *loader) take(b record.Batch) error {
 		case endTransaction:
 			l.before = nil
 		case abortTransaction:
-			if l.records = l.records[:0]; l.before != nil {
+			l.records = l.records[:0]
+			if l.before != nil {
 				l.m, l.before = *l.before, nil
 			}
 		default:

@@ -173,7 +173,9 @@ func TestMetadataTransactions(t *testing.T) {
 	topic := func(n byte) []byte {
 		return mustEncode(t, meta.TopicRecord{Name: fmt.Sprint("t", n), ID: wire.UUID{n}})
 	}
-	begin, end, abort := []byte{1, beginTransaction, 0, 0}, []byte{1, endTransaction, 0, 0}, []byte{1, abortTransaction, 0, 0}
+	begin := []byte{1, beginTransaction, 0, 0}
+	end := []byte{1, endTransaction, 0, 0}
+	abort := []byte{1, abortTransaction, 0, 0}
 	for _, c := range []struct {
 		name   string
 		values [][]byte

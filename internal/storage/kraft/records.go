@@ -71,7 +71,9 @@ func decode(value []byte) (m meta.Record, kind uint64, err error) {
 		}
 		header[i], value = n, value[size:]
 	}
-	frame, kind, version := header[0], header[1], header[2]
+	frame := header[0]
+	kind = header[1]
+	version := header[2]
 	if frame != frameVersion {
 		return nil, kind, fmt.Errorf("a record of frame version %d, only %d is known", frame, frameVersion)
 	}

@@ -33,20 +33,22 @@ type ProducerCounts struct {
 // SetLimits sets the lower limits for this log and for all logs that have the same shared counts.
 // With ofLog 0 or shared nil, that limit does not exist.
 func (ps *Producers) SetLimits(ofLog int, shared *ProducerCounts, ofAll int64) {
-	ps.max, ps.shared, ps.bound = ofLog, shared, ofAll
+	ps.max = ofLog
+	ps.shared = shared
+	ps.bound = ofAll
 }
 
 // crowded reports whether the log or the directory is above its lower limit.
 func (ps *Producers) crowded() bool {
 	n := len(ps.byID)
-	return ps.max > 0 && n > ps.max || ps.shared != nil && n > WindowSize && ps.shared.Remembered.Load() > ps.bound
+	return (ps.max > 0 && n > ps.max) || (ps.shared != nil && n > WindowSize && ps.shared.Remembered.Load() > ps.bound)
 }
 
 // Full reports whether the log or the directory has reached its upper limit.
 func (ps *Producers) Full() bool {
 	n := len(ps.byID)
-	return ps.max > 0 && n/LogProducersFactor >= ps.max ||
-		ps.shared != nil && n >= fewProducers && ps.shared.Remembered.Load()/dirProducersFactor >= ps.bound
+	return (ps.max > 0 && n/LogProducersFactor >= ps.max) ||
+		(ps.shared != nil && n >= fewProducers && ps.shared.Remembered.Load()/dirProducersFactor >= ps.bound)
 }
 
 // SetClock sets the time of the following appends.
@@ -59,7 +61,8 @@ func (ps *Producers) SetClock(now int64) {
 
 // Admit reports whether there is room for a new producer. It counts a refusal.
 func (ps *Producers) Admit() bool {
-	if ps.Trim(); !ps.Full() {
+	ps.Trim()
+	if !ps.Full() {
 		return true
 	}
 	if ps.shared != nil {
@@ -76,12 +79,12 @@ func (ps *Producers) Admit() bool {
 // when the log is opened, but gives way at the upper limit.
 func (ps *Producers) Trim() {
 	full := ps.Full()
-	if !full && (ps.now == 0 || !ps.crowded()) || ps.now < ps.nextTrim && len(ps.byID) < 2*ps.trimmedTo {
+	if (!full && (ps.now == 0 || !ps.crowded())) || (ps.now < ps.nextTrim && len(ps.byID) < 2*ps.trimmedTo) {
 		return
 	}
 	var old []*Producer
 	for _, p := range ps.byID {
-		if p.TxnFirst < 0 && (full && p.appendedAt == 0 || ps.now-cmp.Or(p.appendedAt, ps.loadedAt) >= RecentProducer) {
+		if p.TxnFirst < 0 && ((full && p.appendedAt == 0) || ps.now-cmp.Or(p.appendedAt, ps.loadedAt) >= RecentProducer) {
 			old = append(old, p)
 		}
 	}

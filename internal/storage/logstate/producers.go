@@ -228,7 +228,9 @@ func (ps *Producers) Clear() {
 	if ps.shared != nil {
 		ps.shared.Remembered.Add(int64(-len(ps.byID)))
 	}
-	ps.byID, ps.Open, ps.Done = nil, nil, nil
+	ps.byID = nil
+	ps.Open = nil
+	ps.Done = nil
 }
 
 // Sorted returns a copy of all producers, ordered by ID.

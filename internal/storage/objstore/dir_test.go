@@ -64,7 +64,7 @@ func TestPutIsAtomicAndDurable(t *testing.T) {
 		for _, percent := range []int{0, 50, 50, 50, 100} {
 			restarted := objstore.NewDir(fs.CrashClone(random, percent), "/")
 			got, err := restarted.Get(t.Context(), "x/y/z", nil, len(after))
-			if err != nil || !bytes.Equal(got, after) && (done || !bytes.Equal(got, before)) || len(storetest.Sizes(t, restarted, "")) != 1 {
+			if err != nil || (!bytes.Equal(got, after) && (done || !bytes.Equal(got, before))) || len(storetest.Sizes(t, restarted, "")) != 1 {
 				t.Fatalf("after %d operations (done: %t) the object has %d bytes: %v", allowed, done, len(got), err)
 			}
 		}

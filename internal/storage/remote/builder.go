@@ -55,7 +55,7 @@ func (b *Builder) Add(h record.Batch, raw []byte) (err error) {
 	} else {
 		err = h.CheckSum()
 	}
-	if err == nil && (h.NextOffset() <= s.End || base < s.End && !first) { // no checksum covers the base offset
+	if err == nil && (h.NextOffset() <= s.End || (base < s.End && !first)) { // no checksum covers the base offset
 		err = fmt.Errorf("it begins at offset %d, but the batch before it ends at %d", base, s.End)
 	}
 	if err != nil {
@@ -110,13 +110,15 @@ func (b *Builder) Open() (list []OpenTxn) {
 // if its last timestamp is below expireBefore. The builder must not be used afterwards.
 func (b *Builder) Finish(aborted []int64, expireBefore int64) (*Index, meta.RemoteSegment, []meta.RemoteEpoch) {
 	x, s := b.index, b.segment
-	x.Base, x.End, x.Name = s.Base, s.End, s.Name
+	x.Base = s.Base
+	x.End = s.End
+	x.Name = s.Name
 	for _, id := range aborted {
 		x.Aborted = append(x.Aborted, index.Aborted{ProducerID: id, FirstOffset: b.producers.Find(id).TxnFirst, LastOffset: s.End})
 	}
 	var kept []logstate.Producer
 	for _, p := range b.producers.Sorted() {
-		if last, ok := p.Last(); ok && last.LastOffset >= s.Base || p.TxnFirst >= 0 || p.LastTimestamp >= expireBefore {
+		if last, ok := p.Last(); (ok && last.LastOffset >= s.Base) || p.TxnFirst >= 0 || p.LastTimestamp >= expireBefore {
 			kept = append(kept, p)
 		}
 	}

@@ -139,7 +139,8 @@ func FindTime(data []byte, timestamp, from int64) (found Found, ok bool, err err
 			return Found{}, false, damaged("it has an invalid batch")
 		}
 		whole := data[:h.Size()]
-		if data = data[len(whole):]; h.MaxTimestamp() < timestamp || h.LastOffset() < from {
+		data = data[len(whole):]
+		if h.MaxTimestamp() < timestamp || h.LastOffset() < from {
 			continue
 		}
 		iterate := record.Batch(whole).Iterate

@@ -104,11 +104,13 @@ func TestBuilderRefusesDamagedBatches(t *testing.T) {
 	m := &segmentMaker{t: t, b: NewBuilder(0, 1, nil)}
 	m.records(0, 3, 10)
 	again := record.Batch(slices.Clone(m.data))
-	if again.Stamp(2, 0); m.b.Add(again, again) == nil {
+	again.Stamp(2, 0)
+	if m.b.Add(again, again) == nil {
 		t.Error("a batch overlaps the one before it")
 	}
 	again.Stamp(3, 0)
-	if again[len(again)-1]++; m.b.Add(again, again) == nil {
+	again[len(again)-1]++
+	if m.b.Add(again, again) == nil {
 		t.Error("a batch has a wrong checksum")
 	}
 }

@@ -63,7 +63,7 @@ func (d *decoder) uvarint() int64 {
 
 // checked returns the length n if that many elements of minSize bytes can follow. null is -1.
 func (d *decoder) checked(n int64, nullable bool, minSize int) int {
-	if d.err != nil || n < -1 || n == -1 && !nullable || n > int64(len(d.b)/minSize) {
+	if d.err != nil || n < -1 || (n == -1 && !nullable) || n > int64(len(d.b)/minSize) {
 		d.fail()
 		return 0
 	}

@@ -67,7 +67,9 @@ func (b *Budget) Review(now, appended int64) {
 		return
 	}
 	rate, limited := float64(appended-b.appended)/float64(elapsed), 3*b.delayed >= elapsed
-	b.reviewed, b.appended, b.delayed = now, appended, 0
+	b.reviewed = now
+	b.appended = appended
+	b.delayed = 0
 	switch {
 	case b.fullRate > 0:
 		b.hold = min(max(2*b.hold, shortestHold), longestHold)

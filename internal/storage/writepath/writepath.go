@@ -91,7 +91,7 @@ func (s *Stream) Append(l Limits, bytes int, mayWait bool, lagged int64) (spills
 
 // Starts reports whether direct writes should begin.
 func (s *Stream) Starts(l Limits) bool {
-	return s.credit == l.Credit || !s.ended && s.credit >= l.First
+	return s.credit == l.Credit || (!s.ended && s.credit >= l.First)
 }
 
 // Continues reports whether direct writes that have begun should go on.

@@ -40,7 +40,8 @@ func (c Tool) Begin(line string) (process *os.Process, end func() (stdout, stder
 	c.T.Helper()
 	process, end = c.start("", strings.Fields(line))
 	c.T.Cleanup(func() {
-		if stdout, stderr, _ := end(); c.T.Failed() {
+		stdout, stderr, _ := end()
+		if c.T.Failed() {
 			c.T.Logf("output of millrace %s:\n%s%s", line, stdout, stderr)
 		}
 	})
@@ -52,7 +53,10 @@ func (c Tool) start(stdin string, args []string) (*os.Process, func() (stdout, s
 	ctx, cancel := context.WithTimeout(c.T.Context(), processLimit)
 	cmd := exec.CommandContext(ctx, c.Program, slices.Concat(args, c.args)...)
 	var stdout, stderr strings.Builder
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Env, strings.NewReader(stdin), &stdout, &stderr
+	cmd.Env = c.Env
+	cmd.Stdin = strings.NewReader(stdin)
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
 	if err := cmd.Start(); err != nil {
 		cancel()
 		c.T.Fatal(err)

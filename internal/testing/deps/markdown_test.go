@@ -34,7 +34,7 @@ func filesEndingIn(t *testing.T, extension string) map[string]string {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (path == "bin" || path == "dist" || d.Name() == "node_modules" || d.Name()[0] == '.' && path != "." && path != ".github"):
+		case d.IsDir() && (path == "bin" || path == "dist" || d.Name() == "node_modules" || (d.Name()[0] == '.' && path != "." && path != ".github")):
 			return fs.SkipDir
 		case d.IsDir() || filepath.Ext(path) != extension:
 			return nil

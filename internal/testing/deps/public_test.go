@@ -47,7 +47,8 @@ func TestInternalTypesHavePublicNames(t *testing.T) {
 	var public []string
 	for line := range strings.Lines(string(out)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), "\t")
-		if exports[path] = file; isPublic(path) && file != "" {
+		exports[path] = file
+		if isPublic(path) && file != "" {
 			public = append(public, path)
 		}
 	}

@@ -50,7 +50,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"rules.CheckedBy != r.Name",
 		"rules == nil"},
 	{"slow requests of others need the right to describe the cluster", "internal/node/observe TestAUserSeesOnlyWhatItMayDescribe", "internal/node/observe/rights.go",
-		"(!user.Cluster || s.Topic != \"\" && hidden(s.Topic))",
+		"(!user.Cluster || (s.Topic != \"\" && hidden(s.Topic)))",
 		"s.Topic != \"\" && hidden(s.Topic)"},
 	{"a report has the rights of its client", "broker TestAQuotaIsNamedToThoseWhoMaySeeIt", "internal/node/reporter/reporter.go",
 		"\tuser := p.rightsOf(who)\n",
@@ -173,8 +173,8 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"\tif len(ls.missing) > 0 {",
 		"\tif len(ls.missing) < 0 {"},
 	{"a borrowed buffer is not used again", "internal/storage/direct TestWaitingAndBorrowedPiecesStay", "internal/storage/direct/ring.go",
-		"		if p.loans.Load() > 0 || p.file",
-		"		if p.file"},
+		"		if p.loans.Load() > 0 || (p.file",
+		"		if (p.file"},
 	{"a direct write pads with zeros", "internal/storage/direct TestReadsSeeAllAppendsOnBothPaths", "internal/storage/direct/file.go",
 		"	clear(blocks[n:])\n",
 		""},
@@ -393,7 +393,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"	f.changeLog(h, func(h *peer.Header) error {\n		p.mu.Lock()\n		to, err",
 		"	p.mu.Lock()\n	p.setHighWatermarkLocked(min(h.HighWatermark, p.Log().LogEnd()))\n	p.mu.Unlock()\n	f.changeLog(h, func(h *peer.Header) error {\n		p.mu.Lock()\n		to, err"},
 	{"the high watermark waits for members of a requested ISR", simulator, "replica/leading.go",
-		"l.inSync(id) || l.change != nil && l.change.has(id) ||",
+		"l.inSync(id) || (l.change != nil && l.change.has(id)) ||",
 		"l.inSync(id) ||"},
 	{"a follower counts only after a subscription in this epoch", simulator, "replica/leading.go",
 		"		if !f.subscribed {\n			return -1, f.id\n		}\n",
@@ -426,7 +426,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"first > v.lowest ||",
 		"false ||"},
 	{"a producer with an epoch for each transaction begins with sequence 0", "engine TestTraces", "engine/txn_verify.go",
-		"v.epochBump && first != 0 {",
+		"(v.epochBump && first != 0) {",
 		"false {"},
 	{"a late marker does not end the next transaction", "engine TestTransactionsFollowTheModel", "engine/producer_checks.go",
 		"m.Version >= 2 && m.ProducerEpoch == p.Epoch && p.TxnFirst >= 0 &&",
@@ -459,7 +459,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"	if !d.failure.CompareAndSwap(nil, f) {\n",
 		"	if d.failure.Load() != nil {\n"},
 	{"a lost tail is reported by the next start, too", simulator, "engine/dir_open.go",
-		"d.tailLost = h.lost && d.how != stopFresh || d.how",
+		"d.tailLost = (h.lost && d.how != stopFresh) || d.how",
 		"d.tailLost = d.how"},
 	{"a log that could not be cut is read again before it leads", "replica TestLeaderWhoseCutHasFailed", "replica/cut.go",
 		"		p.opened.Store(false) // the end of the log",
@@ -564,7 +564,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"		r.afterDurable(func(code wire.Code) {\n			if code == wire.None {\n				s.options.Write(ms, epoch, s.markersWritten)\n			}\n		})\n",
 		"		s.options.Write(ms, epoch, s.markersWritten)\n"},
 	{"requests of transactions wait until all nodes know them", "broker TestTransactionsWaitForTheLevelOfTheCluster", "broker/dispatch.go",
-		" || a.level > 0 && n.image().Level() < a.level {\n",
+		" || (a.level > 0 && n.image().Level() < a.level) {\n",
 		" {\n"},
 	{"a new coordinator writes the markers of decided transactions", "txn TestTraces", "txn/replay.go",
 		"		s.writeMarkers(now, t)\n",
@@ -790,7 +790,7 @@ func TestGuards(t *testing.T) {
 	left := *mutate
 	for _, i := range rand.New(rand.NewPCG(effort.Seed(t), 0)).Perm(len(guards)) {
 		g := guards[i]
-		if !names.MatchString(g.name) || *kind != "" && deterministic.MatchString(g.killer) != (*kind == "deterministic") {
+		if !names.MatchString(g.name) || (*kind != "" && deterministic.MatchString(g.killer) != (*kind == "deterministic")) {
 			continue
 		}
 		path := filepath.Join(root, g.file)

@@ -58,7 +58,8 @@ func decompressSnappy(b []byte) (plain []byte, err error) {
 	if len(b) >= 16 && string(b[:8]) == "\x82SNAPPY\x00" {
 		blocks = nil
 		for c := (cursor{rest: b[16:]}); len(c.rest) > 0; {
-			if blocks = append(blocks, c.take(c.int32())); c.failed {
+			blocks = append(blocks, c.take(c.int32()))
+			if c.failed {
 				return nil, io.ErrUnexpectedEOF
 			}
 		}

@@ -41,7 +41,7 @@ func (c chain) last() journalWrite { return c.writes[len(c.writes)-1] }
 // readJournal is step 2 of the recovery.
 func (d *Directory) readJournal(directory ID, version2 bool) {
 	for _, marker := range d.names(".", `^millrace-needed-[0-9a-fA-F]{16}$`) {
-		d.JournalDamaged = d.JournalDamaged || version2 && len(d.read(strings.Replace(marker, "needed", "journal", 1))) == 0
+		d.JournalDamaged = d.JournalDamaged || (version2 && len(d.read(strings.Replace(marker, "needed", "journal", 1))) == 0)
 	}
 	var chains []chain
 	var rests [][]byte
@@ -68,7 +68,7 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 		d.JournalDamaged = d.JournalDamaged || c.last().hasInvalidEntry
 		if i > 0 && c.first() > settled {
 			before := chains[i-1].last().sequence
-			d.JournalDamaged = d.JournalDamaged || c.first() != before+1 && c.first()>>32 == before>>32
+			d.JournalDamaged = d.JournalDamaged || (c.first() != before+1 && c.first()>>32 == before>>32)
 		}
 		for _, w := range c.writes {
 			if w.sequence >= settled {
@@ -88,7 +88,7 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 func (d *Directory) addEntries(entries []journalEntry) {
 	for _, e := range entries {
 		list := d.journal[e.dirName]
-		if e.void || len(list) > 0 && list[0].topic != e.topic {
+		if e.void || (len(list) > 0 && list[0].topic != e.topic) {
 			list = nil
 		}
 		if !e.void {
@@ -102,7 +102,7 @@ func readChain(file []byte, directory ID) chain {
 	c := chain{rest: file}
 	for {
 		w, valid := readWrite(c.rest, directory)
-		if !valid || len(c.writes) > 0 && w.sequence != c.last().sequence+1 {
+		if !valid || (len(c.writes) > 0 && w.sequence != c.last().sequence+1) {
 			return c
 		}
 		c.writes, c.rest = append(c.writes, w), c.rest[min(w.padded, len(c.rest)):]
@@ -138,7 +138,9 @@ func readEntry(b []byte) (e journalEntry, valid bool) {
 	if len(b) < 60 {
 		return e, false
 	}
-	length, kind, topicEnd := int(i32(b, 0)), b[4], 60+int(b[5])
+	length := int(i32(b, 0))
+	kind := b[4]
+	topicEnd := 60 + int(b[5])
 	if length < topicEnd || length > len(b) {
 		return e, false
 	}

@@ -100,7 +100,10 @@ func damaged(format string, args ...any) error {
 func (r *recovery) findMarks() bool {
 	s, found := r.slots[hashFNV(r.dirName)]
 	if found && idsMatch(s.topic, r.topic.ID) {
-		r.slot, r.hasSlot, r.log.Start, r.synced = s, true, s.logStart, s.durable
+		r.slot = s
+		r.hasSlot = true
+		r.log.Start = s.logStart
+		r.synced = s.durable
 	} else if !r.slotsCount() {
 		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.dirName]
 		r.synced = OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.dirName]
@@ -168,8 +171,8 @@ func (r *recovery) listSegments() error {
 	}
 	for _, e := range r.redo {
 		bases := slices.Collect(maps.Keys(r.segments))
-		if len(bases) == 0 && e.synced <= e.segmentBase ||
-			len(bases) > 0 && e.segmentBase > slices.Max(bases) {
+		if (len(bases) == 0 && e.synced <= e.segmentBase) ||
+			(len(bases) > 0 && e.segmentBase > slices.Max(bases)) {
 			r.segments[e.segmentBase] = nil
 		}
 	}
@@ -223,7 +226,7 @@ func (r *recovery) takeAsTheyAre(bases []int64) {
 // take adds a batch of the segment with that base offset to the log.
 func (r *recovery) take(b Batch, base int64) {
 	for later := range r.segments {
-		r.log.HasUnseenDamage = r.log.HasUnseenDamage || later > base && b.End() > later
+		r.log.HasUnseenDamage = r.log.HasUnseenDamage || (later > base && b.End() > later)
 	}
 	if !b.ChecksumIsRight() || b.Base() < endOf(r.log.Batches, 0) {
 		r.log.HasUnseenDamage = true
@@ -265,7 +268,7 @@ func (r *recovery) takeBatches(bases []int64) error {
 			return damaged("segment %d ends at %d, inside the next one", bases[i], next)
 		}
 		r.log.End = next
-		if isLast || torn || next < limit && !(r.gaps && limit <= gapsBelow) {
+		if isLast || torn || (next < limit && !(r.gaps && limit <= gapsBelow)) {
 			if limit < r.mark {
 				return damaged("segment %d is incomplete below the mark %d", bases[i], r.mark)
 			}
@@ -281,12 +284,12 @@ func (r *recovery) takeBatches(bases []int64) error {
 // takeSegment is points 1 to 4 of step 5.
 func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn bool, err error) {
 	rest, next := r.segments[base], base
-	allowsGaps := func() bool { return r.gaps || !r.hasSlot && !isLast }
+	allowsGaps := func() bool { return r.gaps || (!r.hasSlot && !isLast) }
 	follows := func(b Batch) bool {
-		return b.Base() == next || b.Base() > next && (allowsGaps() || b.Magic() < 2)
+		return b.Base() == next || (b.Base() > next && (allowsGaps() || b.Magic() < 2))
 	}
 	take := func(b Batch) {
-		r.gaps = r.gaps || b.Magic() == 2 && b.Base() > next
+		r.gaps = r.gaps || (b.Magic() == 2 && b.Base() > next)
 		r.take(b, base)
 		rest, next = rest[min(len(b), len(rest)):], b.End()
 	}
@@ -354,7 +357,8 @@ func (r *recovery) journalBatch(next, limit int64) Batch {
 				break
 			}
 			b := Batch(rest[:size])
-			if rest = rest[size:]; b.End() > next {
+			rest = rest[size:]
+			if b.End() > next {
 				if b.Base() < next || b.Base() >= limit {
 					return nil
 				}

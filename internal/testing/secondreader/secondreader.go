@@ -86,7 +86,7 @@ func Open(files fs.FS, bootID string) (*Directory, error) {
 	}
 	d.readJournal(id, version == "2")
 	d.TailLost = d.stop == stopUnknown || header.lost || d.JournalDamaged ||
-		d.stop == stopCrash && !d.isPresentBoot(bootTag(header.bootID))
+		(d.stop == stopCrash && !d.isPresentBoot(bootTag(header.bootID)))
 	return d, nil
 }
 

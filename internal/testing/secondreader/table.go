@@ -60,7 +60,9 @@ func slotCopy(table []byte, at int) (s slot, valid bool) {
 		return s, false
 	}
 	b := table[at : at+128]
-	flags, through, snapshot := u32(b, 112), i64(b, 64), i64(b, 72)
+	flags := u32(b, 112)
+	through := i64(b, 64)
+	snapshot := i64(b, 72)
 	s = slot{
 		sequence: u32(b, 4), key: u64(b, 8), topic: ID(b[16:]),
 		logStart: i64(b, 32), durable: i64(b, 48), written: i64(b, 56),

@@ -163,7 +163,8 @@ func (c *life) awaitUploads() (tails int64) {
 				return (ends[Topic][p].Offset - from) * txnRecords / (txnRecords + partitions) * valueBytes
 			}
 			tail, kept := values(remote[Topic][p].Offset+1), values(local[Topic][p].Offset)
-			if tails += tail; err == nil && (tail > c.SegmentBytes || kept > c.LocalBytes+c.SegmentBytes || local[Topic][p].Offset <= 0) {
+			tails += tail
+			if err == nil && (tail > c.SegmentBytes || kept > c.LocalBytes+c.SegmentBytes || local[Topic][p].Offset <= 0) {
 				err = fmt.Errorf("partition %d has %d bytes on the disk, and %d that are not in the bucket", p, kept, tail)
 			}
 		}
@@ -198,7 +199,8 @@ func (l *load) readWithFranz() int {
 	for left := partitions; left > 0; {
 		ctx, cancel := context.WithTimeout(l.t.Context(), wait.Limit)
 		fetches := reader.PollFetches(ctx)
-		if cancel(); fetches.Err() != nil {
+		cancel()
+		if fetches.Err() != nil {
 			l.t.Fatalf("after %d records: %v", len(keys), fetches.Err())
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
@@ -226,7 +228,9 @@ func (c *life) empty(n *brokertest.Node) {
 
 // replaceNode follows docs/nodes.md for a lost disk. The new node may receive at most limit bytes.
 func (c *life) replaceNode(i int, tails, limit int64) {
-	n, id, tool := c.Nodes[i], strconv.Itoa(i+1), c.tool.With("-b", c.addresses())
+	n := c.Nodes[i]
+	id := strconv.Itoa(i + 1)
+	tool := c.tool.With("-b", c.addresses())
 	c.empty(n)
 	tool.Until(0, "cluster voter remove "+id)
 	c.AwaitPartitions(c.admin, Topic, "two replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 2 })

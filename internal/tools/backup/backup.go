@@ -137,7 +137,8 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 		var m *manifest
 		if m, err = s.commit(); err == nil {
 			summary := s.dir.summarize(m, "millrace.backup/v1")
-			if summary.Copied = s.copied.Load(); s.mark != "" && m.Mark != "" {
+			summary.Copied = s.copied.Load()
+			if s.mark != "" && m.Mark != "" {
 				summary.Bucket = o.Bucket.Store.String()
 			}
 			return summary, nil
@@ -225,7 +226,9 @@ func (s *saver) adopt() {
 				s.replicas[id] = r
 			}
 			if r.leaderEpoch != p.LeaderEpoch {
-				r.compared, r.standsStill, r.failure = false, false, cmp.Or(r.failure, errLeaderChanged)
+				r.compared = false
+				r.standsStill = false
+				r.failure = cmp.Or(r.failure, errLeaderChanged)
 			}
 			r.leader, r.leaderEpoch = p.Leader, p.LeaderEpoch
 		}
@@ -257,7 +260,7 @@ func (s *saver) copyAll(ctx context.Context) error {
 		}
 		failed = append(failed, s.source.unseen()...)
 		slow := s.sorted(func(r *replica) bool { return r.failure == errSlowBucket && r.advanced })
-		if len(failed) == 0 || len(slow) > 0 && s.passes < maxSlowPasses {
+		if len(failed) == 0 || (len(slow) > 0 && s.passes < maxSlowPasses) {
 			failures = 0
 		} else if failures++; failures == 1 {
 			failingSince = time.Now()
@@ -271,7 +274,7 @@ func (s *saver) copyAll(ctx context.Context) error {
 			continue
 		}
 		doubtful := s.sorted(func(r *replica) bool { return r.failure == nil && (r.holes || r.Suspect || r.Settled == noCut) })
-		if tried++; tried == maxPasses || len(doubtful) == 0 && s.transactionsCertain() {
+		if tried++; tried == maxPasses || (len(doubtful) == 0 && s.transactionsCertain()) {
 			return nil
 		}
 		s.mayPause = true
@@ -348,8 +351,13 @@ func (s *saver) commit() (*manifest, error) {
 		return nil, err
 	}
 	m := s.state()
-	m.Moment, m.Metadata, m.Redacted, m.Certificate = s.moment.UTC().Truncate(time.Millisecond), s.source.snapshot, s.source.redacted, s.source.certificate
-	m.Undecided, m.image, m.MetadataIndex = s.undecided, s.source.image, s.source.index
+	m.Moment = s.moment.UTC().Truncate(time.Millisecond)
+	m.Metadata = s.source.snapshot
+	m.Redacted = s.source.redacted
+	m.Certificate = s.source.certificate
+	m.Undecided = s.undecided
+	m.image = s.source.image
+	m.MetadataIndex = s.source.index
 	m.Settings, m.Deleted = s.source.settings, s.keepDeleted(m.Moment)
 	nodes, _ := nodesOf(m.image)
 	maps.DeleteFunc(m.Settings, func(id int32, _ map[string]string) bool { return !slices.Contains(nodes, id) })

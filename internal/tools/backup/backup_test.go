@@ -38,7 +38,9 @@ func (n *node) trim(topic string, offset int64) {
 
 func TestChangesBetweenTwoBackups(t *testing.T) {
 	t.Parallel()
-	n, dir, ctx := serve(t, t.TempDir()), filepath.Join(t.TempDir(), "backup"), t.Context()
+	n := serve(t, t.TempDir())
+	dir := filepath.Join(t.TempDir(), "backup")
+	ctx := t.Context()
 	for _, topic := range []string{"grows", "deleted", "recreated", "trimmed", "overtaken", "emptied"} {
 		n.create(topic, 2, "retention.ms=123456789")
 		n.write(topic, 0, "a=1", "b", "=")
@@ -127,14 +129,17 @@ func TestADeletedKeyDoesNotReturn(t *testing.T) {
 // Between the second cut and its fetch, compaction replaces a record by one above the cut.
 func TestAKeyThatIsOverwrittenDuringTheBackupStays(t *testing.T) {
 	t.Parallel()
-	n, dir, fetches := serve(t, t.TempDir()), t.TempDir(), 0
+	n := serve(t, t.TempDir())
+	dir := t.TempDir()
+	fetches := 0
 	n.create("t", 1, "cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0")
 	n.write("t", 0, "first=1")
 	overwrite := func(frame []byte) {
 		if frame[5] != byte(wire.KeyFetch) {
 			return
 		}
-		switch fetches++; fetches {
+		fetches++
+		switch fetches {
 		case 1:
 			n.write("t", 0, "key=old", "second=1")
 		case 2:
@@ -177,7 +182,8 @@ func TestAPartitionThatFailsIsAGap(t *testing.T) {
 			}}, err
 		}))
 	})
-	if must(t, err); s.Complete || len(s.Lacks) != 1 || !strings.Contains(s.Lacks[0], "t-0 from offset 1 on") {
+	must(t, err)
+	if s.Complete || len(s.Lacks) != 1 || !strings.Contains(s.Lacks[0], "t-0 from offset 1 on") {
 		t.Errorf("complete is %v, and the backup lacks %q", s.Complete, s.Lacks)
 	}
 	restored(t, dir, before)
@@ -270,7 +276,8 @@ func TestDamageIsFoundAndMended(t *testing.T) {
 		path, target := logFiles(t, dir, "t-0")[0], t.TempDir()
 		damage(path)
 		s, err := Verify(t.Context(), dir, nil, nil, noProgress)
-		if must(t, err); len(s.Damaged) != 1 || !strings.Contains(s.Damaged[0], path+" "+want) {
+		must(t, err)
+		if len(s.Damaged) != 1 || !strings.Contains(s.Damaged[0], path+" "+want) {
 			t.Errorf("verify finds %q, want %q", s.Damaged, want)
 		}
 		wantProblem(t, restoreTo(t, dir, target), "damaged")

@@ -125,11 +125,13 @@ func TestBackupsInABucketMergeTheirObjects(t *testing.T) {
 	second := b.mustSave(restored)
 	for _, wanted := range []string{"", "other", ".."} {
 		_, err = b.restore(wanted, noProgress)
-		if wantProblem(t, err, "which_cluster"); !strings.Contains(err.Error(), s.ClusterID) || !strings.Contains(err.Error(), second.ClusterID) {
+		wantProblem(t, err, "which_cluster")
+		if !strings.Contains(err.Error(), s.ClusterID) || !strings.Contains(err.Error(), second.ClusterID) {
 			t.Errorf("the clusters are not listed: %v", err)
 		}
 	}
-	if b.restored(s.ClusterID, noProgress, n.read()); !slices.Equal(b.names(s.ClusterID), old) {
+	b.restored(s.ClusterID, noProgress, n.read())
+	if !slices.Equal(b.names(s.ClusterID), old) {
 		t.Error("the restored cluster has changed the folder of the old one")
 	}
 }
@@ -168,7 +170,8 @@ func TestABackupThatDiesLeavesTheEarlierOneInTheBucket(t *testing.T) {
 		for _, lock := range c.names("/locks/") {
 			must(t, c.objects.Delete(t.Context(), lock))
 		}
-		if c.mustSave(n); len(c.names("")) != 2 {
+		c.mustSave(n)
+		if len(c.names("")) != 2 {
 			t.Fatalf("after %d requests, the next call leaves %v", allowed, c.names(""))
 		}
 	}
@@ -182,7 +185,8 @@ func TestABackupOutlastsFailuresOfTheBucket(t *testing.T) {
 	var seen sync.Map
 	b.SetHook(func(kind storetest.Kind, name string) error {
 		_, again := seen.LoadOrStore(string(kind)+name, true)
-		if b.LoseAnswers(!again); !again && kind != storetest.Put {
+		b.LoseAnswers(!again)
+		if !again && kind != storetest.Put {
 			return storetest.ErrInjected
 		}
 		return nil
@@ -260,7 +264,8 @@ func TestDamageInABucketIsNotMergedAway(t *testing.T) {
 	data[7]++
 	must(t, b.Put(t.Context(), name, data))
 	n.write("t", 0, "b=1")
-	if b.mustSave(n); !b.noted(name + " is damaged") {
+	b.mustSave(n)
+	if !b.noted(name + " is damaged") {
 		t.Error("the backup has not named the damaged file")
 	}
 	for _, want := range []string{"does not match its checksum", "is missing"} {
@@ -275,7 +280,9 @@ func TestDamageInABucketIsNotMergedAway(t *testing.T) {
 
 func TestADirectoryThatWasCopiedToABucketIsOnlyRead(t *testing.T) {
 	t.Parallel()
-	n, dir, b := serve(t, t.TempDir()), t.TempDir(), newBucket(t)
+	n := serve(t, t.TempDir())
+	dir := t.TempDir()
+	b := newBucket(t)
 	n.create("t", 1)
 	n.write("t", 0, "a=1")
 	n.mustSave(dir)
@@ -378,11 +385,13 @@ func TestALongCopyNeedsLittleMemoryAndWritesEachByteOnce(t *testing.T) {
 			}
 			p := list[i%c.partitions]
 			must(t, o.add(p, &piece{data: data[:c.bytes:c.bytes], base: p.End, end: p.End + 1}))
-			if must(t, o.relieve(list)); o.unwrittenBytes > maxUnwrittenBytes {
+			must(t, o.relieve(list))
+			if o.unwrittenBytes > maxUnwrittenBytes {
 				t.Fatalf("%d bytes wait in memory", o.unwrittenBytes)
 			}
 		}
-		if must(t, o.flush(list)); sink.bytes.Load() != int64(c.partitions*c.rounds*c.bytes) {
+		must(t, o.flush(list))
+		if sink.bytes.Load() != int64(c.partitions*c.rounds*c.bytes) {
 			t.Errorf("%+v: %d bytes were written", c, sink.bytes.Load())
 		}
 	}
@@ -415,7 +424,7 @@ func FuzzManifestAndMergedFile(f *testing.F) {
 			}
 			for _, one := range p.Files {
 				part := partOf(batches, &one)
-				if objstore.CheckName(p.nameOf(&one)) != nil || part != nil && (!bytes.Contains(batches, part) || record.CRC32C(part) != one.CRC) {
+				if objstore.CheckName(p.nameOf(&one)) != nil || (part != nil && (!bytes.Contains(batches, part) || record.CRC32C(part) != one.CRC)) {
 					t.Errorf("the file %+v of %s gives %x", one, p, part)
 				}
 			}

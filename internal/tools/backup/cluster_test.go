@@ -91,7 +91,8 @@ func (n *node) write(topic string, partition int32, texts ...string) {
 	for _, text := range texts {
 		r := &kgo.Record{Topic: topic, Partition: partition, Headers: []kgo.RecordHeader{{Key: "null"}, {Key: "empty", Value: []byte{}}}}
 		key, value, ok := strings.Cut(text, "=")
-		if r.Key = []byte(key); ok {
+		r.Key = []byte(key)
+		if ok {
 			r.Value = []byte(value)
 		}
 		if key == "" { // neither a key nor a timestamp
@@ -119,11 +120,14 @@ func (n *node) read() string {
 	must(n.t, err)
 	ends, err := kadm.NewClient(c).ListEndOffsets(ctx)
 	must(n.t, errors.Join(err, starts.Error(), ends.Error()))
-	lines, unread, from := map[string]string{}, 0, map[string]map[int32]kgo.Offset{}
+	lines := map[string]string{}
+	unread := 0
+	from := map[string]map[int32]kgo.Offset{}
 	starts.Each(func(o kadm.ListedOffset) {
 		lines[fmt.Sprint(o.Topic, "-", o.Partition)] = fmt.Sprintf("%s-%d from %d:", o.Topic, o.Partition, o.Offset)
 		if o.Offset < ends[o.Topic][o.Partition].Offset {
-			if unread++; from[o.Topic] == nil {
+			unread++
+			if from[o.Topic] == nil {
 				from[o.Topic] = map[int32]kgo.Offset{}
 			}
 			from[o.Topic][o.Partition] = kgo.NewOffset().At(o.Offset)
@@ -175,7 +179,7 @@ func (n *node) mustSave(dir string, noted ...string) *Summary {
 	n.t.Helper()
 	s, notes, err := n.save(n.t.Context(), dir, nil)
 	must(n.t, err)
-	if !s.Complete || len(noted) == 0 && notes != "" || slices.ContainsFunc(noted, func(text string) bool { return !strings.Contains(notes, text) }) {
+	if !s.Complete || (len(noted) == 0 && notes != "") || slices.ContainsFunc(noted, func(text string) bool { return !strings.Contains(notes, text) }) {
 		n.t.Fatalf("the backup lacks %q; its notes are %q, want %q", s.Lacks, notes, noted)
 	}
 	return s

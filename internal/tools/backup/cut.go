@@ -28,12 +28,15 @@ func (r *replica) working() bool { return r.failure == nil }
 func (s *saver) cut(ctx context.Context) error {
 	s.adopt()
 	for _, r := range s.replicas {
-		r.failure, r.holes, r.advanced = nil, false, false
+		r.failure = nil
+		r.holes = false
+		r.advanced = false
 	}
 	s.moment = time.Now()
 	s.source.readSettings(ctx)
 	s.source.listOffsets(ctx, s.sorted(all), earliest, func(r *replica, offset int64, err error) {
-		if r.failure = err; err == nil {
+		r.failure = err
+		if err == nil {
 			r.sourceStart = offset
 		}
 	})
@@ -66,7 +69,8 @@ func (s *saver) readLogEnds(ctx context.Context, list []*replica) {
 		if err == nil && end < 0 {
 			err = errNoEnd
 		}
-		if r.failure = err; err == nil {
+		r.failure = err
+		if err == nil {
 			r.written = end
 		}
 	})
@@ -78,7 +82,8 @@ func (s *saver) awaitCommitted(ctx context.Context, list []*replica, waits func(
 	list = slices.Clone(list)
 	for began, delay := time.Now(), time.Millisecond; ; delay = min(2*delay, retryAfter) {
 		s.source.listOffsets(ctx, list, latest, func(r *replica, offset int64, err error) {
-			if r.failure = err; err == nil {
+			r.failure = err
+			if err == nil {
 				r.standsStill = r.standsStill && offset == r.committed
 				r.committed = offset
 			}

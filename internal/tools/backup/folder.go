@@ -166,15 +166,22 @@ func (p *piece) add(b record.Batch) {
 	if len(p.data) == 0 {
 		p.base = b.BaseOffset()
 	}
-	p.data, p.end, p.last = append(p.data, b...), b.NextOffset(), identify(b)
+	p.data = append(p.data, b...)
+	p.end = b.NextOffset()
+	p.last = identify(b)
 	p.records, p.lastBytes = p.records+int64(b.Count()), int32(len(b))
 }
 
 // extend notes that a piece was added to the file last, which follows the first kept files.
 func (p *partition) extend(kept int, last file, added *piece) {
-	last.End, last.Records, last.Bytes = added.end, last.Records+added.records, last.Bytes+int64(len(added.data))
+	last.End = added.end
+	last.Records = last.Records + added.records
+	last.Bytes = last.Bytes + int64(len(added.data))
 	last.CRC = crc32.Update(last.CRC, crc32.MakeTable(crc32.Castagnoli), added.data)
-	p.Files, p.End, p.Last, p.LastBytes = append(p.Files[:kept], last), added.end, added.last, added.lastBytes
+	p.Files = append(p.Files[:kept], last)
+	p.End = added.end
+	p.Last = added.last
+	p.LastBytes = added.lastBytes
 }
 
 // damagedFile returns the error for a file with batches.
@@ -213,7 +220,10 @@ func (f *folder) dropDamaged(p *partition) (dropped []error) {
 		return nil
 	}
 	// The next call that reaches the partition copies it again.
-	p.End, p.Last, p.LastBytes, p.Suspect = p.filesFrom(), batchID{}, 0, true
+	p.End = p.filesFrom()
+	p.Last = batchID{}
+	p.LastBytes = 0
+	p.Suspect = true
 	if n := len(p.Files); n > 0 {
 		tail := partition{Topic: p.Topic, Number: p.Number, Files: p.Files[n-1:]}
 		p.End = p.Files[n-1].End
@@ -269,7 +279,7 @@ func (f *folder) tidy() error {
 	used := map[string]int64{}
 	for _, name := range []string{manifestName, progressName} {
 		m, err := f.read(name)
-		if errors.Is(err, fs.ErrNotExist) || name == progressName && errors.As(err, new(*migrate.Error)) {
+		if errors.Is(err, fs.ErrNotExist) || (name == progressName && errors.As(err, new(*migrate.Error))) {
 			continue
 		}
 		if err != nil {

@@ -25,7 +25,8 @@ func TestAFoundRoundHasTheDecisionsOfOneInstant(t *testing.T) {
 			}
 		}
 		round, found := instantRound(logs, maxRounds)
-		if results[found]++; !found && len(logs) == 1 {
+		results[found]++
+		if !found && len(logs) == 1 {
 			t.Fatalf("no round of a single coordinator: %v", logs)
 		}
 		offsets, lacksOne := make([]int64, len(logs)), false

@@ -112,7 +112,7 @@ func (l *lease) confirm() error {
 	// The monotonic clock stands still while the machine is suspended.
 	age := max(time.Since(l.renewedAt), time.Since(l.renewedAt.Round(0)))
 	l.mu.Unlock()
-	if errors.Is(err, fs.ErrNotExist) || err == nil && age > leaseTime/2 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && age > leaseTime/2) {
 		err = problem("in_use", "call the command again", "this call has lost its lock in %s: it was deleted, or not renewed in time", l.requests.store)
 		l.requests.cancel(err)
 	}
@@ -121,11 +121,14 @@ func (l *lease) confirm() error {
 
 // release deletes the lock, unless it shall stay for its time. The context of the requests has ended.
 func (l *lease) release(stay bool) {
-	if l.renewer.Wait(); stay {
+	l.renewer.Wait()
+	if stay {
 		return
 	}
 	b := *l.requests.bucket
-	b.Store, b.Timeout, b.Note = l.requests.store, min(b.Timeout, windUpTime), func(string) {}
+	b.Store = l.requests.store
+	b.Timeout = min(b.Timeout, windUpTime)
+	b.Note = func(string) {}
 	ctx, cancel := context.WithTimeout(context.Background(), windUpTime)
 	defer cancel()
 	if newRequests(ctx, &b).remove(l.name) != nil && !l.renewedAt.IsZero() {

@@ -128,7 +128,7 @@ func (s *saver) compactionExplains(ctx context.Context, r *replica, c *partition
 	thinned := b.BaseOffset() == c.Last.Base && b.NextOffset() == c.End && b.LeaderEpoch() == c.Last.LeaderEpoch &&
 		(int64(b.Count()) < c.End-c.Last.Base || b.DeleteHorizon())
 	// An older copy of a data directory repeats leader epochs, so they prove nothing then.
-	if !s.compacts(r) || !thinned && b.BaseOffset() < c.End || s.rolledBack {
+	if !s.compacts(r) || (!thinned && b.BaseOffset() < c.End) || s.rolledBack {
 		return false
 	}
 	// The cluster may have compacted the records that it has got after a loss.
@@ -140,7 +140,7 @@ func (s *saver) compactionExplains(ctx context.Context, r *replica, c *partition
 
 // compacts reports whether the topic of a partition is compacted, or was so at the last backup.
 func (s *saver) compacts(r *replica) bool {
-	return compacted(s.source.image, s.source.settings, r.TopicID) || s.previous.image != nil && compacted(s.previous.image, s.previous.Settings, r.TopicID)
+	return compacted(s.source.image, s.source.settings, r.TopicID) || (s.previous.image != nil && compacted(s.previous.image, s.previous.Settings, r.TopicID))
 }
 
 func (s *saver) renewCompacted(r *replica) {
@@ -158,7 +158,8 @@ func (s *saver) lose(r *replica, c *partition, what string) {
 		return
 	}
 	r.partition = c.clone()
-	if r.failure = errLost; r.Lost == "" {
+	r.failure = errLost
+	if r.Lost == "" {
 		r.Lost = what
 	}
 }
@@ -179,7 +180,7 @@ func (s *saver) checkMetadata() error {
 		return true
 	})
 	before, now := countAccess(was), countAccess(im)
-	if now.users < before.users && !s.source.redacted || now.acls < before.acls || now.quotas < before.quotas {
+	if (now.users < before.users && !s.source.redacted) || now.acls < before.acls || now.quotas < before.quotas {
 		lost = append(lost, "users, ACLs or quotas")
 	}
 	if len(lost) == 0 {

@@ -189,7 +189,9 @@ func TestDeletedTopicsStayForTheGivenTime(t *testing.T) {
 func TestCopiesOfABackupAreIndependent(t *testing.T) {
 	t.Parallel()
 	for _, flags := range []string{"-al", "-as"} {
-		n, dir, copied := serve(t, t.TempDir()), t.TempDir(), filepath.Join(t.TempDir(), "copy")
+		n := serve(t, t.TempDir())
+		dir := t.TempDir()
+		copied := filepath.Join(t.TempDir(), "copy")
 		n.create("t", 1)
 		n.write("t", 0, "a=1")
 		n.mustSave(dir)

@@ -209,7 +209,7 @@ var fileName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(
 
 // check refuses names that lead out of the backup, and impossible numbers.
 func (p *partition) check() error {
-	if p == nil || meta.CheckName(p.Topic) != "" || p.Number < 0 || p.Start < 0 || p.End < p.filesFrom() || p.TieredTo != 0 && p.TieredTo <= p.Start {
+	if p == nil || meta.CheckName(p.Topic) != "" || p.Number < 0 || p.Start < 0 || p.End < p.filesFrom() || (p.TieredTo != 0 && p.TieredTo <= p.Start) {
 		return errors.New("it has a partition that is not valid")
 	}
 	for _, f := range p.Files {

@@ -95,7 +95,9 @@ func (o *objects) fetchBytes() int32 { return responseBytes }
 func (o *objects) add(p *partition, added *piece) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	kept, last, data := len(p.Files), newFile(added.base), added.data
+	kept := len(p.Files)
+	last := newFile(added.base)
+	data := added.data
 	if before := o.unwrittenLocked(p); before != nil {
 		kept--
 		last, data = p.Files[kept], append(before, data...)
@@ -193,7 +195,7 @@ func (o *objects) merge(p *partition, files []file, added []byte, bytes int64) (
 		}
 		at := len(data)
 		data, err = o.get(p.nameOf(&one), data, one.Bytes)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) || err == nil && record.CRC32C(data[at:]) != one.CRC {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, objstore.ErrTooLarge) || (err == nil && record.CRC32C(data[at:]) != one.CRC) {
 			o.bucket.Note(fmt.Sprintf("%s/%s is damaged; delete it, and the next backup copies its partition again", o.store, p.nameOf(&one)))
 			return file{}, nil, nil
 		}

@@ -97,7 +97,7 @@ func (o *objects) takeExpected() ([]byte, error) {
 func (o *objects) readMerged(p *partition, one *file) ([]byte, error) {
 	for missing := one.Name; ; {
 		holder := o.newest.holderOf(p, one)
-		if o.newest == nil || holder != nil && holder.Name == missing && time.Since(o.damagedAt) > trustAfterDamage {
+		if o.newest == nil || (holder != nil && holder.Name == missing && time.Since(o.damagedAt) > trustAfterDamage) {
 			var err error
 			if o.newest, err = (&folder{o, o.store.String()}).read(manifestName); err != nil {
 				return nil, err

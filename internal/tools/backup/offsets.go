@@ -35,7 +35,9 @@ type correction struct {
 // findCorrections reads the logs of the groups. Each node reads all of them, so each restore names
 // all lowered offsets.
 func (r *restorer) findCorrections() (lowered []Lowered, err error) {
-	r.ends, r.corrections, lowered = map[partitionID]int64{}, map[partitionID][]correction{}, []Lowered{}
+	r.ends = map[partitionID]int64{}
+	r.corrections = map[partitionID][]correction{}
+	lowered = []Lowered{}
 	for _, p := range r.shape.backup.Partitions {
 		r.ends[p.id()] = p.End
 	}
@@ -181,12 +183,16 @@ func (r *restorer) correctShares(p *partition) (list []correction, err error) {
 			continue // the coordinator removes the states of unknown topics
 		}
 		var ranges []share.Range
-		v.SnapshotEpoch, v.LeaderEpoch, v.StartOffset, v.DeliveryCompleteCount = v.SnapshotEpoch+1, state.LeaderEpoch, min(state.Start, end), 0
+		v.SnapshotEpoch = v.SnapshotEpoch + 1
+		v.LeaderEpoch = state.LeaderEpoch
+		v.StartOffset = min(state.Start, end)
+		v.DeliveryCompleteCount = 0
 		for _, one := range state.Ranges {
 			if one.Last = min(one.Last, end-1); one.First > one.Last {
 				break
 			}
-			if ranges = append(ranges, one); one.State == share.Acknowledged || one.State == share.Archived {
+			ranges = append(ranges, one)
+			if one.State == share.Acknowledged || one.State == share.Archived {
 				v.DeliveryCompleteCount += int32(one.Last - one.First + 1)
 			}
 		}

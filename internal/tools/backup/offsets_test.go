@@ -17,7 +17,9 @@ import (
 // The partition keeps its copy of two records, and the groups go on to six records.
 func TestOffsetsAboveTheRestoredRecordsAreLowered(t *testing.T) {
 	t.Parallel()
-	n, dir, ctx := serve(t, t.TempDir()), t.TempDir(), t.Context()
+	n := serve(t, t.TempDir())
+	dir := t.TempDir()
+	ctx := t.Context()
 	n.create("t", 1)
 	n, older := n.copyData()
 	n.write("t", 0, "lost=1", "lost=2")
@@ -56,7 +58,8 @@ func TestOffsetsAboveTheRestoredRecordsAreLowered(t *testing.T) {
 		c := n.connect(kgo.ShareGroup(group), kgo.ConsumeTopics("t"))
 		for seen := map[int64]bool{}; len(seen) < 6; {
 			c.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-				if seen[r.Offset] = true; r.Offset == 0 {
+				seen[r.Offset] = true
+				if r.Offset == 0 {
 					r.Ack(first)
 				} else {
 					r.Ack(kgo.AckAccept)

@@ -45,7 +45,7 @@ func instantRound(logs []coordinatorLog, rounds int) (round int, found bool) {
 		return n
 	}
 	for round = rounds - 1; round > 0; round-- {
-		if committing(round-1, round) == 0 || round+1 < rounds && committing(round-1, round+1) == 1 {
+		if committing(round-1, round) == 0 || (round+1 < rounds && committing(round-1, round+1) == 1) {
 			return round, true
 		}
 	}
@@ -99,5 +99,5 @@ func (s *saver) decisionsKnown() bool {
 
 // transactionsCertain reports whether another cut could not improve the outcomes of transactions.
 func (s *saver) transactionsCertain() bool {
-	return !s.unordered && len(s.undecided) == 0 || !s.decisionsKnown()
+	return (!s.unordered && len(s.undecided) == 0) || !s.decisionsKnown()
 }

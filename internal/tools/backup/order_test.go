@@ -47,7 +47,9 @@ func TestATransactionIsNotRestoredWithoutTheEarlierOnes(t *testing.T) {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()
 			k := kafkatest.Start(t, kafkatest.Brokers(2), kafkatest.Properties("transaction.state.log.num.partitions=4"))
-			n, dir, topics := attach(t, k), t.TempDir(), []string{"mid", "out"}
+			n := attach(t, k)
+			dir := t.TempDir()
+			topics := []string{"mid", "out"}
 			var producers []*kgo.Client
 			for i, topic := range topics {
 				k.CreateTopic(topic, 1)
@@ -98,14 +100,15 @@ func TestATransactionIsNotRestoredWithoutTheEarlierOnes(t *testing.T) {
 					return conn, err
 				}))
 			})
-			if must(t, err); !s.Complete || len(s.Lacks) > 0 {
+			must(t, err)
+			if !s.Complete || len(s.Lacks) > 0 {
 				t.Fatalf("the backup lacks %q", s.Lacks)
 			}
 			stop()
 			data := filepath.Join(t.TempDir(), "data")
 			must(t, restoreTo(t, dir, data))
 			got := serve(t, data).read()
-			if mid, out := strings.Count(got, ":mid="), strings.Count(got, ":out="); out == 0 || mid != out && mid != out+1 {
+			if mid, out := strings.Count(got, ":mid="), strings.Count(got, ":out="); out == 0 || (mid != out && mid != out+1) {
 				t.Errorf("mid has %d records, and out has %d", mid, out)
 			}
 		})

@@ -33,7 +33,11 @@ func (p *partition) endsIn(l *meta.RemoteList) bool {
 
 // dropReferences lets a copy begin with its files.
 func (p *partition) dropReferences() {
-	p.Start, p.TieredTo, p.LastSegment, p.List, p.list = p.filesFrom(), 0, 0, nil, nil
+	p.Start = p.filesFrom()
+	p.TieredTo = 0
+	p.LastSegment = 0
+	p.List = nil
+	p.list = nil
 }
 
 // decodeList sets the list of a copy that refers to segments.
@@ -41,7 +45,8 @@ func (p *partition) decodeList(im *meta.Image) error {
 	if p.TieredTo == 0 {
 		return nil
 	}
-	if p.list = im.RemoteList(p.TopicID, p.Number); p.List != nil {
+	p.list = im.RemoteList(p.TopicID, p.Number)
+	if p.List != nil {
 		r, _ := meta.DecodeRecord(p.List) // the check below fails without a list
 		own, _ := r.(meta.RemoteListRecord)
 		p.list = own.List
@@ -65,7 +70,8 @@ func (s *saver) findMark() error {
 		return nil
 	}
 	found, err := s.segments.has(name)
-	if s.mark = ""; found {
+	s.mark = ""
+	if found {
 		s.mark = name
 	}
 	return err
@@ -116,7 +122,9 @@ func (s *saver) referTo(r *replica, before *meta.Image) error {
 	}
 	last := l.At(end - 1)
 	if r.TieredTo, r.LastSegment = last.End, last.Name; r.End <= r.TieredTo {
-		r.End, r.Last, r.LastBytes = r.TieredTo, batchID{}, 0
+		r.End = r.TieredTo
+		r.Last = batchID{}
+		r.LastBytes = 0
 	}
 	r.dropBefore(r.Start)
 	return nil
@@ -130,7 +138,9 @@ func (s *saver) keepLists(m *manifest) {
 		case p.TieredTo == 0:
 			continue
 		case p.endsIn(l):
-			p.Start, p.List, p.list = max(p.Start, l.Start), nil, l
+			p.Start = max(p.Start, l.Start)
+			p.List = nil
+			p.list = l
 		case p.endsIn(p.list):
 			p.Start, p.List = max(p.Start, p.list.Start), meta.AppendRecord(nil, meta.RemoteListRecord{List: p.list.Until(p.TieredTo)})
 		default: // only an unfinished call has known that list

@@ -44,7 +44,10 @@ func (b *ownBucket) serve(dir string, settings ...string) *node {
 }
 
 func (b *ownBucket) restoreWith(o RestoreOptions) (*Restored, error) {
-	o.DataDir, o.Node, o.Log, o.Progress = b.t.TempDir(), Alone, slog.New(slog.DiscardHandler), noProgress
+	o.DataDir = b.t.TempDir()
+	o.Node = Alone
+	o.Log = slog.New(slog.DiscardHandler)
+	o.Progress = noProgress
 	return Restore(b.t.Context(), o)
 }
 
@@ -126,7 +129,8 @@ func (n *node) transact(producer *kgo.Client, key string, end kgo.TransactionEnd
 	}
 	apart()
 	err := begin(ctx, producer, records...)
-	if apart(); err == nil {
+	apart()
+	if err == nil {
 		err = producer.EndTransaction(ctx, end)
 	}
 	if err != nil {
@@ -278,14 +282,17 @@ func TestSegmentsFromWithinTheCutAreNotReferredTo(t *testing.T) {
 	for i := range count - 1 {
 		records += fmt.Sprintf(" %d:txn%d=", 2*i, i+1)
 	}
-	if b.restored("", "t-0 from 0:"+records+"\nu-0 from 0:"+records); s.Referred == 0 {
+	b.restored("", "t-0 from 0:"+records+"\nu-0 from 0:"+records)
+	if s.Referred == 0 {
 		t.Errorf("the backup: %+v", s)
 	}
 }
 
 func TestOtherBackupsCopyTheSegments(t *testing.T) {
 	t.Parallel()
-	b, other, dir := newOwnBucket(t), newBucket(t), t.TempDir()
+	b := newOwnBucket(t)
+	other := newBucket(t)
+	dir := t.TempDir()
 	n := b.serve(t.TempDir())
 	n.createTiered("t")
 	n.fill("t", 4)
@@ -379,7 +386,8 @@ func TestSegmentsThatTheBucketHasLost(t *testing.T) {
 	testfile.Write(t, filepath.Join(b.dir, b.segment(8)[1]), "no index")
 	verify("0 to 3", "(offsets 8 to 9 of t-0)")
 	damaged, err := b.restoreWith(RestoreOptions{Bucket: b.of(cluster)})
-	if must(t, err); damaged.ClusterID == raised.ClusterID || !strings.Contains(fmt.Sprint(damaged.Backup.Lacks), "offsets 8 to 9") {
+	must(t, err)
+	if damaged.ClusterID == raised.ClusterID || !strings.Contains(fmt.Sprint(damaged.Backup.Lacks), "offsets 8 to 9") {
 		t.Errorf("a restore without the last index has the id of one with it, or lacks %q", damaged.Backup.Lacks)
 	}
 	testfile.Write(t, filepath.Join(b.dir, b.segment(6)[0]), "short")
@@ -401,7 +409,8 @@ func TestFilesStayIfTheirSegmentIsNotWhole(t *testing.T) {
 	n.awaitTiered("t", 6)
 	must(t, b.objects.Delete(t.Context(), b.segment(2)[0]))
 	s, notes, err := n.save(t.Context(), "", func(o *Options) { o.Bucket = b.of("") })
-	if must(t, err); !s.Complete || s.Referred == 0 || !strings.Contains(notes, "cannot refer to that segment") {
+	must(t, err)
+	if !s.Complete || s.Referred == 0 || !strings.Contains(notes, "cannot refer to that segment") {
 		t.Errorf("the backup: %+v, %s", s, notes)
 	}
 	b.restored("", n.read())
@@ -420,7 +429,8 @@ func TestABackupThatWasCopiedOutOfItsBucket(t *testing.T) {
 		wantProblem(t, err, "which_bucket")
 	}
 	r, err := b.restoreWith(RestoreOptions{Backup: dir, Segments: b.of("")})
-	if must(t, err); b.serve(r.DataDir).read() != n.read() {
+	must(t, err)
+	if b.serve(r.DataDir).read() != n.read() {
 		t.Error("the restored node has other records")
 	}
 	n.mustSave(dir, "the records to which it refers are copied")
@@ -445,7 +455,8 @@ func TestCopiesThatStayKeepTheirLists(t *testing.T) {
 	save := func(lost int) {
 		t.Helper()
 		s, _, err := n.save(t.Context(), "", func(o *Options) { o.Bucket, o.KeepDeleted = b.of(""), new(time.Hour) })
-		if must(t, err); len(s.Lost) != lost || len(s.Deleted) != 1 || !s.Deleted[0].Refers {
+		must(t, err)
+		if len(s.Lost) != lost || len(s.Deleted) != 1 || !s.Deleted[0].Refers {
 			t.Fatalf("the backup: %+v", s)
 		}
 	}

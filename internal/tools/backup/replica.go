@@ -63,7 +63,8 @@ func (r *replica) dropBefore(offset int64) {
 
 // setGoal takes the end offset of a cut, and drops the records that the cluster no longer has.
 func (s *saver) setGoal(r *replica, end int64, err error) {
-	if r.failure = err; err != nil {
+	r.failure = err
+	if err != nil {
 		return
 	}
 	if end < r.End && r.hasRecords() { // the next pass tells a loss from a high watermark that lags
@@ -162,7 +163,8 @@ func (s *saver) take(ctx context.Context, r *replica, batches []byte, sent time.
 		s.renewCompacted(r)
 		return nil
 	}
-	if r.failure = err; len(added.data) == 0 {
+	r.failure = err
+	if len(added.data) == 0 {
 		return nil
 	}
 	if err := s.dir.add(&r.partition, &added); err != nil {

@@ -143,7 +143,8 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 			continue
 		}
 		// The transactional ids start without state, because the restore ends their transactions.
-		if result.Partitions++; p.Topic != meta.TransactionsTopic {
+		result.Partitions++
+		if p.Topic != meta.TransactionsTopic {
 			own, result.Bytes = append(own, p), result.Bytes+p.bytes()
 		}
 	}
@@ -217,7 +218,8 @@ func (r *restorer) fill(ctx context.Context, path string, own []*partition, log 
 		return err
 	}
 	defer func() {
-		if closed := dir.Close(err == nil); err == nil {
+		closed := dir.Close(err == nil)
+		if err == nil {
 			err = closed
 		}
 	}()
@@ -239,7 +241,9 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	// The log accepts gaps under every cleanup policy, because older records may have been compacted.
 	settings := engine.Config{SegmentBytes: c.SegmentBytes, SegmentMs: c.SegmentMs, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
 	l := dir.Log(t.Name, p.TopicID, p.Number, settings)
-	now, leaderEpoch, holes := r.shape.backup.Moment.UnixMilli(), max(p.list.EpochAt(p.TieredTo-1), 0), false
+	now := r.shape.backup.Moment.UnixMilli()
+	leaderEpoch := max(p.list.EpochAt(p.TieredTo-1), 0)
+	holes := false
 	add := func(b record.Batch) error {
 		// A batch of message format 0 or 1 has no leader epoch.
 		leaderEpoch = max(leaderEpoch, b.LeaderEpoch())

@@ -24,7 +24,9 @@ func (n *node) registry() brokertest.Registry {
 // Before each request for end offsets, a client registers a schema and writes a record with its id.
 func TestSavedRecordsHaveTheirSchemas(t *testing.T) {
 	t.Parallel()
-	n, dir, data := serve(t, t.TempDir(), withRegistry), t.TempDir(), filepath.Join(t.TempDir(), "data")
+	n := serve(t, t.TempDir(), withRegistry)
+	dir := t.TempDir()
+	data := filepath.Join(t.TempDir(), "data")
 	n.create("t", 1)
 	count := 0
 	produce := func() {
@@ -65,7 +67,9 @@ func TestSavedRecordsHaveTheirSchemas(t *testing.T) {
 // The first schema creates its topic just before the last cut reads the ends of the other topics.
 func TestTheFirstSchemaIsSavedWithItsRecord(t *testing.T) {
 	t.Parallel()
-	n, dir, data := serve(t, t.TempDir(), withRegistry), t.TempDir(), filepath.Join(t.TempDir(), "data")
+	n := serve(t, t.TempDir(), withRegistry)
+	dir := t.TempDir()
+	data := filepath.Join(t.TempDir(), "data")
 	n.create("t", 1)
 	save := func(dir string, registerAt int) (requests int) {
 		_, _, err := n.save(t.Context(), dir, func(o *Options) {

@@ -200,7 +200,7 @@ func (s *shape) keepRecords(im *meta.Image, defaults *config.Config) (*meta.Imag
 			continue
 		}
 		// A compacted topic refuses the first setting, and a single node cannot meet the second one.
-		if name == "millrace.batch.validation" || name == "min.insync.replicas" && s.alone {
+		if name == "millrace.batch.validation" || (name == "min.insync.replicas" && s.alone) {
 			continue
 		}
 		for _, id := range s.brokers() {

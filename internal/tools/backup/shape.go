@@ -27,7 +27,8 @@ func nodesOf(im *meta.Image) (nodes, voters []int32) {
 		return true
 	})
 	im.EachNode(func(n *meta.Node) bool {
-		if set[n.ID] = true; n.Votes {
+		set[n.ID] = true
+		if n.Votes {
 			voters = append(voters, n.ID)
 		}
 		return true
@@ -77,7 +78,9 @@ func newShape(m *manifest, alone bool) *shape {
 	s := &shape{backup: m, controllers: controllersOf(m.image), nonce: rand.Uint64()}
 	s.nodes, s.voters = nodesOf(m.image)
 	if alone && len(s.nodes) != 1 {
-		s.nodes, s.voters, s.controllers = []int32{aloneID}, []int32{aloneID}, []int32{}
+		s.nodes = []int32{aloneID}
+		s.voters = []int32{aloneID}
+		s.controllers = []int32{}
 	}
 	s.alone = len(s.nodes) == 1
 	return s
@@ -102,7 +105,9 @@ func (s *shape) combine() {
 	hadNoVote := func(id int32) bool { return !slices.Contains(s.voters, id) }
 	inOrder := slices.Concat(slices.DeleteFunc(slices.Clone(brokers), hadNoVote),
 		slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return !hadNoVote(id) }))
-	s.nodes, s.voters, s.controllers = brokers, slices.Sorted(slices.Values(inOrder[:count])), []int32{}
+	s.nodes = brokers
+	s.voters = slices.Sorted(slices.Values(inOrder[:count]))
+	s.controllers = []int32{}
 	s.alone = len(s.nodes) == 1
 }
 
@@ -226,7 +231,9 @@ func (s *shape) keeps(r *meta.ConfigRecord) bool {
 func (s *shape) place(was *meta.Partition, directories map[int32]wire.UUID) meta.Partition {
 	p := meta.Partition{LeaderEpoch: was.LeaderEpoch + epochDistance}
 	if s.alone {
-		p.Replicas, p.ISR, p.Leader = s.nodes, s.nodes, s.nodes[0]
+		p.Replicas = s.nodes
+		p.ISR = s.nodes
+		p.Leader = s.nodes[0]
 	} else {
 		p.Replicas = slices.DeleteFunc(slices.Clone(was.Replicas), func(id int32) bool {
 			return was.Reassignment != nil && slices.Contains(was.Reassignment.Adding, id)

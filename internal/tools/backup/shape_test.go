@@ -60,13 +60,15 @@ func TestShapesOfAClusterWithSeparateControllers(t *testing.T) {
 		must(t, err)
 		var brokers []int32
 		im.EachBroker(func(b *meta.Broker) bool {
-			if brokers = append(brokers, b.ID); b.InterBroker != "" || b.Defaults != nil {
+			brokers = append(brokers, b.ID)
+			if b.InterBroker != "" || b.Defaults != nil {
 				t.Errorf("%s: a registration has parts of the old one: %s", want, b)
 			}
 			return true
 		})
 		got := fmt.Sprint(s.nodes, s.voters, " brokers ", brokers, " replicas ", im.TopicByID(id).Partitions[0].Replicas, " separate ", im.CreatedSeparate())
-		if ids[im.ClusterID()] = true; got != want || im.ControllerCount() != 0 {
+		ids[im.ClusterID()] = true
+		if got != want || im.ControllerCount() != 0 {
 			t.Errorf("%s with %d controllers, want %s", got, im.ControllerCount(), want)
 		}
 		// The controllers had not permitted unclean elections.

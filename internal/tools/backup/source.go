@@ -133,7 +133,8 @@ func (s *source) refresh(ctx context.Context) error {
 			continue
 		}
 		s.responded = append(s.responded, cluster.Brokers[i].NodeID)
-		if s.conns[a.address] = a.conn; newest == nil || a.Index > newest.Index {
+		s.conns[a.address] = a.conn
+		if newest == nil || a.Index > newest.Index {
 			newest = a
 		}
 	}
@@ -159,7 +160,10 @@ func (s *source) refresh(ctx context.Context) error {
 	if s.image == nil && im.CanChooseBucketFolder() {
 		return errors.New("the restored cluster has not chosen the folder for its backups yet, which needs its controller")
 	}
-	s.index, s.image, s.snapshot, s.redacted = newest.Index, im, newest.Snapshot, newest.Redacted
+	s.index = newest.Index
+	s.image = im
+	s.snapshot = newest.Snapshot
+	s.redacted = newest.Redacted
 	if secure, ok := newest.conn.(*tls.Conn); ok {
 		s.certificate = ownCertificate(secure.ConnectionState().PeerCertificates)
 	}

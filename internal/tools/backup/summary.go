@@ -75,12 +75,15 @@ func (f *folder) summarize(m *manifest, schema string) *Summary {
 	s.Nodes, s.Voters = nodesOf(im)
 	s.Controllers = controllersOf(im)
 	for _, p := range m.Partitions {
-		if s.Bytes, s.Referred = s.Bytes+p.bytes(), s.Referred+p.referredBytes(); p.Lost != "" {
+		s.Bytes, s.Referred = s.Bytes+p.bytes(), s.Referred+p.referredBytes()
+		if p.Lost != "" {
 			s.Lost = append(s.Lost, p.String())
 		}
 	}
 	access := countAccess(im)
-	s.Users, s.ACLs, s.Quotas = access.users, access.acls, access.quotas
+	s.Users = access.users
+	s.ACLs = access.acls
+	s.Quotas = access.quotas
 	_, err := f.readAuthority(m)
 	if s.Authority = err == nil; s.Secure && !s.Authority {
 		s.Lacks = append(s.Lacks, lacksAuthority)

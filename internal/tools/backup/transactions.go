@@ -109,7 +109,7 @@ func (w *window) add(id string, v *topicrecords.TransactionLogValue) {
 	switch state := txn.State(v.State); {
 	case state == txn.PrepareCommit:
 		w.last[id] = state
-		if len(v.Topics) > 1 || len(v.Topics) == 1 && len(v.Topics[0].Partitions) > 1 {
+		if len(v.Topics) > 1 || (len(v.Topics) == 1 && len(v.Topics[0].Partitions) > 1) {
 			w.undecided[id] = true
 		}
 	case state == txn.CompleteCommit && !seen:
@@ -156,7 +156,7 @@ func (d *decisions) settle(p *partition, b record.Batch) record.Batch {
 		return b
 	}
 	m, err := record.ParseControl(b)
-	if epoch, known := d.epochs[m.ProducerID]; err != nil || !m.Commit || known && m.ProducerEpoch <= epoch {
+	if epoch, known := d.epochs[m.ProducerID]; err != nil || !m.Commit || (known && m.ProducerEpoch <= epoch) {
 		return b
 	}
 	m.Commit = false

@@ -65,7 +65,9 @@ func TestABackupNamesTransactionsThatItMayDivide(t *testing.T) {
 
 func TestOnlyTransactionsThatWereDecidedBeforeTheCutAreCommitted(t *testing.T) {
 	t.Parallel()
-	n, dir, ctx := serve(t, t.TempDir()), t.TempDir(), t.Context()
+	n := serve(t, t.TempDir())
+	dir := t.TempDir()
+	ctx := t.Context()
 	n.create("open", 1)
 	must(t, begin(ctx, n.connect(kgo.TransactionalID("open")), &kgo.Record{Topic: "open", Key: []byte("never")}))
 	_, count := saveWhileCommitting(n, dir)

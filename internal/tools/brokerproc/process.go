@@ -80,7 +80,9 @@ func (p *Process) Start() error {
 	}
 	defer log.Close() // the process has its own file descriptor
 	cmd := exec.Command(p.Command[0], p.Command[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = p.Env, log, log
+	cmd.Env = p.Env
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.SysProcAttr = ownGroup()
 	if err := cmd.Start(); err != nil {
 		return err
@@ -150,10 +152,12 @@ func (p *Process) Ready() bool {
 		Kafka, Admin, Schemas string
 		PID                   int
 	}
-	if json.Unmarshal(text, &ports) != nil || ports.Kafka == "" && ports.PID == 0 {
+	if json.Unmarshal(text, &ports) != nil || (ports.Kafka == "" && ports.PID == 0) {
 		return false
 	}
-	p.Kafka, p.Admin, p.Schemas = ports.Kafka, ports.Admin, ports.Schemas
+	p.Kafka = ports.Kafka
+	p.Admin = ports.Admin
+	p.Schemas = ports.Schemas
 	return true
 }
 

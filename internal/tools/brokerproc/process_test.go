@@ -113,7 +113,8 @@ func TestStopReportsBadEnds(t *testing.T) {
 			if c.name == "hangs" {
 				limit = 300 * time.Millisecond
 			}
-			if err := p.Stop(limit); c.want != "" {
+			err := p.Stop(limit)
+			if c.want != "" {
 				mustContain(t, err, c.want, "cannot flush")
 			} else if err != nil {
 				t.Error(err)

@@ -65,7 +65,7 @@ func contents(path string, unclean bool) (f partitionDir, kept int, err error) {
 			kept++
 			continue
 		}
-		if isLeftOut(e.Name()) || unfinished != "" && strings.HasSuffix(e.Name(), ".swap") && e.Name() >= unfinished {
+		if isLeftOut(e.Name()) || (unfinished != "" && strings.HasSuffix(e.Name(), ".swap") && e.Name() >= unfinished) {
 			continue
 		}
 		info, err := vfs.OS.Stat(path)

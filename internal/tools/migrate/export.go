@@ -158,7 +158,7 @@ func (e *kafkaExport) open(path string) error {
 func (e *kafkaExport) find(t *meta.Topic, number int) (partitionDir string, err error) {
 	p := &t.Partitions[number]
 	at := slices.Index(p.Replicas, e.NodeID)
-	elsewhere := at < 0 || at < len(p.Dirs) && !p.Dirs[at].IsZero()
+	elsewhere := at < 0 || (at < len(p.Dirs) && !p.Dirs[at].IsZero())
 	for _, d := range e.dirs {
 		partitionDir, ok, err := d.Partition(t.Name, t.ID, int32(number))
 		if ok || err != nil {

@@ -32,7 +32,9 @@ func changeGroup(ctx context.Context, t *testing.T, c *kgo.Client, name string, 
 // A second call of the mirror removes a setting that the source has lost.
 func TestAShareGroupIsCopied(t *testing.T) {
 	root := t.TempDir()
-	source, mirrored, imported := filepath.Join(root, "source"), filepath.Join(root, "mirrored"), filepath.Join(root, "imported")
+	source := filepath.Join(root, "source")
+	mirrored := filepath.Join(root, "mirrored")
+	imported := filepath.Join(root, "imported")
 	served(t, source, 60_000, func(ctx context.Context, address string) {
 		c := connect(t, address)
 		_, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, nil, "jobs")

@@ -241,7 +241,7 @@ func (i *kafkaImport) check(ctx context.Context) error {
 			if !errors.Is(err, inspect.ErrInvalid) {
 				return err
 			}
-			if !unclean || k+1 < len(logs) && logs[k+1] <= fmt.Sprintf("%020d.log", points[filepath.Base(f.path)]) {
+			if !unclean || (k+1 < len(logs) && logs[k+1] <= fmt.Sprintf("%020d.log", points[filepath.Base(f.path)])) {
 				return damaged(f.path, err)
 			}
 			i.Notes = append(i.Notes, fmt.Sprintf("%v; the copy ends before this position, as after Kafka's own recovery", err))

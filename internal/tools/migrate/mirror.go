@@ -90,7 +90,7 @@ type copied struct {
 // done reports whether everything was copied that existed at the first response.
 func (p *copied) done() bool {
 	end := p.log.LogEnd()
-	return p.end >= 0 && end >= p.goal && (end >= p.written || end >= p.end && time.Now().After(p.waitUntil))
+	return p.end >= 0 && end >= p.goal && (end >= p.written || (end >= p.end && time.Now().After(p.waitUntil)))
 }
 
 func (p *copied) String() string { return fmt.Sprintf("%s-%d", p.topic.Name, p.number) }
@@ -181,7 +181,7 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 			well = time.Now()
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case len(m.copies) == 0 || exit && time.Since(well) > m.options.Timeout:
+		case len(m.copies) == 0 || (exit && time.Since(well) > m.options.Timeout):
 			return err
 		default: // the source may be restarting
 			m.noteOnce("%v; trying again", err)
@@ -394,7 +394,9 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 		if p.leader != detail.Leader && p.behind > 0 {
 			p.currentAt, p.compared = time.Time{}, false // each replica compacts by itself
 		}
-		p.topic, p.leader, p.epoch = here, detail.Leader, here.Partitions[detail.Partition].LeaderEpoch
+		p.topic = here
+		p.leader = detail.Leader
+		p.epoch = here.Partitions[detail.Partition].LeaderEpoch
 		p.sourceEpoch = detail.LeaderEpoch
 		if err := WhenReady(p.log, p.log.Ready); err != nil {
 			return fmt.Errorf("%s: %w", p, err)

@@ -83,7 +83,9 @@ func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current b
 	began := time.Now()
 	fresh := *p
 	fresh.counted = p.log.LogEnd()
-	fresh.log, fresh.holes, fresh.dirty = dir.Log(p.topic.Name, p.topic.ID, p.number, p.config), false, 0
+	fresh.log = dir.Log(p.topic.Name, p.topic.ID, p.number, p.config)
+	fresh.holes = false
+	fresh.dirty = 0
 	if err = fresh.log.ResetTo(p.log.LogStart()); err == nil {
 		err = m.scanSource(ctx, p, p.log.LogStart(), end, func(b record.Batch) error { return m.append(&fresh, b) })
 	}
@@ -97,7 +99,9 @@ func (m *Mirror) copyAgain(ctx context.Context, p *copied, end int64) (current b
 	}
 	err = p.log.ReplaceFolder(func(old string) error { return exchangeDirs(filepath.Join(path, p.String()), old) })
 	if err == nil {
-		p.currentAt, p.holes, p.dirty = began, true, 0
+		p.currentAt = began
+		p.holes = true
+		p.dirty = 0
 		err = p.log.ExpectHoles()
 	}
 	return true, err

@@ -45,7 +45,9 @@ func servedAt(t *testing.T, wall func() int64, dir string, abortMs int, do func(
 // A transaction that is open when its server stops ends in the copy, after its time-out. A copy
 // without the state of the coordinator says what to do.
 func TestOpenTransactionsEndInTheCopy(t *testing.T) {
-	ours, theirs, copied := filepath.Join(t.TempDir(), "ours"), filepath.Join(t.TempDir(), "theirs"), filepath.Join(t.TempDir(), "copied")
+	ours := filepath.Join(t.TempDir(), "ours")
+	theirs := filepath.Join(t.TempDir(), "theirs")
+	copied := filepath.Join(t.TempDir(), "copied")
 	served(t, ours, 60_000, func(ctx context.Context, address string) {
 		c, err := kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID("x"), kgo.TransactionTimeout(500*time.Millisecond), kgo.DefaultProduceTopic("t"), kgo.AllowAutoTopicCreation())
 		if err != nil {

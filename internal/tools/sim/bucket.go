@@ -65,7 +65,7 @@ type bucketClient struct {
 // travel lets other events happen during a request, and reports whether the request succeeds.
 func (c bucketClient) travel() bool {
 	w, until := c.w, c.w.now
-	if !w.healing && w.r.IntN(10) == 0 || c.isDown() {
+	if (!w.healing && w.r.IntN(10) == 0) || c.isDown() {
 		until += int64(w.r.IntN(300))
 	}
 	c.of.threads.wait(func() bool { return w.now >= until })

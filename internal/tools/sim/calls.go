@@ -72,13 +72,14 @@ func (w *world) deliverCall() bool {
 	}
 	i := w.pick(len(w.calls), func(i int) bool {
 		c := w.calls[i]
-		return c.phase != working && c.arrives <= w.now || c.phase == working && c.done == nil || w.now > c.until
+		return (c.phase != working && c.arrives <= w.now) || (c.phase == working && c.done == nil) || w.now > c.until
 	})
 	c := w.calls[i]
 	if c.done != nil && w.now > c.until && (c.phase != responded || c.arrives > w.now) {
 		w.tell("a request to %d is given up", c.to.id)
 		done := c.done
-		if c.done = nil; c.phase != sent || !c.late {
+		c.done = nil
+		if c.phase != sent || !c.late {
 			w.forget(i)
 		}
 		done(false)
@@ -86,7 +87,7 @@ func (w *world) deliverCall() bool {
 	}
 	switch c.phase {
 	case sent:
-		if c.arrives > w.now || c.cut(w, c.from, c.to) || c.to.up && !c.to.runs() {
+		if c.arrives > w.now || c.cut(w, c.from, c.to) || (c.to.up && !c.to.runs()) {
 			return false
 		}
 		if !c.to.runs() {
@@ -99,11 +100,11 @@ func (w *world) deliverCall() bool {
 		c.phase, c.receiver = working, c.to.table
 		c.work(c)
 	case responded, broken:
-		if c.arrives > w.now || c.phase == responded && c.cut(w, c.to, c.from) || c.from != nil && c.from.up && !c.from.runs() {
+		if c.arrives > w.now || (c.phase == responded && c.cut(w, c.to, c.from)) || (c.from != nil && c.from.up && !c.from.runs()) {
 			return false
 		}
 		w.forget(i)
-		if c.done != nil && (c.from == nil || c.from.up && c.from.table == c.sender) {
+		if c.done != nil && (c.from == nil || (c.from.up && c.from.table == c.sender)) {
 			c.done(c.phase == responded && w.r.IntN(20) > 0)
 		}
 	case working:

@@ -58,7 +58,10 @@ type checker struct {
 }
 
 func (c *checker) init(w *world) {
-	c.w, c.bytes, c.leaders, c.sequences = w, map[[2]int64]place{}, map[int32]int32{}, map[int64]int32{}
+	c.w = w
+	c.bytes = map[[2]int64]place{}
+	c.leaders = map[int32]int32{}
+	c.sequences = map[int64]int32{}
 }
 
 func end(batches []place) int64 {
@@ -80,7 +83,9 @@ func (c *checker) remember(n *node) {
 	}
 	s.end = s.written
 	s.batches = slices.Clone(below(s.batches, s.end))
-	s.highWatermark, s.leaderEpoch, s.known = 0, 0, false
+	s.highWatermark = 0
+	s.leaderEpoch = 0
+	s.known = false
 	c.halfCut(n, s.doubt)
 }
 
@@ -215,7 +220,11 @@ func (c *checker) look(n *node) {
 		return
 	}
 	c.compare(n, s, fresh, logStart, logEnd)
-	s.batches, s.start, s.end, s.known, s.doubt = fresh, logStart, logEnd, true, false
+	s.batches = fresh
+	s.start = logStart
+	s.end = logEnd
+	s.known = true
+	s.doubt = false
 	s.noteStored(log)
 	if all && c.w.tiering != nil {
 		c.w.tiering.checkProducers(n, s)

@@ -329,7 +329,7 @@ func (c *controller) serve() {
 	late := c.w.now-ask.at > lagMax // the connection has given up
 	response := *ask
 	response.known = !late && (c.w.healing || c.w.r.IntN(10) > 0)
-	if response.known || !late && c.w.r.IntN(2) == 0 {
+	if response.known || (!late && c.w.r.IntN(2) == 0) {
 		response.code = c.decide(ask)
 	}
 	c.responses = append(c.responses, &response)

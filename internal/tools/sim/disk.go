@@ -46,7 +46,7 @@ func (n *node) breakDisk() {
 			return nil
 		}
 		// The checkpoints are for Kafka. A broker goes on if it cannot read them.
-		if did != op || op == "read" && strings.HasSuffix(name, "-checkpoint") || n.broken || !n.w.policy.fsync() && !n.w.spare(n) {
+		if did != op || (op == "read" && strings.HasSuffix(name, "-checkpoint")) || n.broken || (!n.w.policy.fsync() && !n.w.spare(n)) {
 			return nil
 		}
 		n.broken = true
@@ -178,5 +178,7 @@ func (n *node) off(disk *vfs.Mem) {
 		n.tier.threads.abandon()
 	}
 	n.jobs, n.disk = nil, disk
-	n.broken, n.arming, n.given = false, false, false
+	n.broken = false
+	n.arming = false
+	n.given = false
 }

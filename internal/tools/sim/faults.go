@@ -18,7 +18,7 @@ func (w *world) fault() {
 		w.controller.changeMode()
 		return
 	}
-	if w.policy.calm && w.r.IntN(4) > 0 || w.transactions != nil && w.r.IntN(10) > 0 {
+	if (w.policy.calm && w.r.IntN(4) > 0) || (w.transactions != nil && w.r.IntN(10) > 0) {
 		return
 	}
 	switch x := w.r.IntN(36); {
@@ -168,7 +168,7 @@ func (w *world) unplug(n *node) {
 
 func (w *world) restart() {
 	for _, n := range w.nodes {
-		if n.known != nil && n.up || w.r.IntN(2) > 0 {
+		if (n.known != nil && n.up) || w.r.IntN(2) > 0 {
 			continue
 		}
 		if n.up {

@@ -60,7 +60,7 @@ func (w *world) pump() bool {
 		return false
 	}
 	c := w.conns[w.pick(len(w.conns), func(i int) bool { return w.conns[i].upAwake || w.conns[i].downAwake })]
-	if up := w.r.IntN(2) == 0; up || w.transactions != nil && !c.downAwake {
+	if up := w.r.IntN(2) == 0; up || (w.transactions != nil && !c.downAwake) {
 		if !c.upAwake || !c.follower.runs() {
 			return false
 		}
@@ -75,7 +75,8 @@ func (w *world) pump() bool {
 	frames, slice, _ := c.sender.Next(nil, true)
 	c.downAwake = len(frames) > 0
 	body, err := copyOf(slice)
-	if slice.Release(); err != nil {
+	slice.Release()
+	if err != nil {
 		c.break_(err.Error())
 		return true
 	}
@@ -118,7 +119,7 @@ func (w *world) deliver() bool {
 		return false
 	}
 	c := w.conns[w.pick(len(w.conns), func(i int) bool { return len(w.conns[i].up)+len(w.conns[i].down) > 0 })]
-	return c.deliver(w.r.IntN(2) == 0 || w.transactions != nil && len(c.up) == 0)
+	return c.deliver(w.r.IntN(2) == 0 || (w.transactions != nil && len(c.up) == 0))
 }
 
 // interleave delivers the acknowledgements of the follower while the leader reads its log. On a real
@@ -140,9 +141,13 @@ func (c *conn) interleave() {
 // deliver delivers one frame to the follower or to the leader. It returns false if there is none.
 func (c *conn) deliver(down bool) bool {
 	w := c.w
-	queue, from, to := &c.up, c.follower, c.leader
+	queue := &c.up
+	from := c.follower
+	to := c.leader
 	if down {
-		queue, from, to = &c.down, c.leader, c.follower
+		queue = &c.down
+		from = c.leader
+		to = c.follower
 	}
 	if len(*queue) == 0 || w.cut[from.id][to.id] || !to.runs() {
 		return false

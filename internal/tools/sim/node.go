@@ -67,7 +67,7 @@ func (n *node) runs() bool { return n.up && n.paused <= n.w.now }
 
 // work runs a random background job. It returns false if there is none.
 func (n *node) work() bool {
-	if !n.runs() || len(n.jobs) == 0 || n.slow > n.w.now && n.w.r.IntN(20) > 0 {
+	if !n.runs() || len(n.jobs) == 0 || (n.slow > n.w.now && n.w.r.IntN(20) > 0) {
 		return false
 	}
 	i := n.w.r.IntN(len(n.jobs))
@@ -82,8 +82,15 @@ func (n *node) work() bool {
 func (n *node) start() {
 	later := func(job func()) { n.jobs = append(n.jobs, job) }
 	n.lives++
-	n.up, n.jobs, n.receivers, n.requests, n.known = true, nil, nil, nil, nil
-	n.paused, n.slow, n.tolerant, n.quorumLeader = 0, 0, false, meta.NoLeader
+	n.up = true
+	n.jobs = nil
+	n.receivers = nil
+	n.requests = nil
+	n.known = nil
+	n.paused = 0
+	n.slow = 0
+	n.tolerant = false
+	n.quorumLeader = meta.NoLeader
 	n.empty()
 	log := slog.New(&alarm{n})
 	// Names that an earlier life has left on the disk must not repeat.

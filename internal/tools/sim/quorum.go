@@ -131,7 +131,7 @@ func (q *quorum) hasMajority() bool {
 
 // decides reports whether the leader can commit a decision. It is always true for a nil quorum.
 func (q *quorum) decides() bool {
-	return q == nil || q.leader != nil && q.takesPart(q.leader) && q.hasMajority()
+	return q == nil || (q.leader != nil && q.takesPart(q.leader) && q.hasMajority())
 }
 
 // serves reports whether a broker gets decisions. It is always true for a nil quorum.
@@ -154,12 +154,16 @@ func (q *quorum) settled() bool {
 
 func (q *quorum) start(v *voter) {
 	v.lives++
-	v.up, v.paused, v.epoch, v.sessions = true, 0, 0, meta.NewSessions(sessionTimeout, q.w.now)
+	v.up = true
+	v.paused = 0
+	v.epoch = 0
+	v.sessions = meta.NewSessions(sessionTimeout, q.w.now)
 	q.w.tell("controller %d starts", v.id)
 }
 
 func (q *quorum) stop(v *voter, why string) {
-	if v.up = false; q.leader == v {
+	v.up = false
+	if q.leader == v {
 		q.leader = nil
 	}
 	q.w.tell("controller %d %s", v.id, why)
@@ -239,7 +243,8 @@ func (q *quorum) decide(v *voter, what string) func([]meta.Record, error) {
 }
 
 func (q *quorum) mustRefuse(what string, err error) {
-	if q.w.sum.Quorum.Refused++; err == nil {
+	q.w.sum.Quorum.Refused++
+	if err == nil {
 		q.w.fail("%s", what)
 	}
 }

@@ -98,7 +98,7 @@ func (w *world) settled() bool {
 	if w.transactions != nil && !w.transactions.settled() {
 		return false
 	}
-	if !w.inSync() || w.quorum != nil && !w.quorum.settled() {
+	if !w.inSync() || (w.quorum != nil && !w.quorum.settled()) {
 		return false
 	}
 	p := w.controller.partition()
@@ -111,7 +111,7 @@ func (w *world) settled() bool {
 		// The end of a log that was not recovered yet is only a lower limit.
 		if q := n.partition(); !n.up || q == nil || q.Log().Ready() != nil || q.HighWatermark() != q.Log().LogEnd() ||
 			q.Log().LogEnd() != leader.Log().LogEnd() ||
-			w.tiering == nil && q.Log().LogStart() < leader.Log().LogStart() || !w.check.unclean && q.Log().LogEnd() != w.check.committedEnd() {
+			(w.tiering == nil && q.Log().LogStart() < leader.Log().LogStart()) || (!w.check.unclean && q.Log().LogEnd() != w.check.committedEnd()) {
 			return false
 		}
 	}

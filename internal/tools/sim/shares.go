@@ -79,7 +79,7 @@ func (s *shares) act() bool {
 	switch to := w.node(at); {
 	case !s.initialized:
 		s.ask(l, to, share.OpInitialize, share.State{}, func(share.State) { s.initialized = true })
-	case l == s.leaders[0] && (w.healing && !s.healed || !w.healing && w.r.IntN(10) == 0):
+	case l == s.leaders[0] && ((w.healing && !s.healed) || (!w.healing && w.r.IntN(10) == 0)):
 		s.leaders, s.healed = [2]*shareLeader{{epoch: l.epoch + 1}, l}, w.healing
 	case l.partition == nil:
 		s.ask(l, to, share.OpRead, share.State{}, func(stored share.State) { s.load(l, stored) })
@@ -160,7 +160,9 @@ func (s *shares) serve(l *shareLeader) {
 		for offset := got.First; offset <= got.Last; offset++ {
 			r := s.records[offset]
 			r.acquired++
-			s.records[offset], l.acquired, l.repeats = r, append(l.acquired, offset), l.repeats || r.confirmed
+			s.records[offset] = r
+			l.acquired = append(l.acquired, offset)
+			l.repeats = l.repeats || r.confirmed
 		}
 	}
 	if change, ok := p.TakeWrite(); ok {
@@ -188,7 +190,10 @@ func (s *shares) confirm(l *shareLeader) {
 		s.w.sum.Shared++
 	}
 	l.partition.Written()
-	l.change, l.held, l.acquired, l.accepted = nil, l.acquired, nil, nil
+	l.change = nil
+	l.held = l.acquired
+	l.acquired = nil
+	l.accepted = nil
 }
 
 func (s *shares) settled() bool { return s.healed && s.leaders[0].served }

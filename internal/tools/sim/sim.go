@@ -246,15 +246,20 @@ func Run(o Options) (Result, error) {
 		return Result{}, w.failure
 	}
 	s := w.sum
-	s.Nodes, s.Hash, s.Events = count, w.hash.Sum64(), w.event
-	s.Committed, s.Epochs, s.Cuts = w.check.committedEnd(), w.controller.partition().LeaderEpoch, w.check.cuts
+	s.Nodes = count
+	s.Hash = w.hash.Sum64()
+	s.Events = w.event
+	s.Committed = w.check.committedEnd()
+	s.Epochs = w.controller.partition().LeaderEpoch
+	s.Cuts = w.check.cuts
 	return s, nil
 }
 
 // end ends the threads of the brokers.
 func (w *world) end() {
 	for _, n := range w.nodes {
-		if n.up = false; n.coordinators != nil {
+		n.up = false
+		if n.coordinators != nil {
 			n.coordinators.stop()
 		}
 		if n.tier != nil {

@@ -115,7 +115,9 @@ func newTiering(w *world) *tiering {
 		t.localMs = timestampAge + 1000
 	}
 	if w.o.Transactions {
-		t.topic, t.topicID, t.partitions = dataTopic, dataTopicID(), dataPartitions
+		t.topic = dataTopic
+		t.topicID = dataTopicID()
+		t.partitions = dataPartitions
 	} else if w.policy.deletes && w.r.IntN(4) == 0 {
 		t.totalMs = timestampAge + 4000
 	} else if w.policy.deletes && w.r.IntN(3) > 0 {
@@ -151,7 +153,9 @@ func (t *tiering) list(partition int32) *meta.RemoteList {
 
 // turn turns tiering on or off. The total retention applies only while it is on.
 func (t *tiering) turn(on bool) {
-	c, totalBytes, totalMs := &t.w.controller, t.totalBytes, t.totalMs
+	c := &t.w.controller
+	totalBytes := t.totalBytes
+	totalMs := t.totalMs
 	if !on {
 		totalBytes, totalMs = -1, -1
 	}
@@ -223,9 +227,11 @@ func (x *tierNode) alive() bool { return x.n.up && x.n.tier == x }
 // Producers counts the resets.
 func (x *tierNode) Producers(p *replica.Partition, l *meta.RemoteList, i int) ([]byte, error) {
 	producers, err := x.Remote.Producers(p, l, i)
-	if _, leads := p.Leads(); err == nil {
+	_, leads := p.Leads()
+	if err == nil {
 		x.n.w.tell("broker %d begins partition %d at offset %d, as leader %v", x.n.id, p.Index, l.At(i).End, leads)
-		if x.resets = true; leads {
+		x.resets = true
+		if leads {
 			x.n.w.sum.Bucket.LeaderResets++
 		} else {
 			x.n.w.sum.Bucket.FollowerResets++
@@ -369,7 +375,9 @@ func (t *tiering) decide(c *remoteChange) {
 	if a := c.change.Add; a != nil && len(rs) > 0 {
 		t.checkSegment(old.RemoteList(a.TopicID, a.Partition), t.list(a.Partition))
 	}
-	c.decided, c.err, c.image = true, err, w.controller.image()
+	c.decided = true
+	c.err = err
+	c.image = w.controller.image()
 	if !w.healing && w.r.IntN(8) == 0 {
 		t.changes = append(t.changes, &remoteChange{from: c.from, change: c.change})
 		w.sum.Bucket.Repeated++
@@ -384,7 +392,8 @@ func (t *tiering) deleteRecords(n *node, p *replica.Partition, to int64, err err
 	if errors.As(err, new(wire.Code)) {
 		return
 	}
-	if t.expendable = max(t.expendable, to); errors.Is(err, replica.ErrRemote) {
+	t.expendable = max(t.expendable, to)
+	if errors.Is(err, replica.ErrRemote) {
 		t.w.tell("broker %d asks to delete the records below %d", n.id, to)
 		t.w.sum.Bucket.Trimmed++
 		n.tier.service.MoveStart(p, p.LeaderEpoch(), to, func(error) {})

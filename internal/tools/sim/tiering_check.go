@@ -53,7 +53,9 @@ func (t *tiering) checkSegment(was, l *meta.RemoteList) {
 		w.fail("%s: the index in %s: %v", invariant, folder, err)
 		return
 	}
-	offset, size, epoch := s.Base, int64(0), was.EpochAt(was.End()-1)
+	offset := s.Base
+	size := int64(0)
+	epoch := was.EpochAt(was.End() - 1)
 	for i := range x.Parts {
 		data := t.bucket.objects[remote.PartName(folder, &x.Parts[i])]
 		if _, err := x.Parts[i].Check(data); err != nil {
@@ -66,7 +68,9 @@ func (t *tiering) checkSegment(was, l *meta.RemoteList) {
 			if b.epoch < epoch || l.EpochAt(b.next-1) != b.epoch {
 				w.fail("%s: %+v follows epoch %d in %s", invariant, b, epoch, l)
 			}
-			t.segments[s.Name], offset, epoch = append(t.segments[s.Name], b), b.next, b.epoch
+			t.segments[s.Name] = append(t.segments[s.Name], b)
+			offset = b.next
+			epoch = b.epoch
 		}
 	}
 	if offset != s.End || size != s.Bytes {
@@ -78,7 +82,7 @@ func (t *tiering) checkSegment(was, l *meta.RemoteList) {
 func (t *tiering) noteDrops(old, im *meta.Image) {
 	meta.EachRemoteChange(old, im, func(l *meta.RemoteList) {
 		for _, d := range l.Drops {
-			if was := old.RemoteList(l.TopicID, l.Partition); d.At != 0 || was != nil && slices.Contains(was.Drops, d) {
+			if was := old.RemoteList(l.TopicID, l.Partition); d.At != 0 || (was != nil && slices.Contains(was.Drops, d)) {
 				continue
 			}
 			folder := remote.PartitionFolder(im.ClusterID(), l, d.Generation)
@@ -123,7 +127,7 @@ func (t *tiering) checkExpiry(n *node, trim *meta.RemoteTrim) {
 	gone := below(log, trim.Start)
 	bySize := t.totalBytes >= 0 && kept >= t.totalBytes
 	byAge := t.totalMs >= 0 && len(gone) > 0 && n.wall()-gone[len(gone)-1].timestamp > t.totalMs
-	if !bySize && !byAge || trim.Start > w.check.committedEnd() {
+	if (!bySize && !byAge) || trim.Start > w.check.committedEnd() {
 		w.fail("retention: leader %d moves the start to %d, and keeps %d bytes", n.id, trim.Start, kept)
 	}
 }
@@ -237,7 +241,7 @@ func (r *historyReader) read(n *node) {
 	const invariant = "remote reads"
 	t, w := r.t, r.t.w
 	p := n.table.Lookup(t.topic, r.partition)
-	if !n.runs() || p == nil || r.waitsFor != nil && r.waitsFor.alive() {
+	if !n.runs() || p == nil || (r.waitsFor != nil && r.waitsFor.alive()) {
 		return
 	}
 	var got replica.ReadResult
@@ -249,7 +253,8 @@ func (r *historyReader) read(n *node) {
 		r.waitsFor = n.tier
 		p.WhenDownloaded(&got, func() { r.waitsFor = nil })
 	case errors.Is(err, wire.OffsetOutOfRange) && r.position < got.LogStart:
-		if r.position = got.LogStart; got.LogStart > t.expendable {
+		r.position = got.LogStart
+		if got.LogStart > t.expendable {
 			w.fail("%s: partition %d of broker %d begins at %d, although no such record was deleted", invariant, r.partition, n.id, got.LogStart)
 		}
 	case errors.Is(err, wire.OffsetOutOfRange):
@@ -275,7 +280,8 @@ func (r *historyReader) take(n *node, p *replica.Partition, got *replica.ReadRes
 	t, w := r.t, r.t.w
 	aborted, abortedErr := p.AbortedIn(nil, r.position, got)
 	b, err := copyOf(got.Slice)
-	if got.Slice.Release(); err != nil || abortedErr != nil {
+	got.Slice.Release()
+	if err != nil || abortedErr != nil {
 		return // the disk has failed, or the log has background work
 	}
 	w.check.look(n)
@@ -291,7 +297,8 @@ func (r *historyReader) take(n *node, p *replica.Partition, got *replica.ReadRes
 		if x := w.transactions; x != nil && at.next <= x.readers[r.partition].position && visible != x.readers[r.partition].visible[at.base] {
 			w.fail("remote reads: the batch at %d of partition %d on broker %d is committed: %v, and was not so before", at.base, r.partition, n.id, visible)
 		}
-		if r.position = at.next; got.Remote {
+		r.position = at.next
+		if got.Remote {
 			w.sum.Bucket.Read++
 		}
 		if got.Remote && !visible && !batch.Control() {

@@ -61,7 +61,9 @@ func (r *reader) take(w *world, n *node, partition int32, b []byte) {
 		r.visible = map[int64]bool{}
 	}
 	eachBatch(b, r.aborted, func(batch record.Batch, visible bool) {
-		r.position, r.history, r.visible[batch.BaseOffset()] = batch.NextOffset(), append(r.history, placeOf(batch)), visible
+		r.position = batch.NextOffset()
+		r.history = append(r.history, placeOf(batch))
+		r.visible[batch.BaseOffset()] = visible
 		if visible {
 			w.transactions.committed(n, partition, batch)
 		}
@@ -301,7 +303,7 @@ func (t *transactions) agreed() {
 				batches++
 			}
 		}
-		if tx.read != 0 && tx.read != batches || tx.committed && tx.read != batches {
+		if (tx.read != 0 && tx.read != batches) || (tx.committed && tx.read != batches) {
 			t.w.fail("transactions: %d of the %d batches of transaction %d were read, commit confirmed %v", tx.read, batches, tx.number, tx.committed)
 		}
 	}

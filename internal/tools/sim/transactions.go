@@ -64,7 +64,7 @@ type producerEpoch struct {
 }
 
 func (p producerEpoch) before(q producerEpoch) bool {
-	return p.id < q.id || p.id == q.id && p.epoch < q.epoch
+	return p.id < q.id || (p.id == q.id && p.epoch < q.epoch)
 }
 
 // transaction is what the simulation knows about one transaction.
@@ -148,7 +148,9 @@ func newTransactions(w *world) *transactions {
 		t.owners = append(t.owners, o)
 		t.join(o)
 	}
-	t.consumers, t.streams, t.shares = newConsumers(w, group.Consumer), newConsumers(w, group.Streams), newShares(w)
+	t.consumers = newConsumers(w, group.Consumer)
+	t.streams = newConsumers(w, group.Streams)
+	t.shares = newShares(w)
 	w.tell("transaction.version=%d", t.version)
 	return t
 }
@@ -365,7 +367,11 @@ func (c *transactor) start(t *transactions) {
 		t.w.tell("%s gets the producer ID %d, epoch %d: %v", c.id, got.ProducerID, got.ProducerEpoch, code)
 		switch {
 		case code == wire.None:
-			c.producerID, c.epoch, c.next, c.doubt, c.phase = got.ProducerID, got.ProducerEpoch, map[int32]int32{}, false, idling
+			c.producerID = got.ProducerID
+			c.epoch = got.ProducerEpoch
+			c.next = map[int32]int32{}
+			c.doubt = false
+			c.phase = idling
 			c.init = decided
 			if is := (producerEpoch{c.producerID, c.epoch}); isNew && c.fencedBelow.before(is) {
 				c.fencedBelow = is
@@ -397,7 +403,8 @@ func (c *transactor) refused(t *transactions, what string, code wire.Code) {
 // begin begins a transaction with a few batches.
 func (c *transactor) begin(t *transactions) {
 	if is := c.modern && t.version >= 2; is != c.newer {
-		if c.newer = is; is { // requests of the older protocol must not reach the next transaction (KAFKA-18227)
+		c.newer = is
+		if is { // requests of the older protocol must not reach the next transaction (KAFKA-18227)
 			c.phase = starting
 			return
 		}
@@ -468,9 +475,13 @@ func (s *step) place() txn.TopicPartitions {
 
 // send sends a batch or an offset.
 func (c *transactor) send(t *transactions, s *step) {
-	topic, partition, work := dataTopic, s.partition, (*coordinators).produce
+	topic := dataTopic
+	partition := s.partition
+	work := (*coordinators).produce
 	if s.partition == offsets {
-		topic, partition, work = meta.OffsetsTopic, 0, (*coordinators).commitOffset
+		topic = meta.OffsetsTopic
+		partition = 0
+		work = (*coordinators).commitOffset
 	} else if s.batch == nil {
 		s.sequence = c.next[s.partition]
 		s.batch, s.count = t.w.build(record.BuildOptions{
@@ -533,7 +544,10 @@ func (c *transactor) end(t *transactions) {
 		c.phase = idling
 		switch {
 		case c.newer:
-			c.producerID, c.epoch, c.next, c.doubt = got.ProducerID, got.ProducerEpoch, map[int32]int32{}, false
+			c.producerID = got.ProducerID
+			c.epoch = got.ProducerEpoch
+			c.next = map[int32]int32{}
+			c.doubt = false
 		case c.doubt:
 			c.phase = starting // it needs another epoch
 		}

@@ -63,7 +63,7 @@ func open(path string, keys []string) (*file, error) {
 			return nil, fmt.Errorf("%s: %s is also set on line %d; remove one of them", where, key, f.nodes[key].Line)
 		case d == 0:
 			f.nodes[key] = resolved(pair[1])
-		case d == 1 || d == 2 && len(key) > 6:
+		case d == 1 || (d == 2 && len(key) > 6):
 			return nil, fmt.Errorf("%s: unknown key %.60q; did you mean %s?", where, name, key)
 		default:
 			unknown = append(unknown, fmt.Sprintf("%.60q", name))
@@ -142,7 +142,7 @@ func (f *file) number(key string, least, most float64) (v float64, ok bool) {
 	}
 	// 1.000 is one or a thousand, depending on the country, and 010 is ten or eight.
 	whole, fraction, _ := strings.Cut(value, ".")
-	unclear := len(fraction) == 3 && whole != "0" && whole != "" || len(whole) > 1 && whole[0] == '0'
+	unclear := (len(fraction) == 3 && whole != "0" && whole != "") || (len(whole) > 1 && whole[0] == '0')
 	v, err := strconv.ParseFloat(strings.ReplaceAll(value, "_", ""), 64)
 	if err != nil || unclear || !(v >= least && v <= most) {
 		f.fail(key, "%.60q is not a number from %s to %s; write it without separators, units and leading zeros", value, formatNumber(least), formatNumber(most))

@@ -55,7 +55,8 @@ func ReadWorkload(path string) (*Workload, error) {
 	w.Name, _ = f.text("name")
 	w.readOwn(f)
 	delete(f.nodes, "name")
-	if delete(f.nodes, ownKey); len(f.nodes) > 0 {
+	delete(f.nodes, ownKey)
+	if len(f.nodes) > 0 {
 		w.translate(f)
 	} else if len(w.Own) == 0 && f.err == nil {
 		return nil, fmt.Errorf("%s is not a workload: it has no key such as messageSize, and no section %s", path, ownKey)
@@ -75,7 +76,7 @@ func (w *Workload) translate(f *file) {
 	}
 	groups, hasGroups := f.count("subscriptionsPerTopic", 0)
 	consumers, hasConsumers := f.count("consumerPerSubscription", 0)
-	if hasGroups && groups == 0 || hasConsumers && consumers == 0 {
+	if (hasGroups && groups == 0) || (hasConsumers && consumers == 0) {
 		set("groups", "subscriptionsPerTopic", 0)
 	} else {
 		set("groups", "subscriptionsPerTopic", max(1, groups))
@@ -174,13 +175,14 @@ func (w *Workload) readOwn(f *file) {
 			own.fail(flag, "the value is missing")
 		}
 		if whole, fraction, _ := strings.Cut(value, "."); strings.Trim(value, "0123456789.") == "" &&
-			(len(fraction) == 3 && whole != "0" || len(whole) > 1 && whole[0] == '0') {
+			((len(fraction) == 3 && whole != "0") || (len(whole) > 1 && whole[0] == '0')) {
 			own.fail(flag, "%q is ambiguous; write it without separators and leading zeros", value)
 		}
 		if is, known := truth(value); known {
 			value = strconv.FormatBool(is)
 		}
-		if kind, name, _ := strings.Cut(value, ":"); flag == "payload-file" {
+		kind, name, _ := strings.Cut(value, ":")
+		if flag == "payload-file" {
 			value = f.find(value)
 		} else if kind == "file" || kind == "trace" {
 			value = kind + ":" + f.find(name)

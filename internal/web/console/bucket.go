@@ -62,7 +62,7 @@ func (c *call) fetchDownloaded(t *kadm.TopicDetail, partition int32, offset int6
 		if errors.Is(err, kerr.CorruptMessage) {
 			return nil, fmt.Errorf("the records at offset %d are damaged, or missing in the bucket; see millrace bucket status --verify", offset)
 		}
-		if err != nil || len(p.RecordBatches) > 0 || offset >= p.HighWatermark || committed && offset >= p.LastStableOffset {
+		if err != nil || len(p.RecordBatches) > 0 || offset >= p.HighWatermark || (committed && offset >= p.LastStableOffset) {
 			return p, err
 		}
 		tiers, err := c.cluster.Tiers(c.ctx, client.Partitions[client.Bounds]{t.Topic: {partition: {End: p.HighWatermark}}})
@@ -81,7 +81,7 @@ func (c *call) fetchDownloaded(t *kadm.TopicDetail, partition int32, offset int6
 
 // timedOutInBucket reports whether a search by time has failed because it waits for the bucket.
 func (c *call) timedOutInBucket(err error, topic string) bool {
-	if !c.hasBucket() || !errors.Is(err, kerr.RequestTimedOut) && !client.Is(err, client.Timeout) {
+	if !c.hasBucket() || (!errors.Is(err, kerr.RequestTimedOut) && !client.Is(err, client.Timeout)) {
 		return false
 	}
 	bounds, _ := c.cluster.Bounds(c.ctx, topic) // after an error there are none

@@ -116,7 +116,7 @@ func quoteLargeIntegers(text []byte) []byte {
 					i++
 				}
 			}
-		case b == '-' || '0' <= b && b <= '9':
+		case b == '-' || ('0' <= b && b <= '9'):
 			end := len(text)
 			if length := bytes.IndexAny(text[i:], ",]}"); length >= 0 {
 				end = i + length

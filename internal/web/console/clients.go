@@ -26,7 +26,7 @@ func (c *call) clients() (any, error) {
 		page.Verdicts[r.Cause]++
 	}
 	rows := slices.DeleteFunc(report.Telemetry, func(r diagnosis.Row) bool {
-		return cause != "" && r.Cause != cause || !strings.Contains(strings.ToLower(r.ID+" "+r.Host+" "+r.Principal), filter)
+		return (cause != "" && r.Cause != cause) || !strings.Contains(strings.ToLower(r.ID+" "+r.Host+" "+r.Principal), filter)
 	})
 	page.Clients.Rows, page.Clients.More = firstOf(rows, shownClients)
 	page.Clients.Problem = gapsOf(report)

@@ -56,7 +56,7 @@ func (c *Console) Off() string { return c.access().off }
 // Serves reports whether a request belongs to the console. Clients that do not ask for HTML get the
 // text of the admin listener at /.
 func (c *Console) Serves(r *http.Request) bool {
-	return strings.HasPrefix(r.URL.Path, "/console/") || r.URL.Path == "/" && strings.Contains(r.Header.Get("Accept"), "text/html")
+	return strings.HasPrefix(r.URL.Path, "/console/") || (r.URL.Path == "/" && strings.Contains(r.Header.Get("Accept"), "text/html"))
 }
 
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) { c.handler().ServeHTTP(w, r) }

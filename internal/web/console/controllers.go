@@ -26,7 +26,10 @@ func controllerCards(node *broker.NodeStats, states []client.ControllerState) []
 	for _, one := range node.Controllers {
 		card := controllerCard{ID: one.ID, Address: one.Address, Leader: one.ID == node.Controller, Votes: one.Votes, State: controllerUnknown}
 		if at := slices.IndexFunc(states, func(s client.ControllerState) bool { return s.ID == one.ID }); at >= 0 {
-			if card.Leader, card.Lag, card.State = states[at].Leader, states[at].Lag, brokerDown; states[at].Up {
+			card.Leader = states[at].Leader
+			card.Lag = states[at].Lag
+			card.State = brokerDown
+			if states[at].Up {
 				card.State = brokerUp
 			}
 		}

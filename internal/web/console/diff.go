@@ -61,7 +61,9 @@ func sideBySide(older, newer []string) (rows []linePair) {
 
 // commonLines returns the indexes in a and b of a longest common subsequence.
 func commonLines(a, b []int) (matches [][2]int) {
-	first, endA, endB := 0, len(a), len(b)
+	first := 0
+	endA := len(a)
+	endB := len(b)
 	for ; first < min(endA, endB) && a[first] == b[first]; first++ {
 		matches = append(matches, [2]int{first, first})
 	}
@@ -74,7 +76,8 @@ func commonLines(a, b []int) (matches [][2]int) {
 		cell := func(i, j int) *uint16 { return &lengths[(i-first)*(m+1)+j-first] }
 		for i := endA - 1; i >= first; i-- {
 			for j := endB - 1; j >= first; j-- {
-				if *cell(i, j) = max(*cell(i+1, j), *cell(i, j+1)); a[i] == b[j] {
+				*cell(i, j) = max(*cell(i+1, j), *cell(i, j+1))
+				if a[i] == b[j] {
 					*cell(i, j) = *cell(i+1, j+1) + 1
 				}
 			}
@@ -82,7 +85,9 @@ func commonLines(a, b []int) (matches [][2]int) {
 		for i, j := first, first; i < endA && j < endB; {
 			switch {
 			case a[i] == b[j]:
-				matches, i, j = append(matches, [2]int{i, j}), i+1, j+1
+				matches = append(matches, [2]int{i, j})
+				i = i + 1
+				j = j + 1
 			case *cell(i+1, j) >= *cell(i, j+1):
 				i++
 			default:

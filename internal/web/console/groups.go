@@ -122,7 +122,9 @@ func (c *call) group() (any, error) {
 		if k, ok := known[p.Topic][p.Partition]; ok && k.Lag >= 0 {
 			row.Age = k.Age
 			if g.Type != groupinfo.Share && p.Note == "" { // offset, lag and age should be of one moment
-				row.Committed, row.End, row.Lag = &k.Offset, new(k.Offset+k.Lag), &k.Lag
+				row.Committed = &k.Offset
+				row.End = new(k.Offset + k.Lag)
+				row.Lag = &k.Lag
 			}
 		}
 		if row.Lag != nil {

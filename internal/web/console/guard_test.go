@@ -66,7 +66,8 @@ func TestConsoleIsOffBeyondLoopback(t *testing.T) {
 
 func fromElsewhere(encrypted bool) func(*http.Request) {
 	return func(r *http.Request) {
-		if r.RemoteAddr = "192.0.2.7:50000"; encrypted {
+		r.RemoteAddr = "192.0.2.7:50000"
+		if encrypted {
 			r.TLS = &tls.ConnectionState{}
 		}
 	}
@@ -192,7 +193,8 @@ func TestPageIsSmallAndInsertsNoMarkup(t *testing.T) {
 			t.Errorf("%s contains %s", url, found)
 		}
 	}
-	if t.Logf("%d files, %d bytes compressed", len(files), size); size > 150_000 || files["/console/app.js"].plain == nil {
+	t.Logf("%d files, %d bytes compressed", len(files), size)
+	if size > 150_000 || files["/console/app.js"].plain == nil {
 		t.Error("the page must have its script, and at most 150 kB")
 	}
 }

@@ -27,7 +27,7 @@ func TestHealthIsUnknownWhileSomethingIsHidden(t *testing.T) {
 		t.Helper()
 		wait.ForNoError(t, "the health", func() error {
 			got := ask[overview](p, "overview", nil).Health
-			if _, named, _ := strings.Cut(got.Sentence, " Not checked: "); named != unseen || got.Level == "good" && unseen != "" || got.Level == "unknown" && unseen == "" {
+			if _, named, _ := strings.Cut(got.Sentence, " Not checked: "); named != unseen || (got.Level == "good" && unseen != "") || (got.Level == "unknown" && unseen == "") {
 				return fmt.Errorf("%v, want %q as not checked", got, unseen)
 			}
 			return nil

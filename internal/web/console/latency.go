@@ -67,7 +67,8 @@ func (c *call) latency() (any, error) {
 	var slow []slowRow
 	for i := range report.Slow {
 		s := &report.Slow[i]
-		if page.Causes[s.Cause.String()]++; cause == "" || cause == s.Cause.String() {
+		page.Causes[s.Cause.String()]++
+		if cause == "" || cause == s.Cause.String() {
 			slow = append(slow, slowRow{*s, s.Sentence()})
 		}
 	}

@@ -97,7 +97,9 @@ func (c *call) records() (any, error) {
 	}
 	s := &scan{backward: q.From == "", decodes: c.console.hasRegistry(), filter: filter{[]byte(q.Key), q.Text}}
 	if s.parts, err = c.partsOf(&t, &q); err != nil && q.Cursor == nil && c.timedOutInBucket(err, t.Topic) {
-		page.Rows, page.Cursor, page.Waiting = []row{}, nil, true
+		page.Rows = []row{}
+		page.Cursor = nil
+		page.Waiting = true
 		page.Problems = []string{}
 		return page, nil
 	} else if err != nil {
@@ -118,10 +120,11 @@ func (c *call) records() (any, error) {
 	begin, rested := sync.OnceValue(time.Now), time.Now()
 	s.spent = func() bool { return time.Since(begin()) > scanTime || c.ctx.Err() != nil }
 	s.fetch = func(partition int32, offset int64) ([]fetched, error) {
-		if c.links == nil && (s.bytes >= unpacedBytes || q.Cursor != nil && !s.filter.selectsAll()) {
+		if c.links == nil && (s.bytes >= unpacedBytes || (q.Cursor != nil && !s.filter.selectsAll())) {
 			c.links = &links{call: c, byBroker: map[int]net.Conn{}}
 		}
-		if worked := time.Since(rested); c.links == nil {
+		worked := time.Since(rested)
+		if c.links == nil {
 			rested = time.Now()
 		} else if worked > 200*time.Microsecond {
 			if err := clock.Sleep(c.ctx, min(restFactor*worked, scanTime/4)); err != nil {
@@ -143,7 +146,8 @@ func (c *call) records() (any, error) {
 func (page *recordPage) addPositions(s *scan, q *recordQuery) error {
 	for _, p := range s.parts {
 		low, high := s.rest(p)
-		if page.Cursor[p.index] = low; s.backward {
+		page.Cursor[p.index] = low
+		if s.backward {
 			page.Cursor[p.index] = high
 		}
 		switch {
@@ -196,7 +200,8 @@ func (c *call) partsOf(t *kadm.TopicDetail, q *recordQuery) (parts []*part, err 
 	for _, index := range slices.Sorted(maps.Keys(bounds[t.Topic])) {
 		b := bounds[t.Topic][index]
 		p := &part{index: index, err: b.Err}
-		if parts = append(parts, p); b.Err != nil {
+		parts = append(parts, p)
+		if b.Err != nil {
 			continue
 		}
 		p.low, p.high = max(b.Start, from[t.Topic][index], int64(q.Floor[index])), b.End

@@ -90,7 +90,7 @@ func (s *scan) next(mayRead bool) (best *part) {
 		case !mayRead || !p.unread():
 			continue
 		}
-		if best == nil || s.backward && at > bestTime || !s.backward && at < bestTime {
+		if best == nil || (s.backward && at > bestTime) || (!s.backward && at < bestTime) {
 			best, bestTime = p, at
 		}
 	}
@@ -144,7 +144,9 @@ func (s *scan) readForward(p *part, hold int) error {
 		}); err != nil {
 			return err
 		}
-		p.low, p.frontier, p.begun = min(next, p.high), b.MaxTimestamp(), true
+		p.low = min(next, p.high)
+		p.frontier = b.MaxTimestamp()
+		p.begun = true
 		if len(p.ready) == hold {
 			break
 		}
@@ -219,12 +221,12 @@ func (s *scan) rowOf(p *part, r *record.Record, state string) row {
 func (s *scan) visit(b fetched, low, high int64, match func(*record.Record)) error {
 	s.bytes += int64(len(b.Batch))
 	key, text := s.filter.key, []byte(s.filter.text)
-	if !s.filter.selectsAll() && (b.Control() || b.Codec() == record.None && !(bytes.Contains(b.Batch, key) && bytes.Contains(b.Batch, text))) {
+	if !s.filter.selectsAll() && (b.Control() || (b.Codec() == record.None && !(bytes.Contains(b.Batch, key) && bytes.Contains(b.Batch, text)))) {
 		return nil
 	}
 	var current record.Record // one variable for all records, because match makes it escape
 	return b.Iterate(recordLimits, func(r record.Record) error {
-		if r.Offset < low || r.Offset >= high || len(key) > 0 && !bytes.Equal(r.Key, key) {
+		if r.Offset < low || r.Offset >= high || (len(key) > 0 && !bytes.Equal(r.Key, key)) {
 			return nil
 		}
 		if bytes.Contains(r.Key, text) || bytes.Contains(r.Value, text) ||

@@ -30,7 +30,7 @@ func TestPagesHaveEachRecordOnce(t *testing.T) {
 				now, ends[p] = now+1, ends[p]+1
 				key, value := random.IntN(12), random.IntN(9)
 				builder.Add(now, fmt.Append(nil, "key-", key), fmt.Append(nil, "value-", value))
-				if f.selectsAll() || f.text == "" && key == 1 || f.key == nil && value == 1 || f.text == "3" && key == 2 && value == 3 {
+				if f.selectsAll() || (f.text == "" && key == 1) || (f.key == nil && value == 1) || (f.text == "3" && key == 2 && value == 3) {
 					want = append(want, now)
 				}
 			}

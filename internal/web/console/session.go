@@ -91,7 +91,10 @@ func (s *session) disconnect() {
 		s.mu.Unlock()
 		return
 	}
-	s.client, s.schemas, s.earlier, s.rates = nil, nil, nil, observe.Rates{}
+	s.client = nil
+	s.schemas = nil
+	s.earlier = nil
+	s.rates = observe.Rates{}
 	s.mu.Unlock()
 	client.Close()
 }
@@ -165,7 +168,7 @@ func (all *sessions) add(s *session) (token string) {
 		if other.user.Name == s.user.Name {
 			ofUser++
 		}
-		if other.user.Name == s.user.Name && ofUser > sessionsPerUser || time.Since(other.lastUse()) > sessionIdle {
+		if (other.user.Name == s.user.Name && ofUser > sessionsPerUser) || time.Since(other.lastUse()) > sessionIdle {
 			delete(all.byToken, key)
 			other.end()
 		}
@@ -288,7 +291,9 @@ func (c *Console) describeSession(w http.ResponseWriter, r *http.Request) {
 		Schemas    bool   `json:"schemas"` // the node has a schema registry
 	}
 	if s, _ := c.sessionOf(r); s != nil { // the other routes report a refusal
-		response.User, response.Node, response.Version = s.user.Name, c.config.Int("node.id"), c.version
+		response.User = s.user.Name
+		response.Node = c.config.Int("node.id")
+		response.Version = c.version
 		response.Schemas = c.hasRegistry()
 	} else {
 		response.NeedsLogin = true

@@ -59,13 +59,18 @@ func (c *call) topics() (any, error) {
 	var rows []topicRow
 	filter, withInternal := c.param("filter"), c.param("internal") != ""
 	for _, t := range topics {
-		if !contains(t.name, filter) || t.internal && !withInternal {
+		if !contains(t.name, filter) || (t.internal && !withInternal) {
 			continue
 		}
 		row := sums[t.name]
-		row.Name, row.Internal, row.Partitions, row.Rate = t.name, t.internal, len(t.partitions), rates.Topics[t.name]
+		row.Name = t.name
+		row.Internal = t.internal
+		row.Partitions = len(t.partitions)
+		row.Rate = rates.Topics[t.name]
 		found := (&ops.Snapshot{Partitions: t.partitions}).AssessPartitions()
-		row.Replicas, row.Offline, row.UnderReplicated = t.partitions[0].ReplicationFactor(), len(found.Offline), len(found.UnderReplicated)
+		row.Replicas = t.partitions[0].ReplicationFactor()
+		row.Offline = len(found.Offline)
+		row.UnderReplicated = len(found.UnderReplicated)
 		rows = append(rows, row)
 	}
 	if key := map[string]func(topicRow) float64{

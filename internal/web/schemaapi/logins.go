@@ -62,7 +62,7 @@ func newLogins(o Options, loopback bool) (*logins, error) {
 	})
 	l.certificates = first(func(k config.Listener) bool {
 		// On a listener that only requests a certificate, it would replace a login that is required.
-		return k.TLS() && !k.SASL() && (o.Node.NeedsCertificate(k.Name) || !l.required && o.Listeners.TLS(k.Name).ClientAuth != tls.NoClientCert)
+		return k.TLS() && !k.SASL() && (o.Node.NeedsCertificate(k.Name) || (!l.required && o.Listeners.TLS(k.Name).ClientAuth != tls.NoClientCert))
 	})
 	l.encryption = cmp.Or(l.certificates, first(config.Listener.TLS))
 	insecure := o.Config.Bool("millrace.allow.insecure")
@@ -133,7 +133,8 @@ func (l *logins) tlsConfig() *tls.Config {
 	if c == nil { // a listener without TLS has just replaced it
 		return nil
 	}
-	if c.ClientAuth = tls.NoClientCert; l.certificates != "" {
+	c.ClientAuth = tls.NoClientCert
+	if l.certificates != "" {
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	return c
@@ -217,7 +218,8 @@ func (l *logins) checkPassword(r *http.Request) (string, *schemas.Error) {
 func (l *logins) remember(key [sha256.Size]byte, u *web.User, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if delete(l.remembered, key); u == nil {
+	delete(l.remembered, key)
+	if u == nil {
 		return
 	}
 	if len(l.remembered) >= maxRemembered {

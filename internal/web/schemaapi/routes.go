@@ -101,7 +101,7 @@ func (r *route) matches(path string) bool {
 		var want, got string
 		want, pattern, _ = strings.Cut(pattern, "/")
 		got, path, _ = strings.Cut(path, "/")
-		if got == "" || len(want) != 1 && want != got {
+		if got == "" || (len(want) != 1 && want != got) {
 			return false
 		}
 	}
@@ -112,7 +112,8 @@ func (r *route) matches(path string) bool {
 func (r *route) readPath(path string, escaped bool, q *schemas.Request) *schemas.Error {
 	for want := range strings.SplitSeq(r.path, "/") {
 		var got string
-		if got, path, _ = strings.Cut(path, "/"); escaped {
+		got, path, _ = strings.Cut(path, "/")
+		if escaped {
 			got, _ = url.PathUnescape(got) // the whole path has been unescaped before
 		}
 		switch want {
@@ -126,12 +127,14 @@ func (r *route) readPath(path string, escaped bool, q *schemas.Request) *schemas
 			if strings.EqualFold(got, "latest") {
 				n, err = schemas.Latest, nil
 			}
-			if q.Version = int32(n); err != nil || n < 1 && n != schemas.Latest {
+			q.Version = int32(n)
+			if err != nil || (n < 1 && n != schemas.Latest) {
 				return schemas.Errorf(schemas.InvalidVersion, "The version %.40q is not a number from 1 to 2147483647, -1 or latest.", got)
 			}
 		case "N":
 			n, err := strconv.ParseInt(got, 10, 32)
-			if q.ID = int32(n); err != nil {
+			q.ID = int32(n)
+			if err != nil {
 				return schemas.Errorf(schemas.SchemaNotFound, "Schema %.40q not found: an id is a number up to 2147483647.", got)
 			}
 		case "G":

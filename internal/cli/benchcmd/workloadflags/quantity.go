@@ -54,7 +54,8 @@ func (l *load) String() string {
 }
 
 func (l *load) Set(text string) (err error) {
-	if *l = (load{Highest: strings.EqualFold(text, workfile.HighestRate)}); l.Highest {
+	*l = (load{Highest: strings.EqualFold(text, workfile.HighestRate)})
+	if l.Highest {
 		return nil
 	}
 	if size := strings.TrimSuffix(text, "/s"); strings.HasSuffix(size, "B") {

@@ -167,7 +167,10 @@ func (w *Flags) read(security *connect.SecurityFlags) (s bench.Spec, err error) 
 		return s, err
 	}
 	s = w.spec
-	s.Rate, s.Size, s.Backlog, s.FetchMaxBytes = float64(w.Rate.records), string(w.size), int64(w.backlog), int(min(w.fetchMaxBytes, math.MaxInt32))
+	s.Rate = float64(w.Rate.records)
+	s.Size = string(w.size)
+	s.Backlog = int64(w.backlog)
+	s.FetchMaxBytes = int(min(w.fetchMaxBytes, math.MaxInt32))
 	for _, setting := range w.configs {
 		key, value, ok := strings.Cut(setting, "=")
 		if !ok || key == "" {
@@ -216,7 +219,7 @@ func (w *Flags) read(security *connect.SecurityFlags) (s bench.Spec, err error) 
 func (w *Flags) checkSearch(s *bench.Spec) error {
 	const only = "only bench run searches the highest rate, and not with --start-at or --topic"
 	switch {
-	case !w.Rate.Highest || w.CanSearch && s.Topic == "":
+	case !w.Rate.Highest || (w.CanSearch && s.Topic == ""):
 		return nil
 	case w.flags.Changed("rate"):
 		return errors.New("--rate highest: " + only)
@@ -314,7 +317,8 @@ func FlagsOf(s bench.Spec, main bool) (flags []workfile.Setting) {
 	add("acks", s.Acks, d.Acks, main)
 	add("idempotent", s.Idempotent, false, false)
 	add("transactions", s.Transactions, 0, false)
-	if add("payload-file", s.PayloadFile, "", false); s.PayloadFile == "" {
+	add("payload-file", s.PayloadFile, "", false)
+	if s.PayloadFile == "" {
 		add("size", s.Size, d.Size, main)
 	}
 	add("data", s.Data, "", false)

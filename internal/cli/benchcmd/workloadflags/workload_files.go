@@ -32,7 +32,9 @@ func (w *Flags) readFiles(security *connect.SecurityFlags) (err error) {
 			return fmt.Errorf("--driver: %w", err)
 		}
 	}
-	w.spec.Name, w.Notes, security.Defaults = file.Name, slices.Concat(file.Notes, driver.Notes), driver.Connection
+	w.spec.Name = file.Name
+	w.Notes = slices.Concat(file.Notes, driver.Notes)
+	security.Defaults = driver.Connection
 	typed := w.configs
 	w.configs = nil
 	if err := w.setOwn(file.Own); err != nil {
@@ -83,7 +85,7 @@ func (w *Flags) setOwn(settings []workfile.Setting) error {
 		if !slices.Contains(w.names, s.Flag) {
 			return fmt.Errorf("%s: this is not a flag of a workload; %s", s.Where, cli.DidYouMean(s.Flag, w.names, "see the help"))
 		}
-		if typed[s.Flag] && s.Flag != "config" || replaced[s.Flag] {
+		if (typed[s.Flag] && s.Flag != "config") || replaced[s.Flag] {
 			continue
 		}
 		w.Fixed[s.Flag] = true
@@ -98,7 +100,7 @@ func (w *Flags) setOwn(settings []workfile.Setting) error {
 func (w *Flags) setTranslated(settings []workfile.Setting) error {
 	contents := w.Fixed["data"] || w.Fixed["entropy"] || w.Fixed["payload-file"]
 	for _, s := range settings {
-		if w.Fixed[s.Flag] && s.Flag != "config" || contents && (s.Flag == "data" || s.Flag == "entropy") {
+		if (w.Fixed[s.Flag] && s.Flag != "config") || (contents && (s.Flag == "data" || s.Flag == "entropy")) {
 			continue
 		}
 		w.Translated[s.Flag] = true
@@ -150,7 +152,7 @@ func (w *Flags) reconcile(s *bench.Spec) error {
 	if s.Idempotent && s.Acks != "all" && w.Translated["idempotent"] {
 		s.Idempotent = false // as in Kafka's client
 	}
-	if (s.Idempotent && s.Mode == "kgo" || s.Transactions > 0) && s.InFlight != 5 && w.Translated["in-flight"] {
+	if ((s.Idempotent && s.Mode == "kgo") || s.Transactions > 0) && s.InFlight != 5 && w.Translated["in-flight"] {
 		w.note("max.in.flight.requests.per.connection has no effect: an idempotent producer of franz-go has 5; --mode raw can have fewer")
 		s.InFlight = 5
 	}

@@ -138,7 +138,9 @@ func planRows(n *drain.Node, p *drain.Plan, dir string) [][]string {
 	}
 	rows := [][]string{{"DIRECTORY", "STATE", "REPLICAS", "SIZE"}}
 	for _, d := range n.All {
-		state, was, is := "open", before[d.Path], after[d.Path]
+		state := "open"
+		was := before[d.Path]
+		is := after[d.Path]
 		switch {
 		case d.Path == dir:
 			state = "draining"

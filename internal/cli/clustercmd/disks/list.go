@@ -103,7 +103,9 @@ func (d *listDocument) rows() [][]string {
 			}
 		}
 		slices.Sort(state)
-		replicas, size, free := cli.Thousands(int64(r.Replicas)), cli.SizeOf(r.Size), "-"
+		replicas := cli.Thousands(int64(r.Replicas))
+		size := cli.SizeOf(r.Size)
+		free := "-"
 		if r.Failed {
 			replicas, size = "-", "-"
 		} else if r.Free != nil {

@@ -55,7 +55,7 @@ func CheckChanges(t *testing.T, parse func(text string) format.Schema, lenient b
 	for _, c := range changes {
 		reasons := parse(c.Reader).CanRead(parse(c.Writer), lenient)
 		matches := len(reasons) == 1 && strings.HasPrefix(reasons[0], c.Path+": ") && strings.HasSuffix(reasons[0], "("+c.Rule+")")
-		if c.Rule == "" && len(reasons) > 0 || c.Rule != "" && !matches {
+		if (c.Rule == "" && len(reasons) > 0) || (c.Rule != "" && !matches) {
 			t.Errorf("writer %s\nreader %s\ngot %q, want %q at %q", format.Clip(c.Writer), format.Clip(c.Reader), reasons, c.Rule, c.Path)
 		}
 	}

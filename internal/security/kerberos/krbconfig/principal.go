@@ -25,7 +25,9 @@ func ParsePrincipal(text string) (Principal, error) {
 			part = append(part, text[i])
 		case c == '/' || c == '@':
 			valid = valid && !hasRealm
-			parts, part, hasRealm = append(parts, string(part)), nil, c == '@'
+			parts = append(parts, string(part))
+			part = nil
+			hasRealm = c == '@'
 		default:
 			part = append(part, c)
 		}

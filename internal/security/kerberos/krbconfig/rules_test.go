@@ -47,7 +47,7 @@ func TestRules(t *testing.T) {
 			}
 			return rules.User(p, "A")
 		}()
-		if cause, fails := strings.CutPrefix(c.want, "error: "); fails != (err != nil) || fails && !strings.Contains(err.Error(), cause) || !fails && got != c.want {
+		if cause, fails := strings.CutPrefix(c.want, "error: "); fails != (err != nil) || (fails && !strings.Contains(err.Error(), cause)) || (!fails && got != c.want) {
 			t.Errorf("%s gives %s the user %q and the error %v, want %s", c.rules, c.principal, got, err, c.want)
 		}
 	}

@@ -76,7 +76,9 @@ func invalid(remedy, format string, args ...any) error {
 
 // parse returns a directory, or the options for S3.
 func (o Options) parse() (dir string, options s3.Options, err error) {
-	o.URL, o.Endpoint, o.Region = strings.TrimSpace(o.URL), strings.TrimSpace(o.Endpoint), strings.TrimSpace(o.Region)
+	o.URL = strings.TrimSpace(o.URL)
+	o.Endpoint = strings.TrimSpace(o.Endpoint)
+	o.Region = strings.TrimSpace(o.Region)
 	options = s3.Options{Endpoint: o.Endpoint, Region: o.Region, Instance: o.Credentials == "instance", MD5: o.Checksum == "md5",
 		Addressing: strings.TrimSpace(o.Addressing), Encryption: strings.TrimSpace(o.Encryption)}
 	scheme, rest, _ := strings.Cut(o.URL, "://")
@@ -88,7 +90,7 @@ func (o Options) parse() (dir string, options s3.Options, err error) {
 			"the credentials of the bucket are neither default nor instance")
 	case !options.MD5 && o.Checksum != "" && o.Checksum != "crc32c":
 		err = invalid("use crc32c or md5", "%q is not a checksum of a bucket", o.Checksum)
-	case !isFile && (strings.ContainsAny(o.URL, "?#") || strings.Contains(o.URL, "@") && (scheme != "s3" || strings.ContainsAny(name, ":@"))):
+	case !isFile && (strings.ContainsAny(o.URL, "?#") || (strings.Contains(o.URL, "@") && (scheme != "s3" || strings.ContainsAny(name, ":@")))):
 		err = invalid(urlRemedy+", and put the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 			"the URL of the bucket has a user name, a password or a query")
 	case scheme == "s3":

@@ -70,7 +70,8 @@ func TestProbe(t *testing.T) {
 		}
 		var steps []string
 		for _, f := range bucket.Probe(t.Context(), s, wait.Limit) {
-			if steps = append(steps, f.Step); f.Err != nil {
+			steps = append(steps, f.Step)
+			if f.Err != nil {
 				steps = append(steps, "failed")
 			}
 		}
@@ -92,7 +93,8 @@ func TestProbe(t *testing.T) {
 	if got := probe(remote); got != "put get list failed checksum delete" {
 		t.Errorf("S3 without lists: %s", got)
 	}
-	if server.LoseAnswers(true); probe(remote) != "put failed" {
+	server.LoseAnswers(true)
+	if probe(remote) != "put failed" {
 		t.Error("the probe goes on after a failed put")
 	}
 }

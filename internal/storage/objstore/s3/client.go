@@ -165,7 +165,7 @@ func CheckEndpoint(endpoint string) error {
 	case err == nil && u.Scheme == "s3":
 		return &objstore.Error{Problem: fmt.Sprintf("the endpoint %q is the URL of a bucket, not that of a server", endpoint),
 			Remedy: example + ", or leave it out for Amazon S3"}
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "":
 		return &objstore.Error{Problem: fmt.Sprintf("the endpoint %q is not the URL of a server", endpoint), Remedy: example}
 	}
 	if _, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16); err != nil {
@@ -183,7 +183,7 @@ func CheckRegion(region string) error {
 }
 
 func alphanumeric(r rune) bool {
-	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9'
+	return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9')
 }
 
 var (

@@ -104,7 +104,7 @@ func (s *Store) explain(verb, what string, err error, keys aws.Credentials) erro
 		return fmt.Errorf("%s: %s refuses the request (%s), so %w", what, s.server(), clean(rootCause(err).Error(), keys), errNoChecksum)
 	case responded && response.HTTPStatusCode() >= 300:
 		e = s.explainResponse(verb, response.Response.Response, err, keys)
-	case errors.Is(err, errNotS3) || responded && response.HTTPStatusCode() > 0 && isSyntaxError(err):
+	case errors.Is(err, errNotS3) || (responded && response.HTTPStatusCode() > 0 && isSyntaxError(err)):
 		e = s.notS3("its response has another format")
 	default:
 		e = s.explainConnection(err, keys)
@@ -135,7 +135,9 @@ func (s *Store) notS3(evidence string) *objstore.Error {
 const checkKeys = "check the keys, and allow them s3:PutObject, s3:GetObject, s3:DeleteObject and s3:ListBucket"
 
 func (s *Store) explainResponse(verb string, r *http.Response, err error, keys aws.Credentials) *objstore.Error {
-	code, message, server := errorCode(err), "", s.server()
+	code := errorCode(err)
+	message := ""
+	server := s.server()
 	if e, ok := errors.AsType[smithy.APIError](err); ok {
 		message = e.ErrorMessage()
 	}
@@ -192,7 +194,7 @@ func (s *Store) explainResponse(verb string, r *http.Response, err error, keys a
 		return deny("if a policy demands encryption, set "+EncryptionSetting+"; else "+checkKeys, "%s denies the access (%s)", server, status)
 	case r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusUnauthorized:
 		return deny(checkKeys+orAddressing, "%s denies the access (%s)", server, status)
-	case r.StatusCode >= 500 && r.StatusCode != http.StatusNotImplemented || r.StatusCode == http.StatusTooManyRequests ||
+	case (r.StatusCode >= 500 && r.StatusCode != http.StatusNotImplemented) || r.StatusCode == http.StatusTooManyRequests ||
 		r.StatusCode == http.StatusRequestTimeout || code == "RequestTimeout" || code == "OperationAborted" || code == "TemporaryRedirect":
 		return &objstore.Error{Problem: fmt.Sprintf("%s has failed (%s)", server, status),
 			Remedy: "if that lasts, look at the state of the server", Temporary: true}

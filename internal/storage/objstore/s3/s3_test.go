@@ -233,7 +233,8 @@ func TestBodiesAreNotAllocated(t *testing.T) {
 	data, dst := make([]byte, 8<<20), make([]byte, 0, 8<<20)
 	s := open(t, s3.Options{Endpoint: serve(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", `"0"`)
-		if _, _ = io.Copy(crc32.NewIEEE(), r.Body); r.Method == http.MethodGet {
+		_, _ = io.Copy(crc32.NewIEEE(), r.Body)
+		if r.Method == http.MethodGet {
 			w.Header().Set("Content-Length", strconv.Itoa(len(data)))
 			_, _ = w.Write(data)
 		}

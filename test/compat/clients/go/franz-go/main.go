@@ -230,7 +230,9 @@ func without(ps []int, p int) []int {
 }
 
 func assign(f contract.Flags) error {
-	topic, p, ctx := f["topic"], int32(f.Int("partition")), context.Background()
+	topic := f["topic"]
+	p := int32(f.Int("partition"))
+	ctx := context.Background()
 	at := kgo.NewOffset().At(int64(f.Int("offset")))
 	if f.Int("offset") < 0 {
 		c, err := dial(f)

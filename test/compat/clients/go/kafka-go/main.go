@@ -154,7 +154,9 @@ func client(f contract.Flags) *kafka.Client {
 }
 
 func assign(f contract.Flags) error {
-	ctx, topic, p := context.Background(), f["topic"], f.Int("partition")
+	ctx := context.Background()
+	topic := f["topic"]
+	p := f.Int("partition")
 	at := int64(f.Int("offset"))
 	if at < 0 {
 		got, err := client(f).ConsumerOffsets(ctx, kafka.TopicAndGroup{Topic: topic, GroupId: f["group"]})
@@ -313,7 +315,9 @@ func deleteGroup(f contract.Flags) error {
 
 // The library has no transactional producer, but supports its requests.
 func transact(f contract.Flags) error {
-	ctx, c, id := context.Background(), client(f), "kafka-go-"+f["topic"]
+	ctx := context.Background()
+	c := client(f)
+	id := "kafka-go-" + f["topic"]
 	try := func() error {
 		coordinator, err := c.FindCoordinator(ctx, &kafka.FindCoordinatorRequest{Key: id, KeyType: kafka.CoordinatorKeyTypeTransaction})
 		if err == nil {
