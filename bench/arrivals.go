@@ -77,7 +77,7 @@ type schedule struct {
 	batch            int64
 	stretch          float64 // factor for the times of a trace
 	done             int64   // batches of this producer so far
-	clock            float64 // seconds, of the Poisson process
+	clock            float64 // time of the Poisson process in seconds
 	random           *rand.Rand
 }
 

@@ -61,11 +61,11 @@ func (o Options) withDefaults() Options {
 
 // Progress is the state of a running phase.
 type Progress struct {
-	Records, Bytes int64 // acknowledged, or consumed and checked
+	Records, Bytes int64 // totals that were acknowledged, or consumed and checked
 	// Done of Total units are complete. The unit depends on the phase. Total is 0 when it is
 	// unknown.
 	Done, Total int64
-	Elapsed     time.Duration // since the phase began
+	Elapsed     time.Duration // time since the phase began
 	Last        bool
 }
 
@@ -79,7 +79,7 @@ type Sample struct {
 // Phase is the result of producing or consuming a whole input.
 type Phase struct {
 	Records  int64         `json:"records"`
-	Bytes    int64         `json:"bytes"` // of keys and values
+	Bytes    int64         `json:"bytes"` // size of keys and values
 	Requests int64         `json:"requests"`
 	Elapsed  time.Duration `json:"elapsed_ns"`
 	Series   []Sample      `json:"series"`

@@ -15,12 +15,12 @@ type collector struct {
 	observe func(*Second) // adds machine metrics to a second; may be nil
 	publish func(Second)  // may be nil
 
-	reached   []int               // by worker: its counts of all earlier seconds have arrived
+	reached   []int               // for each worker, the first second whose counts have not arrived
 	open      map[int]*openSecond // incomplete seconds
 	next      int                 // the next second to publish
-	series    []Second            // warm-up and window
-	intervals []interval          // of the seconds in series
-	total     [kinds]*Latencies   // of the records due in the window
+	series    []Second            // seconds of the warm-up and the window
+	intervals []interval          // one interval for each second in series
+	total     [kinds]*Latencies   // latencies of the records due in the window
 	window    secondCounts        // sums over the window
 	whole     secondCounts        // sums over the run
 	peak      int64               // highest backlog
@@ -31,7 +31,7 @@ type collector struct {
 // openSecond accumulates one second over all workers.
 type openSecond struct {
 	sum     secondCounts
-	latency [2]*Latencies // produce and end to end
+	latency [2]*Latencies // produce latency and end-to-end latency
 	slip    *Latencies
 }
 

@@ -136,7 +136,7 @@ func respondedFor(series []Second, warmup time.Duration) float64 {
 // Limits within which the generator does not distort the results.
 const (
 	slipFloor = 1.0  // ms: a lateness below this at p99 is ignored
-	slipShare = 0.10 // of the p99 of the produce latency
+	slipShare = 0.10 // tolerated lateness, as a share of the p99 of the produce latency
 	busyLimit = 0.95 // share of the window that one thread may be busy
 	// heldShare is the share of the due records that must be acknowledged in the window.
 	heldShare = 0.995

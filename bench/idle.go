@@ -13,7 +13,7 @@ import (
 
 const (
 	idleOpening = 64                     // connections opened concurrently
-	idlePace    = 500 * time.Microsecond // between two connections: 2,000 a second
+	idlePace    = 500 * time.Microsecond // pause between two connections: 2,000 a second
 )
 
 // idleConns are connections that send one request and then stay idle. No goroutine waits on them,

@@ -27,7 +27,7 @@ type Input struct {
 type inputFile struct {
 	path string // "": the lines are made up
 	key  []byte
-	size int64 // when the input was opened
+	size int64 // size when the input was opened
 }
 
 // OpenInput opens a file, or every text file below a directory in the order of their names.

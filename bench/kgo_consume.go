@@ -17,7 +17,7 @@ type kgoConsumer struct {
 	*run
 	client    *kgo.Client
 	topicName string
-	trackers  []*tracker // of the group and the topic, by partition
+	trackers  []*tracker // trackers of the group in this topic, by partition
 	meter     meter
 	rec       *recorder
 	assigned  atomic.Int64 // number of partitions assigned by the group protocol

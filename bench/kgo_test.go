@@ -27,8 +27,8 @@ func TestKgoBatchBytes(t *testing.T) {
 	for _, c := range []struct {
 		size, keys string
 		records    int
-		least      int32 // that must fit
-		most       int32 // that must not
+		least      int32 // batch size that must fit
+		most       int32 // batch size that must not fit
 	}{
 		{"1000", "none", 1, 65 + 1009, 65 + 2*1009},
 		{"1000", "none", 100, 65 + 100*1010, 65 + 101*1009},

@@ -11,8 +11,8 @@ const longest = 60 * time.Second
 // Latencies is a histogram of durations from 1 us to 60 s with three significant digits. It is not
 // safe for concurrent use.
 type Latencies struct {
-	histogram *hdrhistogram.Histogram // of microseconds
-	longest   time.Duration           // exact, also above 60 s
+	histogram *hdrhistogram.Histogram // values are microseconds
+	longest   time.Duration           // exact maximum, also above 60 s
 	// number of values above 60 s
 	beyond int64
 }

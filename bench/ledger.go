@@ -24,7 +24,7 @@ type partitionLedger struct {
 	next       int            // index in sent of the next expected record
 	lastOffset int64          // offset of the last record
 	missing    map[uint64]int // number of skipped records, by hash
-	strange    map[uint64]int // the same for records that another record replaced
+	strange    map[uint64]int // number of records that another record replaced, by hash
 	found      Verdict
 }
 
@@ -35,12 +35,12 @@ type Verdict struct {
 	Consumed int64 `json:"consumed"` // sent records that were read
 	// attempted and not acknowledged: they may or may not be in the log. The run is then no result.
 	Failed int64 `json:"failed"`
-	Lost   int64 `json:"lost"` // sent, and missing in a log that could be read
+	Lost   int64 `json:"lost"` // records that were sent and are missing in a log that could be read
 	// sent, and unknown because the broker could not be read
 	NotRead    int64 `json:"not_read,omitempty"`
-	Duplicated int64 `json:"duplicated"` // read more than once
-	Reordered  int64 `json:"reordered"`  // read after records that were sent later
-	Corrupted  int64 `json:"corrupted"`  // read, but never sent with this content
+	Duplicated int64 `json:"duplicated"` // records read more than once
+	Reordered  int64 `json:"reordered"`  // records that were read after records that were sent later
+	Corrupted  int64 `json:"corrupted"`  // records that were read, but never sent with this content
 
 	Examples []string `json:"examples,omitempty"` // descriptions of the first few errors
 }

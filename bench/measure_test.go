@@ -157,10 +157,10 @@ func TestJudge(t *testing.T) {
 	for _, c := range []struct {
 		name                  string
 		slip, produce, busy   float64
-		achieved, peakBacklog float64 // of 1000 requested
+		achieved, peakBacklog float64 // figures for 1000 requested records
 		due                   int64   // 0: as requested
 		medianSlip            float64
-		stolen                time.Duration // of 20 s
+		stolen                time.Duration // time stolen out of 20 s
 		invalid               string
 		saturated             bool
 	}{

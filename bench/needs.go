@@ -10,8 +10,8 @@ import (
 
 // Needs is an estimate of what a workload needs at least.
 type Needs struct {
-	Connections int64 `json:"connections"`  // of the generator to one broker
-	Memory      int64 `json:"memory_bytes"` // of the generator
+	Connections int64 `json:"connections"`  // connections from the generator to one broker
+	Memory      int64 `json:"memory_bytes"` // memory of the generator
 	// Disk is the size of one replica of all records. Records without a rate and records that
 	// retention deletes are not counted.
 	Disk int64 `json:"disk_bytes"`
@@ -21,8 +21,8 @@ type Needs struct {
 const (
 	rawConsumerMemory = 70 << 10
 	rawProducerMemory = 20 << 10
-	kgoClientMemory   = 1 << 20 // mostly its histograms
-	ledgerMemory      = 48      // of a producer in a partition, for the sender and for each group
+	kgoClientMemory   = 1 << 20 // most of this memory is the client's histograms
+	ledgerMemory      = 48      // ledger of one producer in one partition; the sender and each group have one
 	trackerMemory     = 300
 )
 

@@ -31,7 +31,7 @@ type PartSent struct {
 // PartRead holds the sequence numbers that one group has read in one partition, by producer.
 type PartRead struct {
 	Group     int         `json:"group"`
-	Partition int         `json:"partition"` // among those of all topics
+	Partition int         `json:"partition"` // number of the partition among those of all topics
 	ToEnd     bool        `json:"to_end"`
 	Found     Verdict     `json:"found"`
 	Producers []Sequences `json:"producers"`

@@ -8,14 +8,14 @@ import "hash/crc32"
 type patchSum struct {
 	sum    uint32
 	places []patchPlace
-	rest   *shift // for the bytes after the last place
+	rest   *shift // shift for the bytes after the last place
 }
 
 // patchPlace is a range of bytes that change.
 type patchPlace struct {
 	from, next int
 	was        uint32 // sum of the previous bytes
-	move       *shift // from the end of the previous place to the end of this one
+	move       *shift // shift from the end of the previous place to the end of this one
 }
 
 // patchFrom is the minimum number of bytes per place. Below it, reading the whole batch is cheaper.

@@ -102,7 +102,7 @@ func (s *sealer) open(key, value []byte) (st stamp, ok bool) {
 	}
 	st = stamp{
 		run:      s.run,
-		producer: int32(uintOf(value[:atShortSequence])<<8) >> 8, // with its sign
+		producer: int32(uintOf(value[:atShortSequence])<<8) >> 8, // the shifts extend the sign
 		sequence: int64(uintOf(value[atShortSequence:atShortDue])),
 		due:      time.Duration(uintOf(value[atShortDue:atShortSum])) * time.Microsecond,
 	}

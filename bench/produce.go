@@ -12,7 +12,7 @@ import (
 // counters holds the progress of a phase. The series consists of their differences.
 type counters struct {
 	records, bytes, requests atomic.Int64
-	done                     atomic.Int64 // for Progress.Done
+	done                     atomic.Int64 // value of Progress.Done
 }
 
 // watch reports progress and collects the series until stop is called.
@@ -160,7 +160,7 @@ func (p *producer) run(ctx context.Context) {
 		}
 		p.count.records.Add(1)
 		p.count.bytes.Add(int64(len(r.Key) + len(r.Value)))
-		p.count.done.Add(int64(len(r.Value) + 1)) // with the newline
+		p.count.done.Add(int64(len(r.Value) + 1)) // the newline counts, too
 	}
 	for records := range p.in {
 		for _, r := range records {

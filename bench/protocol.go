@@ -80,7 +80,7 @@ var errResponse = errors.New("the response cannot be decoded")
 // send only changes.
 type fetchSession struct {
 	id    int32 // 0: none
-	epoch int32 // of the next fetch; 0 starts a session with all partitions
+	epoch int32 // epoch of the next fetch; 0 starts a session with all partitions
 }
 
 // appendFetch starts a fetch request. appendFetchPartition adds the partitions, and appendFetchEnd

@@ -20,7 +20,7 @@ type readLoop struct {
 	*run
 	loop  *loop
 	rec   *recorder
-	links []*readLink // by their number in the loop
+	links []*readLink // links by their number in the loop
 	it    record.Iterator
 	now   time.Duration // arrival time of the current response
 	live  bool          // the run consumes while it produces
@@ -42,8 +42,8 @@ type readLink struct {
 	correlation int32
 	asked       time.Duration
 	waiting     bool
-	again       time.Duration      // after an error: earliest time of the next fetch
-	received    []fetchedPartition // from the current response
+	again       time.Duration      // earliest time of the next fetch after an error
+	received    []fetchedPartition // partitions of the current response
 	// method value of onPartition, stored to avoid an allocation per fetch
 	onPartitionFunc func(partitionData)
 }

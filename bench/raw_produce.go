@@ -21,7 +21,7 @@ type sendLoop struct {
 	stock    *templates
 	seal     sealer
 	senders  []*sender
-	links    []*sendLink // by their number in the loop
+	links    []*sendLink // links by their number in the loop
 	// the link that received the last frame, which may still refer to a template
 	last *link
 	// the time of the next sample of the network, and the number of samples so far
@@ -33,7 +33,7 @@ type sendLoop struct {
 type sender struct {
 	*sendLoop
 	sentLog *sentLog
-	links   []*sendLink // by partition; partitions with the same leader share one
+	links   []*sendLink // links by partition; partitions with the same leader share one
 	// each connection once
 	own           []*sendLink
 	producerID    int64
@@ -44,7 +44,7 @@ type sender struct {
 
 	// Both yield the same times: schedule for sending, ahead for counting the records that are due.
 	schedule, ahead *schedule
-	due, nextDue    time.Duration // the next time of each
+	due, nextDue    time.Duration // next time of schedule, and of ahead
 	partitioner     *partitioner
 	partition       int32         // partition of the next batch; the keys are in fields
 	full            bool          // the last attempt to send found the in-flight window full

@@ -61,7 +61,7 @@ type recorder struct {
 	counts       *secondCounts
 	until        time.Duration // end of the current second
 
-	asked, done int64 // over the whole run; the difference is the backlog
+	asked, done int64 // totals over the whole run; the difference is the backlog
 }
 
 // maxCountsPerWorker limits the secondCounts of a worker. One is in use, the others are at the

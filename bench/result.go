@@ -15,9 +15,9 @@ const ResultSchema = "millrace.bench/v1"
 // measurement.
 type Result struct {
 	Schema  string    `json:"schema"`
-	Version string    `json:"version"` // of the generator
+	Version string    `json:"version"` // version of the generator
 	Started time.Time `json:"started"`
-	Command []string  `json:"command,omitempty"` // repeats the run
+	Command []string  `json:"command,omitempty"` // command line that repeats the run
 	Target  Target    `json:"target"`
 	Spec    Spec      `json:"spec"`
 
@@ -58,7 +58,7 @@ type Result struct {
 	NetworkWait float64 `json:"network_wait,omitempty"`
 
 	Load    Load                     `json:"load"`
-	Latency map[string]*Distribution `json:"latency"` // by the Latency names below
+	Latency map[string]*Distribution `json:"latency"` // distributions by the Latency names below
 	Series  []Second                 `json:"series"`
 	// in the window; only the brokers with a known process or metrics
 	Brokers []host.Usage `json:"brokers,omitempty"`
@@ -72,7 +72,7 @@ type Result struct {
 	Figures map[string]float64 `json:"figures,omitempty"`
 	Host    host.Fingerprint   `json:"host"`
 
-	intervals []interval // of the series, for WriteHlog; not stored in a file
+	intervals []interval // intervals of the series, for WriteHlog; not stored in a file
 }
 
 // Names of latency distributions. They cover the window without the warm-up.
@@ -97,10 +97,10 @@ const (
 
 // Target describes the measured cluster.
 type Target struct {
-	Name      string   `json:"name,omitempty"` // chosen by the user
+	Name      string   `json:"name,omitempty"` // name chosen by the user
 	Brokers   []string `json:"brokers"`
 	ClusterID string   `json:"cluster_id"`
-	Software  string   `json:"software,omitempty"` // as far as it can be detected
+	Software  string   `json:"software,omitempty"` // the broker's software, as far as it can be detected
 	// when records are acknowledged, see Durability
 	Durability string `json:"durability"`
 	// settings of the brokers that differ from the defaults
@@ -128,8 +128,8 @@ type Load struct {
 	// Due counts the records that were due by the schedule. Random arrivals deviate from Asked x
 	// Elapsed. 0: no schedule.
 	Due              int64   `json:"due,omitempty"`
-	Records          int64   `json:"records"` // acknowledged in the window
-	Bytes            int64   `json:"bytes"`   // of the keys and values of Records
+	Records          int64   `json:"records"` // records acknowledged in the window
+	Bytes            int64   `json:"bytes"`   // size of the keys and values of Records
 	Requests         int64   `json:"requests"`
 	Fetched          int64   `json:"fetched_records"`
 	FetchedBytes     int64   `json:"fetched_bytes"`
@@ -162,7 +162,7 @@ type Distribution struct {
 
 // Second holds the figures of one second.
 type Second struct {
-	Second   int     `json:"second"` // since the start of the window; negative in the warm-up
+	Second   int     `json:"second"` // seconds since the start of the window; negative in the warm-up
 	Asked    float64 `json:"asked"`
 	Acked    int64   `json:"acked"`
 	Consumed int64   `json:"consumed"`

@@ -19,7 +19,7 @@ import (
 type Setup struct {
 	Target  Target     // Brokers and Name; the run fills in the rest
 	Pids    []int      // broker processes, for their resource usage; may be empty
-	Command []string   // for Result.Command
+	Command []string   // value of Result.Command
 	Version string     // version of the generator
 	Live    func(Live) // called once a second, never concurrently; may be nil
 	Client  []kgo.Opt  // options of every client except the connections of mode raw
@@ -36,7 +36,7 @@ type Setup struct {
 	Shard Shard
 	// StartAt is the time of the first record. Zero: when the run is ready.
 	StartAt time.Time
-	Notes   []string // for Result.Notes
+	Notes   []string // notes that go into Result.Notes
 	// Interrupted gets the figures so far if the context ends after the warm-up. Run then returns
 	// the error of the context. It may be nil.
 	Interrupted func(*Result)
@@ -68,15 +68,15 @@ type driver interface {
 // run holds the state of one run that its parts share.
 type run struct {
 	spec     Spec
-	workload *workload // of the spec; each worker draws from its own copy
+	workload *workload // workload of the spec; each worker draws from its own copy
 	setup    Setup
 	id       uint64
 	clock    runClock
 	span     span // set before produce and consume begin
 	topic    *testTopic
 
-	sentLogs []*sentLog   // by the number of the producer, also for the producers of other shards
-	trackers [][]*tracker // by group and by the partition's number among those of all topics
+	sentLogs []*sentLog   // logs by the number of the producer, also for the producers of other shards
+	trackers [][]*tracker // trackers by group and by the partition's number among those of all topics
 	collect  *collector
 	acked    atomic.Int64
 	// records that were due and never sent, because the broker was too far behind

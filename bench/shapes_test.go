@@ -196,7 +196,7 @@ func TestSchedulesOfAllProducersMakeTheArrivals(t *testing.T) {
 		rate      float64
 		producers int
 		batch     int
-		want      [][]time.Duration // of each producer
+		want      [][]time.Duration // times of each producer
 	}{
 		{"constant", 1000, 1, 1, [][]time.Duration{{0, ms, 2 * ms, 3 * ms}}},
 		{"constant", 1000, 2, 1, [][]time.Duration{{0, 2 * ms, 4 * ms}, {ms, 3 * ms, 5 * ms}}},

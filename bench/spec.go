@@ -12,7 +12,7 @@ import (
 // Spec is one workload. WithDefaults replaces zero values by their defaults. A result contains the
 // complete Spec.
 type Spec struct {
-	Name string `json:"name,omitempty"` // of the cell, in tables and files
+	Name string `json:"name,omitempty"` // name of the cell, in tables and files
 
 	// Mode is raw or kgo. raw sends batches that were encoded in advance over plain connections and
 	// needs little of the machine. kgo uses franz-go, a real client.
@@ -59,14 +59,14 @@ type Spec struct {
 	// BatchRecords is the number of records in a batch. In mode raw it is exact and the records are
 	// due together. In mode kgo it is a maximum.
 	BatchRecords int           `json:"batch_records"`
-	Linger       time.Duration `json:"linger_ns"` // for mode kgo
+	Linger       time.Duration `json:"linger_ns"` // only for mode kgo
 	InFlight     int           `json:"in_flight"` // outstanding produce requests of a connection
 	// Transactions is the number of records in each transaction, for mode kgo. A producer commits a
 	// transaction before it begins the next one, and consumers read only committed records. 0: no
 	// transactions.
 	Transactions int `json:"transactions,omitempty"`
 
-	Groups int `json:"groups"` // each reads and verifies every record
+	Groups int `json:"groups"` // number of groups; each reads and verifies every record
 	// Consumers is the number of consumers in each group. They share the partitions evenly, or by
 	// the group protocol if GroupProtocol is set.
 	Consumers     int  `json:"consumers"`
@@ -79,17 +79,17 @@ type Spec struct {
 	Consume       string        `json:"consume"`
 	FetchMaxWait  time.Duration `json:"fetch_max_wait_ns"`
 	FetchMinBytes int           `json:"fetch_min_bytes"`
-	FetchMaxBytes int           `json:"fetch_max_bytes"` // of a partition and of a fetch
+	FetchMaxBytes int           `json:"fetch_max_bytes"` // limit of a partition and of a fetch
 
 	// Backlog is produced before the window. Consumers begin to read it when the window begins, and
 	// the run measures the time until they have caught up.
 	Backlog int64 `json:"backlog_bytes,omitempty"`
-	Idle    int   `json:"idle_connections,omitempty"` // held open during the run
+	Idle    int   `json:"idle_connections,omitempty"` // connections held open during the run
 	// Churn is the number of connections opened per second. Each sends an ApiVersions request and
 	// is closed.
 	Churn float64 `json:"churn,omitempty"`
 
-	Seed uint64 `json:"seed"` // of all random choices except the run id
+	Seed uint64 `json:"seed"` // seed of all random choices except the run id
 }
 
 // WithDefaults replaces zero values by their defaults.

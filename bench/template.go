@@ -32,7 +32,7 @@ type templateFields struct{ partition, length, batch int }
 // of its body.
 type templateRecord struct {
 	key, value, end int
-	stamp, stampEnd int // within the value, or in a header after it
+	stamp, stampEnd int // the stamp lies within the value, or in a header after it
 	body            uint64
 }
 
@@ -131,10 +131,10 @@ func varintSize(v int64) int {
 // batchFields holds the parts of a request that differ between batches.
 type batchFields struct {
 	correlation   int32
-	topic         string // of the same length as the name in the template; "": unchanged
+	topic         string // a name of the same length as the name in the template; "": unchanged
 	partition     int32
 	now           int64 // ms since 1970
-	stamp         stamp // of the first record; the following records count on from it
+	stamp         stamp // stamp of the first record; the following records count on from it
 	producerID    int64 // -1: not idempotent
 	producerEpoch int16
 	sequence      int32  // sequence of the producer id in the partition

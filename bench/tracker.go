@@ -12,18 +12,18 @@ import (
 type tracker struct {
 	group     int
 	topic     int // number of the topic
-	topics    int // in the run; 0 means one
+	topics    int // number of topics in the run; 0 means one
 	partition int32
 	run       uint64
 	seal      sealer
 	packed    int64        // packedRecords of the spec
-	header    packedHeader // of the current batch if packed is set
+	header    packedHeader // header of the current batch if packed is set
 
 	// shared is set in a share group, where the records of a partition have no order. Its consumers
 	// then hold mu while they verify.
 	shared     bool
 	mu         sync.Mutex
-	backlogEnd int64 // in a share group: the end offset after the backlog
+	backlogEnd int64 // end offset after the backlog; only for a share group
 
 	firstProducer int32      // number of the first producer of the topic
 	producers     []progress // index: number of the producer - firstProducer

@@ -25,8 +25,8 @@ func TestTracker(t *testing.T) {
 	corrupt := come{producer: -1}
 	for _, c := range []struct {
 		name   string
-		end    int64    // of the partition
-		sent   [2]int64 // by producer
+		end    int64    // end offset of the partition
+		sent   [2]int64 // records sent, by producer
 		failed interval64
 		came   []come
 		want   Verdict

@@ -57,10 +57,10 @@ var words = strings.Fields("account address amount archive assign balance basket
 
 // values fills values with text, or with a given share of random bytes. One goroutine uses it.
 type values struct {
-	shapes  []string // of the text; nil: use entropy
+	shapes  []string // shapes of the text; nil: use entropy
 	line    []byte   // the rest of the current line
 	lines   []byte   // buffer of line
-	file    []byte   // repeated in the values; nil: generate them
+	file    []byte   // content that the values repeat; nil: generate them
 	entropy float64
 	source  *rand.PCG
 	at      int     // position in filler or in file

@@ -23,7 +23,7 @@ type watch struct {
 
 	brokersUsed, ownUsed []host.Usage
 	lateness             host.Lateness
-	remoteUsed           []host.Usage // of the brokers with metrics
+	remoteUsed           []host.Usage // resource usage of the brokers with metrics
 	remoteErrors         []string
 }
 

@@ -12,9 +12,9 @@ type workload struct {
 	sizes    *sizes
 	keys     *keys
 	arrivals *arrivals
-	lines    []string // of Spec.PayloadFile
+	lines    []string // lines of Spec.PayloadFile
 	line     int      // index of the next line
-	data     []byte   // of the file that Spec.Data names
+	data     []byte   // content of the file that Spec.Data names
 	source   *rand.PCG
 	random   *rand.Rand
 }

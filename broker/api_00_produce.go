@@ -93,7 +93,7 @@ type produceItem struct {
 	// batch has to be written again with its own codec.
 	needsRecount bool
 	appended     engine.Appended
-	guard        engine.Guard // of the first batch of a transaction
+	guard        engine.Guard // guard of the first batch of a transaction
 	verified     bool         // the transaction coordinator was asked, or need not be asked
 	err          error
 }

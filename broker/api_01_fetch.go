@@ -68,8 +68,8 @@ type fetch struct {
 	rack     string
 	minBytes int
 	maxBytes int
-	quota    *quota.Bucket // of the client; nil: none
-	bytes    int           // read in the last pass
+	quota    *quota.Bucket // quota of the client; nil: none
+	bytes    int           // bytes read in the last pass
 	deadline int64         // end of the client's max wait, in ms on the clock of fetchTimers
 
 	session *fetchsession.Session // nil: the fetch has no session
@@ -90,7 +90,7 @@ type fetch struct {
 	// readingSince is the start of a wait for the disk, on the clock of recorder.Now. 0: there is none.
 	readingSince int64
 	waits        atomic.Int32
-	link         list.Link[fetch] // in the parked fetches of its client
+	link         list.Link[fetch] // list entry in the parked fetches of its client
 
 	// These funcs are created once for each fetch in the pool, so that a request allocates none.
 	resumeOnLoop func()

@@ -48,12 +48,12 @@ type listOffsets struct {
 	resp wire.ListOffsetsResponse
 	// barrier has the partitions of the current pass whose high watermark is about to move.
 	barrier *barrier.Barrier
-	waited  bool // for a barrier
+	waited  bool // the request has waited for a barrier
 
 	// located has the records that earlier passes have found, so that the cache need not hold the
 	// parts of all partitions at once.
 	located  map[partKey]replica.Located
-	firstTry int64 // on the clock of fetchTimers; 0: no pass has needed the bucket
+	firstTry int64 // time of the first try, on the clock of fetchTimers; 0: no pass has needed the bucket
 	timer    work.Timer
 }
 

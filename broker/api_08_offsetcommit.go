@@ -21,7 +21,7 @@ type commitTask struct {
 	coord.Task[group.Shard]
 	c      *call
 	req    wire.OffsetCommitRequest
-	commit group.CommitRequest // of the topics that exist
+	commit group.CommitRequest // commit of the topics that exist
 	codes  []wire.Code         // errors of the request's topics; None: see commit
 	code   wire.Code           // error of the whole commit
 	parts  []group.CommitPartition
@@ -77,7 +77,7 @@ func (t *commitTask) sort(n *Node, byID bool) bool {
 	if cap(t.parts) < count {
 		t.parts = make([]group.CommitPartition, 0, count)
 	}
-	t.parts = t.parts[:0] // has enough capacity, so the views of it below stay valid
+	t.parts = t.parts[:0] // the slice has enough capacity, so the views of it below stay valid
 	t.codes, t.ends = t.codes[:0], t.ends[:0]
 	member := t.c.allowed(meta.OpRead, meta.ACLGroup, r.GroupID)
 	for i := range r.Topics {

@@ -29,8 +29,8 @@ type offsetFetch struct {
 	version int16
 	groups  []string
 	asks    []group.FetchRequest
-	denied  []bool           // for each group, whether the client may not describe it
-	refused [][]refusedTopic // for each group, the topics of the request with an error
+	denied  []bool           // flag for each group, whether the client may not describe it
+	refused [][]refusedTopic // topics of the request with an error, for each group
 	req     wire.OffsetFetchRequest
 	got     []*group.FetchResponse
 	size    atomic.Int64 // approximate size of got in a response, in bytes

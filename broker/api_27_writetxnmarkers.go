@@ -55,7 +55,7 @@ func refusedMarkers(req *wire.WriteTxnMarkersRequest, code wire.Code) *wire.Writ
 type markerGroup struct {
 	partKey
 	markers []engine.Marker
-	codes   []*wire.Code // their places in the response
+	codes   []*wire.Code // places of the markers' error codes in the response
 }
 
 // endTxns writes the markers of a request to partitions that this broker leads. It calls done once,

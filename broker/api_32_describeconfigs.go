@@ -65,7 +65,7 @@ func (c *call) mayConfigure(op meta.ACLOperation, kind int8, name string) wire.C
 type configsBuilder struct {
 	node           *Node
 	call           *call
-	synonyms, docs bool // requested by the client
+	synonyms, docs bool // the client has requested synonyms, or documentation
 	resp           wire.DescribeConfigsResponse
 	size           int            // approximate size in bytes
 	broker         []config.Entry // the settings of this broker, after their first use

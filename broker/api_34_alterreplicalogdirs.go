@@ -58,7 +58,7 @@ func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsR
 // topicDirs has the directories that a request names for the partitions of a topic.
 type topicDirs struct {
 	name       string
-	partitions []int32 // each once, in the order of the request
+	partitions []int32 // each partition once, in the order of the request
 	paths      map[int32]string
 }
 

@@ -22,7 +22,7 @@ func (n *Node) handleShareGroupHeartbeat(c *call, req *wire.ShareGroupHeartbeatR
 		respond()
 		return
 	}
-	c.keep() // for the id of the client
+	c.keep() // the id of the client must stay valid
 	client := c.groupClient()
 	var change *group.ShareChange
 	t := coord.NewTask(len(c.body), func(s *group.Shard, now int64) {

@@ -200,7 +200,7 @@ type nodeEndpoint = struct {
 // shareLeaderOf returns the leader of a partition that the client has to look for, and adds its
 // address to endpoints (KIP-951).
 func shareLeaderOf[E ~nodeEndpoint](c *call, p *shareleader.Part, endpoints *[]E) wire.ShareAcknowledgeResponseLeader {
-	var none wire.ShareAcknowledgeResponseLeader // as in Kafka; clients read it only after that error
+	var none wire.ShareAcknowledgeResponseLeader // zero value, as in Kafka; clients read it only after that error
 	if p.Err != wire.NotLeaderOrFollower && p.AckErr != wire.NotLeaderOrFollower {
 		return none
 	}

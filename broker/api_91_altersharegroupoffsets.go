@@ -23,7 +23,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call, req *wire.AlterShareGroupOf
 		return
 	}
 	var partitions []group.SharePartition
-	places := map[share.TopicPartition]int{} // in partitions
+	places := map[share.TopicPartition]int{} // index in partitions
 	respond := func(refusal group.Refusal) {
 		if refusal.Code != wire.None {
 			*resp = wire.AlterShareGroupOffsetsResponse{ErrorCode: refusal.Code, ErrorMessage: refusalMessage(refusal)}

@@ -12,14 +12,14 @@ type api struct {
 	key      int16
 	row      int // index in apis
 	name     string
-	min, max int16 // served; the connection is closed after a request in any other version
+	min, max int16 // served versions; the connection is closed after a request in any other version
 	// advertMin is the lowest advertised version. It differs from min only for Produce, which
 	// advertises 0, because old versions of librdkafka otherwise turn compression off
 	// (KAFKA-18659).
 	advertMin int16
 	maxBody   int   // limit of a request's body in bytes; 0: only the limit of a frame
 	level     int16 // level of the cluster from which on it is served; 0: always
-	decided   bool  // decided by the leader of the quorum; other nodes forward the request
+	decided   bool  // the leader of the quorum decides the request; other nodes forward it
 	// A row has one handler. control belongs to the controller half, and needs no broker half.
 	handle  func(n *Node, c *call)
 	control func(h *controllerHalf, c *call)
@@ -37,7 +37,7 @@ type api struct {
 // ownAPIs has the requests that Kafka lacks, by their key. Each has only version 0. They are not
 // forwarded, recorded or charged to quotas.
 var ownAPIs = map[int16]struct {
-	forNodes bool // also served on the controller listener
+	forNodes bool // the request is also served on the controller listener
 	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
 }{
 	nodecall.KeySchemas: {forNodes: true, handle: (*Node).handleSchemas},

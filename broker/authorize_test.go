@@ -89,7 +89,7 @@ func allCodes(resp any) (codes []wire.Code) {
 type guarded struct {
 	what    string
 	request kmsg.Request
-	needs   []right // in the order in which they are checked
+	needs   []right // rights in the order in which they are checked
 }
 
 const (

@@ -33,7 +33,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 	var ticks sync.WaitGroup
 	defer ticks.Wait()
 	defer h.recorder.Stop()
-	var nextSample atomic.Int64 // on the clock of recorder.Now
+	var nextSample atomic.Int64 // time on the clock of recorder.Now
 	var wake <-chan struct{}    // nil unless the node rests
 	alone := h.config.Voters() == nil
 	for {

@@ -33,7 +33,7 @@ import (
 // The start calls prepare and open, then opens the controller half, and calls accept last.
 type brokerHalf struct {
 	*common
-	member       *member.Member // of the controller half
+	member       *member.Member // member of the controller half
 	registration *member.Broker
 	table        *replica.Table
 	flusher      *replica.Flusher

@@ -45,7 +45,7 @@ type bucketNode struct {
 	t         *testing.T
 	c         *rawClient
 	server    *storetest.Server // nil for a directory
-	root      string            // of a directory
+	root      string            // root of a bucket that is a directory
 	objects   objstore.Store
 	options   Options
 	settings  []string

@@ -31,7 +31,7 @@ type three struct {
 	fs      [3]vfs.FS
 	gaveUp  [3]func(err error) // Options.Fatal; nil: that is an error
 	more    [3][]string        // settings
-	log     *slog.Logger       // of all nodes; nil: silent
+	log     *slog.Logger       // log of all nodes; nil: silent
 
 	redirectFor time.Duration // Options.redirectFor
 }

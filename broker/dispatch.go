@@ -21,7 +21,7 @@ import (
 // must not be used any more.
 type call struct {
 	node   *common
-	broker *brokerHalf // not for the handlers of the controller half
+	broker *brokerHalf // the handlers of the controller half must not use this field
 	conn   *netio.Conn
 	client *client // state of the connection
 	reply  *netio.Reply

@@ -122,7 +122,7 @@ type origin struct {
 	Principal string
 	Host      netip.Addr
 	Refusals  *settingsRefusals `json:",omitempty"` // older nodes ignore it
-	Request   *forward.ID       `json:",omitempty"` // from forward.Level on
+	Request   *forward.ID       `json:",omitempty"` // set from the cluster level forward.Level on
 }
 
 // maxOrigin is the largest size of an encoded origin in bytes.

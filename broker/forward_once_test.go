@@ -144,7 +144,7 @@ func (p *controllerProxy) deliver(t *testing.T, frame []byte) {
 type proxied struct {
 	*fleet
 	*controllerProxy
-	roles string // of node 1
+	roles string // roles of node 1
 }
 
 func newProxied(t *testing.T, roles string) *proxied {

@@ -88,7 +88,7 @@ func (c *call) groupClient() group.Client {
 	if c.client.host == "" {
 		c.client.host = "/" + c.conn.RemoteAddr().Addr().Unmap().String()
 	}
-	if c.client.id != c.header.ClientID { // which is a view of the frame
+	if c.client.id != c.header.ClientID { // the ID in the header is a view of the frame
 		c.client.id = strings.Clone(c.header.ClientID)
 	}
 	who := group.Client{ID: c.client.id, Host: c.client.host}

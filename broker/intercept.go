@@ -13,7 +13,7 @@ import (
 type Request struct {
 	Key, Version int16
 	ClientID     string
-	Body         []byte // without the header
+	Body         []byte // body of the request, without the header
 }
 
 // Fate says what happens to a request. The broker handles a request with the zero value as usual.

@@ -22,7 +22,7 @@ const loggerSource config.Source = 6
 type rootLogger struct {
 	node  int32
 	log   *slog.Logger
-	level *slog.LevelVar // of log
+	level *slog.LevelVar // level of the field log
 }
 
 // entries returns the loggers for DescribeConfigs.

@@ -5,10 +5,10 @@ import "github.com/millrace/millrace/internal/config"
 // memoryBudgets are the limits of the memory that clients can make a node use, in bytes.
 type memoryBudgets struct {
 	requests     int64 // frames and unsent responses; up to twice as much is in use
-	members      int   // of all groups
+	members      int   // limit for the members of all groups
 	offsets      int
 	transactions int
-	shares       int // each for share sessions, share partitions and the share coordinator
+	shares       int // limit for each of share sessions, share partitions and the share coordinator
 	schemas      int
 	cleanerKeys  int64
 	producers    int64 // a count, for each log directory

@@ -25,7 +25,7 @@ type (
 	Durability    = config.Durability   // when a record counts as stored
 	ConfigEntry   = config.Entry        // a setting with its value
 	ConfigSynonym = config.EntrySynonym // another place where a setting has a value
-	ConfigSource  = config.Source       // where a value comes from
+	ConfigSource  = config.Source       // place that a value comes from
 	ConfigType    = config.Type         // the type of a value
 )
 

@@ -23,7 +23,7 @@ import (
 type busyDisk struct {
 	vfs.FS
 	stalled sync.RWMutex // no sync ends while it is locked
-	delay   atomic.Int64 // of each sync, in ns
+	delay   atomic.Int64 // delay of each sync, in ns
 }
 
 func (d *busyDisk) await() {

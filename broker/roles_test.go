@@ -22,7 +22,7 @@ type fleet struct {
 	t         *testing.T
 	at        []string   // three addresses for each node
 	container bool       // the nodes read their settings as in a container
-	disks     map[int]FS // by node; a missing one has the file system of the machine
+	disks     map[int]FS // disks by node; a missing one has the file system of the machine
 	log       logText
 
 	mu      sync.Mutex

@@ -127,10 +127,10 @@ func (v View) SchemaRegistry(principal string, host netip.Addr) http.Handler {
 
 // SchemaStats has the state and the counters of the schema registry on one node.
 type SchemaStats struct {
-	Address string // of its listener, as host:port; "" if that is off
+	Address string // address of the registry's listener, as host:port; "" if the listener is off
 	// Active reports that this node decides the requests of all nodes. Only then are the sizes known.
 	Active             bool
-	Subjects, Versions int // with the soft-deleted ones
+	Subjects, Versions int // counts that include soft-deleted subjects and versions
 	Bytes, MaxBytes    int // estimated memory, and its limit
 	Skipped            int64
 	// Succeeded, Refused and Failed count the responses with the statuses 2xx, 4xx and 5xx.

@@ -29,7 +29,7 @@ func TestAShareGroupGetsTheRecordsThatReplaceLostOnes(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
-		first int64 // of the records that are finished together with c and d
+		first int64 // first offset of the records that are finished together with c and d
 		want  string
 	}{
 		{"below the start", 1, "x/1 y/1 z/1"},

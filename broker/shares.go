@@ -21,7 +21,7 @@ type shares struct {
 	link        *sharelink.Link
 	leader      *shareleader.Leader
 	letters     *deadletter.Writer
-	memory      share.Memory // of the coordinator
+	memory      share.Memory // memory budget of the coordinator
 }
 
 // shareLogOptions returns the settings for the partitions of __share_group_state.

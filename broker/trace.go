@@ -33,7 +33,7 @@ func newRecorder(node int32, c *config.Config, log *slog.Logger) *recorder.Recor
 func (a *api) waitsFor() recorder.Cause {
 	switch a.key {
 	case wire.KeyFetch, wire.KeyShareFetch, wire.KeyJoinGroup, wire.KeySyncGroup, wire.KeySaslAuthenticate:
-		return recorder.None // for records, for other members, or on purpose after a wrong password
+		return recorder.None // it has waited for records, for other members, or on purpose after a wrong password
 	case wire.KeyProduce, wire.KeyListOffsets, wire.KeyDeleteRecords, wire.KeyOffsetForLeaderEpoch, wire.KeyDescribeLogDirs,
 		wire.KeyAlterReplicaLogDirs, wire.KeyDescribeProducers, wire.KeyWriteTxnMarkers, wire.KeyDescribeConfigs, wire.KeyDescribeTopicPartitions,
 		wire.KeyPushTelemetry:
@@ -50,7 +50,7 @@ func (a *api) waitsFor() recorder.Cause {
 // traced is the state of a connection for the recorder. The event loop of the connection owns it.
 type traced struct {
 	loop     *recorder.Loop
-	clientID string // of the newest request
+	clientID string // client ID of the newest request
 	use      *clientUse
 }
 
@@ -59,7 +59,7 @@ type clientUse struct {
 	bytesIn, bytesOut int64
 	writes, reads     recentTopics
 	of                login.Principal
-	principal         string // the text of of
+	principal         string // the field of, as text
 	tallies           telemetry.Connection
 }
 

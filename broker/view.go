@@ -42,7 +42,7 @@ type NodeStats struct {
 	ID         int32
 	ClusterID  string
 	Version    string
-	Durability string // of topics that do not set their own
+	Durability string // durability mode of topics that do not set their own
 	// TailLost reports that data may have been lost before this start, because it was not synced
 	// and the page cache of a log directory may be gone.
 	TailLost bool
@@ -56,8 +56,8 @@ type NodeStats struct {
 	Controller int32
 	Metadata   quorum.Status
 	Votes      bool // this node is a voter of the metadata quorum
-	Topics     int  // in the cluster
-	Partitions int  // in the cluster
+	Topics     int  // number of topics in the cluster
+	Partitions int  // number of partitions in the cluster
 
 	// UncleanElections counts the elections while this node was the controller. The sum over all
 	// nodes is the total.
@@ -73,7 +73,7 @@ type NodeStats struct {
 	// Keytabs has the listeners with GSSAPI, and Logins the SASL authentications, sorted by listener.
 	Keytabs []ListenerKeytab
 	Logins  []LoginStats
-	Busy    []time.Duration // of each event loop
+	Busy    []time.Duration // busy time of each event loop
 	Uptime  time.Duration
 
 	Directories     []DirectoryStats
@@ -90,7 +90,7 @@ type NodeStats struct {
 	// a producer wrote to them.
 	FailedVerifications int64
 	Flushes             metric.Counts       // flushes of partitions
-	Journal             engine.JournalStats // of all log directories
+	Journal             engine.JournalStats // sums of all log directories
 	Cache               engine.CacheStats   // zero if the cache is switched off
 	Changes             ReplicaChanges
 	// Producers counts the idempotent producers of the open logs, once for each partition, and the
@@ -102,8 +102,8 @@ type NodeStats struct {
 type DirectoryStats struct {
 	Path        string
 	Offline     bool
-	Cordoned    bool  // it gets no new replicas
-	Total, Free int64 // bytes of its volume; -1: unknown
+	Cordoned    bool  // the directory gets no new replicas
+	Total, Free int64 // bytes of the directory's volume; -1: unknown
 }
 
 // Offline returns the number of log directories that have failed or were not found.

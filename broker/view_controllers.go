@@ -14,7 +14,7 @@ import (
 // ControllerStats has one node of the cluster with only the controller role.
 type ControllerStats struct {
 	ID      int32
-	Address string // of its controller listener
+	Address string // address of the node's controller listener
 	Votes   bool
 }
 

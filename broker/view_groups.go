@@ -33,7 +33,7 @@ type GroupTopicStats struct {
 	Partitions []OffsetStats // nil if they were not requested
 
 	endsBelowCommit map[int32]int64 // the ends of partitions whose committed offset is beyond them
-	done            map[int32]int64 // of a share group: the finished records behind each start offset
+	done            map[int32]int64 // finished records behind each start offset; only for a share group
 }
 
 // GroupStats has one group that this broker coordinates.
@@ -81,7 +81,7 @@ const (
 
 // GroupList has the groups that this broker coordinates.
 type GroupList struct {
-	Groups []GroupStats // by name
+	Groups []GroupStats // groups, sorted by name
 	// LeftOut counts groups that are omitted because of a long name or too many offsets.
 	LeftOut int
 	// Exceeded reports that there are more topics and partitions than were requested. Groups is

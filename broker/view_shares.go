@@ -18,8 +18,8 @@ type ShareStats struct {
 	CoordinatorBytes     int64 // memory of the states that this broker coordinates
 
 	FirstDeliveries, LaterDeliveries            int64
-	Gaps, Accepted, Released, Rejected, Renewed int64 // by the type of the acknowledgement
-	Expired                                     int64 // their locks have timed out
+	Gaps, Accepted, Released, Rejected, Renewed int64 // counts by the type of the acknowledgement
+	Expired                                     int64 // records whose locks have timed out
 	DeadLetters, LostDeadLetters                int64
 }
 

@@ -14,7 +14,7 @@ type PartitionStats struct {
 	Led             int   // 1: this broker is the leader and its log works
 	Leaderless      int   // 1: there is no leader, and this broker is the active controller
 	Here            int   // 1: this broker has a replica
-	Unusable        int   // 1: that replica is damaged or its log directory is offline
+	Unusable        int   // 1: this broker's replica is damaged or its log directory is offline
 	Replicas, InISR int
 	Lasting         int // replicas without those that a reassignment adds
 	Preferred       int // 1: the first replica is the leader; in a sum, of every partition
@@ -42,8 +42,8 @@ type TopicStats struct {
 	Name       string
 	Durability string
 	Led        int              // number of partitions, same as Sum.Led
-	Sum        PartitionStats   // of Partitions
-	Partitions []PartitionStats // by index; nil if they were not requested
+	Sum        PartitionStats   // sum of Partitions
+	Partitions []PartitionStats // partitions by index; nil if they were not requested
 }
 
 // Topics calls f for every topic with partitions to report, in the order of their names. t is valid

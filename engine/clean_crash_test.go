@@ -18,7 +18,7 @@ import (
 // or cleaned in part. In each case a reader that builds a table must get the same table as from all
 // appended batches.
 type compacting struct {
-	batches   []record.Batch // with offsets and epochs, in order
+	batches   []record.Batch // batches with offsets and epochs, in order
 	promised  int64
 	next      map[int64]int32
 	cleanings int

@@ -18,7 +18,7 @@ const cleanerOffsetsName = "cleaner-offset-checkpoint"
 type cleanOffsets struct {
 	sync.Mutex // held during file work
 	loaded     bool
-	offsets    logstate.OffsetCheckpoint // by directory name
+	offsets    logstate.OffsetCheckpoint // offsets by directory name
 	gone       map[string]bool           // removed directories that may still have a line in the file
 }
 

@@ -20,7 +20,7 @@ var errCrashed = errors.New("the power is off")
 // history is the record of all operations on a log. A start after a crash must find a matching
 // state.
 type history struct {
-	batches  []record.Batch // with offsets and epochs, in order
+	batches  []record.Batch // batches with offsets and epochs, in order
 	start    int64          // LogStart that was durably moved
 	maybe    int64          // the same, if the result of the call is unknown
 	promised int64          // everything below was flushed

@@ -53,7 +53,7 @@ type Dir struct {
 	searched          atomic.Bool  // the trash of earlier processes was found
 	firstTick         atomic.Int64 // ms; now is 0 before it
 	producers         logstate.ProducerCounts
-	producerExpiry    atomic.Int64 // in ms
+	producerExpiry    atomic.Int64 // ms
 	cleaned           cleanOffsets
 	space             space
 	journal           journal
@@ -64,7 +64,7 @@ type Dir struct {
 	names struct {
 		sync.Mutex
 		wanted atomic.Uint64 // number of requests for a sync of the directory's names
-		done   uint64        // number of these requests that are done
+		done   uint64        // number of requests for such a sync that are done
 	}
 
 	mu struct {
@@ -73,12 +73,12 @@ type Dir struct {
 		// the name exists, but is not a readable directory.
 		partitionDirs map[string]bool
 		records       map[uint64]found   // records in the table for these partition directories, by keyOf
-		logs          map[string]*Log    // by directory name
+		logs          map[string]*Log    // logs by directory name
 		configs       map[Config]*Config // logs with equal settings share one value
 
 		open  []*Log  // logs with open files; the order does not depend on maps
 		dirty []*Log  // logs to recover in the background, in the order of the calls of Dir.Log
-		busy  bool    // a background job recovers one of them
+		busy  bool    // a background job recovers one of the logs in dirty
 		trash []trash // files and partition directories to delete later
 		// deleting means that a job deletes trash.
 		deleting bool

@@ -143,7 +143,7 @@ func (l *Log) flush() error {
 type noteReason int
 
 const (
-	noteFlush noteReason = iota // after a sync
+	noteFlush noteReason = iota // the log was synced
 	noteTick                    // a second has passed, or 16 MiB were appended
 	noteForce                   // the record must be written now
 )

@@ -20,10 +20,10 @@ import (
 // repaired.
 type Folder struct {
 	Path      string
-	Name      string // of the directory, such as orders-0
+	Name      string // name of the directory, such as orders-0
 	Topic     string // "" if the name is not that of a partition, for example for a copy
 	Partition int32
-	ID        wire.UUID // of the topic; zero if the directory does not know it
+	ID        wire.UUID // ID of the topic; zero if the directory does not know it
 
 	Bases     []int64 // base offsets of the segments, ascending
 	Snapshots []int64 // offsets in the names of Kafka's producer snapshots
@@ -187,7 +187,7 @@ type marks struct {
 	ours    bool  // the table of logs is as new as the logs
 	unclean bool  // the directory has no marker of a clean stop
 	stopped bool  // the last stop was a clean one of Millrace
-	err     error // of the first file that exists and cannot be read
+	err     error // error of the first file that exists and cannot be read
 	records map[uint64]found
 	boot    uint32
 	kafka   kafkaCheckpoints

@@ -48,8 +48,8 @@ type journal struct {
 	// The following fields are guarded by writing.
 
 	current  *journalFile
-	full     []*journalFile // in the order in which they were written; their logs are not synced yet
-	free     []*journalFile // in the order in which they became free
+	full     []*journalFile // full files in the order in which they were written; their logs are not synced yet
+	free     []*journalFile // free files in the order in which they became free
 	files    int
 	number   uint64 // number in the name of the next file
 	sequence uint64 // sequence of the next write
@@ -83,8 +83,8 @@ const (
 	journalBlock      = vfs.Block      // writes begin at a multiple of this
 	journalLeastRoom  = 16 << 10       // a file with less room is full
 	journalWriteLimit = 1 << 20        // largest write
-	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large,
-	journalMost       = 8 << 20        // up to this size
+	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large
+	journalMost       = 8 << 20        // largest size of a file
 	journalFiles      = 9              // most files
 	// journalEarly is the number of new bytes of a log after which they are written to the segment.
 	// If megabytes are written at once, the flushes of the journal wait for them.

@@ -206,7 +206,7 @@ func TestJournalRestoresTransactions(t *testing.T) {
 // contents. Batches of the journal are only taken where they follow the last one.
 func TestJournalLeavesReplacedFoldersAlone(t *testing.T) {
 	for name, test := range map[string]struct {
-		batches int // in the other folder
+		batches int // number of batches in the other folder
 		want    string
 	}{
 		"empty":             {0, ""},

@@ -53,7 +53,7 @@ type entry struct {
 	// from and to are the offsets before the first batch and behind the last one. Compaction may
 	// have removed offsets between them.
 	from, to int64
-	batches  []byte // as in the log file
+	batches  []byte // batches as in the log file
 }
 
 // append writes an entry, and leaves size bytes at the end for the batches.
@@ -134,7 +134,7 @@ func sealWrite(b []byte, sequence, settled uint64, directory wire.UUID) {
 type journalWrite struct {
 	sequence, settled uint64
 	at                int64 // position in the file
-	size              int   // with the zeros at the end
+	size              int   // size, including the zeros at the end
 	entries           []byte
 }
 

@@ -98,7 +98,7 @@ func (d *Dir) findJournal() (ls journalListing, err error) {
 // journaled is a file system with the batches of a journal in the segments.
 type journaled struct {
 	vfs.FS
-	segments map[string]*journaledSegment // by path
+	segments map[string]*journaledSegment // segments by path
 	dirs     map[string]bool              // partition directories that do not exist
 	inside   map[string][]string          // paths of these segments and partition directories, by the parent directory
 }
@@ -106,7 +106,7 @@ type journaled struct {
 // journaledSegment is the content of a segment that differs from its file.
 type journaledSegment struct {
 	missing bool  // there is no file
-	size    int64 // with the batches of the journal
+	size    int64 // size, including the batches of the journal
 	pieces  []piece
 
 	end, next int64 // position and offset behind the last piece

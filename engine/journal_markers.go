@@ -30,7 +30,7 @@ func journalOfMarker(name string) (journal string, number uint64, ok bool) {
 type journalListing struct {
 	files, markers []string
 	missing        []string // files that have a marker, and are gone or empty
-	number         uint64   // the largest one in these names
+	number         uint64   // largest number in the names of files and markers
 }
 
 // listJournal finds the files of the journal among the entries of the log directory.

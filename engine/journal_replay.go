@@ -29,7 +29,7 @@ import (
 type replay struct {
 	files   []string         // names, in the order of their writes
 	markers []string         // names of the markers that the start has found
-	logs    map[string]*redo // by directory name; a Log takes its value when it is created. Guarded by Dir.mu
+	logs    map[string]*redo // work by directory name; a Log takes its value when it is created. Guarded by Dir.mu
 	left    int              // number of logs that were not recovered yet; guarded by journal.writing
 }
 

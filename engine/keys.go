@@ -29,7 +29,7 @@ type keyTable struct {
 
 // keySlot is an entry of 24 bytes, as in Kafka.
 type keySlot struct {
-	high, low uint64 // of the hash
+	high, low uint64 // the two halves of the hash
 	next      int64  // offset + 1; 0: the slot is free
 }
 

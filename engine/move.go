@@ -65,7 +65,7 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
 		return nil, err
 	}
-	err := to.removeFiles(f.path("")) // of an interrupted move
+	err := to.removeFiles(f.path("")) // files of an interrupted move
 	if err == nil {
 		err = checkRoom(to, l.Size())
 	}

@@ -26,7 +26,7 @@ type copier struct {
 
 	current  *segmentCopy // the segment whose files are open; nil: none
 	src, dst vfs.File
-	passage  *segment.Passage // of dst
+	passage  *segment.Passage // passage of dst
 	unsynced int64            // bytes in dst since its last sync
 	written  int64            // all bytes that the move has written
 	buf      []byte

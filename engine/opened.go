@@ -31,15 +31,15 @@ type opened struct {
 	flushedAt int64
 
 	names         int   // number of changes of file names in the partition directory
-	namesSynced   int   // how many of these changes are durable
+	namesSynced   int   // number of changes of file names that are durable
 	rootDirty     bool  // the name of the partition directory itself is not durable
 	hasOffsetGaps bool  // the table says that offsets may be missing
 	changed       bool  // something was appended since the log was opened
 	isCut         bool  // a truncation has lowered the marks, so the table must not get the old end
 	unnoted       int64 // bytes appended since the record in the table was last written
 	aborts        int   // aborted transactions appended since the log was opened
-	abortsNoted   int   // how many of them are written to their index files; guarded by slot.mu
-	abortsSynced  int   // how many of them are durable; guarded by flushing
+	abortsNoted   int   // aborts that are written to their index files; guarded by slot.mu
+	abortsSynced  int   // aborts that are durable; guarded by flushing
 
 	rebuilt []logstate.CompletedTxn // aborted transactions that a replay found, until their indexes are open
 	sums    savedSums

@@ -19,7 +19,7 @@ const OwnerName = "millrace-owner"
 // SharedFilesError means that a symbolic link leads to files of another log directory.
 type SharedFilesError struct {
 	Path  string // the partition directory or segment in this log directory
-	Owner string // the same in the other one
+	Owner string // the partition directory or segment in the other log directory
 }
 
 func (e *SharedFilesError) Error() string {

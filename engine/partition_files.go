@@ -33,7 +33,7 @@ type partitionFiles struct {
 	used    atomic.Bool                        // set by each use, and reset by Tick
 	// elsewhere means that some files are on another volume than the log directory.
 	elsewhere atomic.Bool
-	low       atomic.Bool // that other volume is nearly full
+	low       atomic.Bool // the other volume is nearly full
 }
 
 // noteUse keeps the files open. It loads first, so readers do not write to a shared cache line.

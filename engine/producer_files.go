@@ -23,7 +23,7 @@ type producerFiles struct {
 	// producersNew is the base offset of the first batch whose producer state is not in that file.
 	// MaxInt64: none.
 	producersNew int64
-	sinceCapture int64 // the same, for the last copy of the producers that was made for writing
+	sinceCapture int64 // like producersNew, for the last copy of the producers that was made for writing
 	capturedAt   int64 // end of the log at the time of that copy
 	snapshotSize int   // size in bytes of the producers file
 	unsaved      int64 // bytes appended since the producers were last written

@@ -54,7 +54,7 @@ func TestAnOlderCopyOfALog(t *testing.T) {
 		killed  bool // the broker has been killed before its folder was replaced
 		boot    string
 		change  func(copy, last folder)
-		served  int64 // where the log ends; 0: it is offline
+		served  int64 // end of the log; 0: it is offline
 	}{
 		{name: "after a clean stop", config: alone, served: saved},
 		{name: "after a clean stop and a restart of the machine", config: alone, boot: "boot-2", served: saved},

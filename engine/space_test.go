@@ -22,7 +22,7 @@ func TestAVolumeIsNotFilledToTheLastByte(t *testing.T) {
 	const kept = size / 20
 	for _, x := range []struct {
 		what    string
-		free    int64 // without the ballast
+		free    int64 // free space without the ballast
 		low     bool
 		ballast bool
 	}{

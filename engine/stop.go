@@ -16,7 +16,7 @@ const (
 	// stopFileCost is the part of the allowance that a file, a directory or a log takes beside its
 	// bytes.
 	stopFileCost = 128 << 10
-	stopSyncCost = 1 << 20 // the same for the syncs of one removed log
+	stopSyncCost = 1 << 20 // part of the allowance that the syncs of one removed log take
 )
 
 // errStopping ends long work that a stop has left to the next start. A client that has waited for

@@ -70,7 +70,7 @@ type logRecord struct {
 	through    int64 // offset of the producer state that snapshot holds
 	snapshot   int64 // offset in the name of our producers file; -1: no producers
 	activeBase int64 // base offset of the last segment when the record was written
-	activeSize int64 // its size in bytes; only valid if clean is set
+	activeSize int64 // size of the last segment in bytes; only valid if clean is set
 	size       int64 // size of all segments; only valid if clean is set
 	oldest     int64 // largest timestamp of the first segment; -1: unknown
 	unstable   int64 // first offset of the oldest unfinished transaction; MaxInt64: none

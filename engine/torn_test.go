@@ -18,7 +18,7 @@ import (
 // tail is a log whose last batches were not flushed before a power failure.
 type tail struct {
 	left   *vfs.Mem
-	head   *vfs.Mem // as left, but the file has only its flushed part
+	head   *vfs.Mem // the same disk as left, but the file has only its flushed part
 	config Config
 	h      *history
 	ends   []int64 // end positions of the batches in the file

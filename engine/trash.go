@@ -21,7 +21,7 @@ import (
 // start, which finds it by the suffixes of the names (trash_left.go).
 type trash struct {
 	at     int64  // ms
-	name   string // of the log file or the partition directory, relative to the log directory
+	name   string // name of the log file or the partition directory, relative to the log directory
 	unlink func() error
 }
 

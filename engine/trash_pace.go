@@ -13,7 +13,7 @@ const trashLate = 60_000
 // runs. A step frees all that is owed, and the job pauses only if it owes less than a small step.
 type trashPace struct {
 	dir      *Dir
-	dueAt    int64 // ms, of the trash that is being deleted
+	dueAt    int64 // due time in ms of the trash that is being deleted
 	appended int64 // Dir.appended at the last update of owed
 	owed     int64 // bytes
 	unpaused int64 // bytes that were freed since the last pause

@@ -35,7 +35,7 @@ type txnIndex struct {
 	isCut     bool // a truncation has just cut the segment; see checkState
 	// wantCheck and wantReach are requests of readers to jobTxns.
 	wantCheck, wantReach bool
-	wantFrom             int64 // with wantCheck: the lowest offset that those readers need
+	wantFrom             int64 // lowest offset that the waiting readers need; only valid with wantCheck
 
 	sum     abortSum
 	checkTo int64
@@ -188,7 +188,7 @@ type txnChecker struct {
 type txnCheck struct {
 	o        *opened
 	checker  *txnChecker
-	segments []*segment.Segment // of the log when the check began
+	segments []*segment.Segment // segments of the log when the check began
 	at       int                // index in segments
 	t        txnIndex
 	scanner  segment.Scanner

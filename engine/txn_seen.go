@@ -8,8 +8,8 @@ import (
 // seenTxns is what a scan knows about transactions. The scan may begin in the middle of some, and
 // compaction may have removed their first batches. So it knows only limits for an index entry.
 type seenTxns struct {
-	first map[int64]int64 // by producer: the first offset that was seen of its open transaction
-	ended map[int64]int64 // by producer: the offset of its last marker
+	first map[int64]int64 // first offset that was seen of each producer's open transaction
+	ended map[int64]int64 // offset of each producer's last marker
 	order []seenTxn       // the oldest first; some have ended
 }
 

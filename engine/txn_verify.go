@@ -46,8 +46,8 @@ type txnState struct {
 
 type verification struct {
 	guard       Guard
-	leaderEpoch int32 // in which the leader asked
-	epoch       int16 // of the producer
+	leaderEpoch int32 // leader epoch in which the leader asked
+	epoch       int16 // epoch of the producer
 	leastEpoch  int16 // a batch or a marker has made the guard invalid for earlier producer epochs
 	epochBump   bool  // the producer gets a new epoch with each transaction
 	lowest      int32 // smallest sequence that was to be verified in that epoch

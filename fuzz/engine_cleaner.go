@@ -36,7 +36,7 @@ func EngineCleaner(t T, ops []byte) {
 var reused struct {
 	sync.Mutex
 	builder  record.Builder
-	cleaners [12]*engine.Cleaner // with growing tables of keys
+	cleaners [12]*engine.Cleaner // cleaners with growing tables of keys
 }
 
 type cleanerModel struct {

@@ -107,7 +107,7 @@ func eachOperation(ops []byte, do func(op, argument byte)) {
 type logModel struct {
 	world    *engineWorld
 	l        *engine.Log
-	batches  []record.Batch // with base offset and epoch
+	batches  []record.Batch // batches with base offset and epoch
 	promised int64
 	next     map[int64]int32
 }

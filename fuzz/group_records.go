@@ -42,7 +42,7 @@ func GroupRecord(t T, key, value []byte) {
 			t.Fatalf("%x is a group here, and not elsewhere: %v", value, err)
 		}
 		again = v.AppendTo(nil)
-	case key[0] == 0 && key[1] <= byte(topicrecords.TypeStreamsTopology): // of a consumer, share or streams group
+	case key[0] == 0 && key[1] <= byte(topicrecords.TypeStreamsTopology): // a key of a consumer, share or streams group
 		again = value
 	default:
 		if s.String() != untouched {

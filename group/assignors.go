@@ -70,15 +70,15 @@ func (g *consumerGroup) plan() plan {
 type assignment struct {
 	image   *meta.Image
 	members []candidate
-	topics  []assignedTopic // by id
+	topics  []assignedTopic // topics, sorted by id
 	load    []int           // the number of partitions of each member
 }
 
 type assignedTopic struct {
 	*meta.Topic
 	set         string
-	subscribers []int32 // ascending
-	owners      []int32 // of each partition, or nobody
+	subscribers []int32 // subscribers in ascending order
+	owners      []int32 // owner of each partition, or nobody
 }
 
 const nobody = -1

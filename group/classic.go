@@ -16,9 +16,9 @@ type classicGroup struct {
 	generation int32
 
 	protocolType wire.NullString // kept when the last member has left
-	protocol     wire.NullString // of this generation
+	protocol     wire.NullString // protocol of this generation
 	leader       string          // member id, or empty
-	members      []*member       // in the order of joining
+	members      []*member       // members in the order of joining
 	byID         map[string]*member
 	byInstance   map[string]*member
 	pending      map[string]*pendingMember

@@ -29,7 +29,7 @@ type consumerData struct {
 	topics    *topicList
 	regex     wire.NullString // null and empty mean none
 	assignor  wire.NullString
-	protocols []Protocol // of a classic member
+	protocols []Protocol // protocols of a classic member
 }
 
 var consumerTypes = recordTypes{kind: Consumer, exclusive: true, epoch: topicrecords.TypeConsumerGroup, member: topicrecords.TypeConsumerMember,

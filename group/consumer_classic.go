@@ -191,7 +191,7 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 		g.writeEpoch(g.epoch, hash)
 	}
 	g.step(now, m, slotsOfNames(s.image(), sub.owned, 0), true)
-	s.timers.Plan(&m.deadline, now+int64(m.rebalanceTimeoutMs)) // for its sync
+	s.timers.Plan(&m.deadline, now+int64(m.rebalanceTimeoutMs)) // deadline for its sync
 	resp := &JoinResponse{Generation: m.epoch, Member: m.id, ProtocolType: wire.Str(consumerProtocol), ProtocolName: wire.Str(m.data.protocols[0].Name)}
 	// Only a static member that replaces the last one with the new protocol causes no rebalance.
 	g.downgrade(now, m, !changesProtocol)
@@ -231,7 +231,7 @@ func (g *consumerGroup) syncClassic(now int64, r *SyncRequest) *SyncResponse {
 	g.shard.timers.Cancel(&m.deadline)
 	g.prolong(now, m)
 	if m.epoch < g.targetEpoch && m.phase != revoking {
-		g.startDeadline(now, m) // for its join
+		g.startDeadline(now, m) // deadline for its join
 		return &SyncResponse{Code: wire.RebalanceInProgress}
 	}
 	resp := &SyncResponse{ProtocolType: r.ProtocolType, ProtocolName: r.ProtocolName, Assignment: g.classicAssignment(m)}
@@ -249,7 +249,7 @@ func (g *consumerGroup) heartbeatClassic(now int64, r *HeartbeatRequest) wire.Co
 	g.raiseEpoch(now)
 	g.assign(now)
 	if m.epoch < g.targetEpoch || m.phase == revoking || (m.phase == waiting && g.next(m, nil).phase != waiting) {
-		g.startDeadline(now, m) // for its join
+		g.startDeadline(now, m) // deadline for its join
 		return wire.RebalanceInProgress
 	}
 	return wire.None

@@ -23,13 +23,13 @@ type epochMember[D any] struct {
 	// The record of the member.
 	memberInfo
 	data  D
-	hash  uint64 // of its part of the assignor's input
+	hash  uint64 // hash of the member's part of the assignor's input
 	bytes int    // memory of info and data
 
 	target slots
 	progress
 
-	described, hasTarget, hasProgress bool // which records exist
+	described, hasTarget, hasProgress bool // each flag says that one of the three records exists
 
 	unreported bool  // the client has not reported that it owns all assigned slots
 	taking     bool  // the client has not reported anything since it got new slots

@@ -33,12 +33,12 @@ type epochGroup[D any] struct {
 	types *recordTypes
 
 	epoch       int32
-	hash        uint64 // of the inputs of the assignor at this epoch
+	hash        uint64 // hash of the inputs of the assignor at this epoch
 	targetEpoch int32  // the assignment epoch
 	targetAt    int64  // wall time of the target; 0: unknown
 
 	members    map[string]*epochMember[D]
-	order      []*epochMember[D] // by id
+	order      []*epochMember[D] // members, sorted by id
 	byInstance map[string]*epochMember[D]
 	holders    map[place][]holder[D] // only if types.exclusive
 	memberHash uint64                // sum of the hashes of the members

@@ -37,7 +37,7 @@ type Options struct {
 	// the default max.message.bytes.
 	MaxRecordBytes     int
 	MaxGroupBytes      int   // memory of the members of a group; 0: 16 MiB
-	OffsetsRetentionMs int64 // for offsets that no member uses; 0: 7 days
+	OffsetsRetentionMs int64 // retention time for offsets that no member uses; 0: 7 days
 
 	// Members limits the memory of all groups and members, Offsets that of all committed offsets.
 	// Shards may share them. nil: 256 MiB and 1 GiB. Above the limit, new groups, members and
@@ -168,8 +168,8 @@ type group struct {
 	membership membership
 	bytes      int // approximate memory of the membership
 
-	offsets  map[string]map[int32]*committed // by topic and partition
-	unstable unstableOffsets                 // of open transactions
+	offsets  map[string]map[int32]*committed // offsets by topic and partition
+	unstable unstableOffsets                 // offsets of open transactions
 	// classicEnd is the position of the last tombstone of its classic membership, or 0
 	// (older_releases.go).
 	classicEnd int64

@@ -22,7 +22,7 @@ type member struct {
 
 	// its first join has no response yet, so it has no id for heartbeats
 	isNew    bool
-	unsynced bool                // its join got a response, and it has not synced in this generation
+	unsynced bool                // the member's join got a response, and it has not synced in this generation
 	join     func(*JoinResponse) // waits for the next generation
 	sync     func(*SyncResponse) // waits for the leader's assignment
 

@@ -46,7 +46,7 @@ const (
 	topicListOverhead   = 128
 	topicNameOverhead   = 64
 	targetSlotBytes     = 32
-	heldSlotBytes       = 128 // with its entry among the holders
+	heldSlotBytes       = 128 // a held slot, including its entry among the holders
 )
 
 func groupBytes(id string) int { return groupOverhead + len(id) }

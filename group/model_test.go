@@ -72,7 +72,7 @@ type model struct {
 	printed  []string
 	now      int64
 	ids      int
-	life     int // of the shard; answers of an earlier one are nobody's
+	life     int // life of the shard; answers of an earlier life are ignored
 	clients  []*modelClient
 	open     map[int]string // requests that wait
 	requests int

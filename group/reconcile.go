@@ -17,7 +17,7 @@ type progress struct {
 	epoch, previousEpoch int32
 	phase                phase
 	assigned             slots
-	revoked              slots // the member holds them until its client confirms the revocation
+	revoked              slots // slots that the member holds until its client confirms the revocation
 }
 
 // phase is the state of a member. The numbers are those in the records of consumer groups.

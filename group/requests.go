@@ -26,7 +26,7 @@ type JoinRequest struct {
 	// Version 0 has no rebalance time-out. It uses the session time-out.
 	RebalanceTimeoutMs int32
 	ProtocolType       string
-	Protocols          []Protocol // in order of preference
+	Protocols          []Protocol // protocols in order of preference
 	// It is set in versions 4 and later: a new member must join again with the id that it gets
 	// (KIP-394).
 	RequireKnownMemberID bool
@@ -132,7 +132,7 @@ type CommitRequest struct {
 type Producer struct {
 	ID    int64
 	Epoch int16
-	Guard uint64 // for the caller, who gets it back with the records
+	Guard uint64 // value of the caller, which gets it back with the records
 }
 
 func (p *Producer) String() string { return fmt.Sprintf("%d/%d", p.ID, p.Epoch) }
@@ -179,7 +179,7 @@ type FetchTopic struct {
 // partition.
 type FetchResponse struct {
 	Topics []FetchedTopic
-	Code   wire.Code // if it is not None, Topics is nil
+	Code   wire.Code // Topics is nil unless the code is None
 }
 
 // FetchedTopic is one topic of a FetchResponse.

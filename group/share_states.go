@@ -24,12 +24,12 @@ import (
 // shareStates is that part of a shareGroup.
 type shareStates struct {
 	stateRecord
-	names      map[string]string // of the topics in the record, by their sets
-	readyHash  uint64            // of ready
+	names      map[string]string // names of the topics in the record, by their sets
+	readyHash  uint64            // hash of the field ready
 	stateBytes int
 
 	// The other fields are not stored.
-	change     *ShareChange // in progress
+	change     *ShareChange // the change in progress
 	nextChange int64        // when the change is given up, or when a failed one may be repeated
 	usedEpoch  int32        // no initialization has had a higher epoch
 	complete   uint64       // a fingerprint at which no subscribed partition was without a state
@@ -43,7 +43,7 @@ type stateRecord struct {
 }
 
 const (
-	changePatienceMs = 60_000 // for a change whose end is not reported
+	changePatienceMs = 60_000 // longest wait for a change whose end is not reported
 	changeRetryMs    = 500    // pause after an initialization that has failed
 	stateSlotBytes   = 32
 )
@@ -54,7 +54,7 @@ const (
 type ShareChange struct {
 	Group      string
 	Delete     bool  // the states are deleted; otherwise they are initialized
-	StateEpoch int32 // of an initialization
+	StateEpoch int32 // state epoch of an initialization
 	Partitions []SharePartition
 
 	of *shareGroup
@@ -67,7 +67,7 @@ type ShareChange struct {
 type SharePartition struct {
 	Topic     wire.UUID
 	Partition int32
-	Start     int64 // of an initialization; -1: the leader chooses it by share.auto.offset.reset
+	Start     int64 // start offset of an initialization; -1: the leader chooses it by share.auto.offset.reset
 	Code      wire.Code
 }
 

@@ -17,9 +17,9 @@ type streamsGroup struct {
 	// The other fields are not stored.
 	resolved   *streams.Layout // nil: see layout
 	resolvedAt int64           // version of the topics of the cluster in resolved
-	topicsHash uint64          // of the topics in resolved
+	topicsHash uint64          // hash of the topics in resolved
 	delayUntil int64           // end of the wait for more members
-	delayed    bool            // that wait had not ended at the last heartbeat
+	delayed    bool            // the wait for more members had not ended at the last heartbeat
 	shutdownBy string          // the member that has asked all members to stop
 	reports    map[string]taskReport
 	endpoints  *endpointTable // nil: see endpointTable
@@ -31,7 +31,7 @@ type streamsMember = epochMember[streamsData]
 type streamsData struct {
 	topologyEpoch int32
 	process       string
-	endpoint      *topicrecords.StreamsGroupMemberValueEndpoint  // for interactive queries; may be nil
+	endpoint      *topicrecords.StreamsGroupMemberValueEndpoint  // endpoint for interactive queries; may be nil
 	tags          []topicrecords.StreamsGroupMemberValueKeyValue // sorted by key
 }
 

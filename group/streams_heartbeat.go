@@ -139,7 +139,7 @@ func (g *streamsGroup) noteShutdown(r *streamsRequest) {
 
 func (s *Shard) stayInStreamsGroup(now int64, c *Client, who *claim, r *streamsRequest, resp *streamsResponse) ([]meta.NewTopic, Refusal) {
 	joins := r.MemberEpoch == joinEpoch
-	var topology *streams.Topology // of a joining member
+	var topology *streams.Topology // topology of a joining member
 	bytes := epochGroupOverhead + epochMemberOverhead
 	if joins {
 		topology = streams.FromRequest(r.Topology)

@@ -11,7 +11,7 @@ type plan struct {
 	// compute returns the target of each member, in the order of epochGroup.order. It may run on a
 	// worker, so it reads only immutable data. nil: the group cannot be assigned now.
 	compute func() []slots
-	slots   int // in all targets of the result
+	slots   int // number of slots in all targets of the result
 	work    int // the approximate number of steps of compute
 }
 

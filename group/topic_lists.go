@@ -8,7 +8,7 @@ import (
 
 // topicList is a set of topic names. The members of a group with the same subscription share one.
 type topicList struct {
-	names []string // sorted and immutable
+	names []string // sorted and immutable list of names
 	hash  uint64
 	users int
 }
@@ -44,7 +44,7 @@ func (l *topicList) size() int {
 
 // topicLists has the topics to which the members of a group subscribe.
 type topicLists struct {
-	lists  map[uint64][]*topicList // by hash
+	lists  map[uint64][]*topicList // lists by hash
 	wanted map[string]int          // the number of lists with each topic
 
 	// hash covers the wanted topics that exist. It is valid while hashed is set and the topics of the

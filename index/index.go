@@ -93,7 +93,7 @@ func TimesIn(base int64, b []byte) Times {
 
 // CheckError describes the first bad entry of an index.
 type CheckError struct {
-	Entry  int // earlier entries are good
+	Entry  int // index of the entry; earlier entries are good
 	Reason string
 }
 

@@ -67,7 +67,7 @@ const (
 	EndTxn             = API(wire.KeyEndTxn) // commits or aborts a transaction
 
 	// The requests of the groups of Kafka 4. A fault gives the error for the whole request.
-	ConsumerGroupHeartbeat = API(wire.KeyConsumerGroupHeartbeat) // with group.protocol=consumer; also joins and leaves
+	ConsumerGroupHeartbeat = API(wire.KeyConsumerGroupHeartbeat) // only group.protocol=consumer; also joins and leaves
 	ShareGroupHeartbeat    = API(wire.KeyShareGroupHeartbeat)
 	ShareFetch             = API(wire.KeyShareFetch) // may also acknowledge records
 	ShareAcknowledge       = API(wire.KeyShareAcknowledge)

@@ -14,7 +14,7 @@ type ACLResource int8
 const (
 	ACLTopic           ACLResource = 2
 	ACLGroup           ACLResource = 3
-	ACLCluster         ACLResource = 4 // has the name ClusterName
+	ACLCluster         ACLResource = 4 // the resource has the name ClusterName
 	ACLTransactionalID ACLResource = 5
 	ACLDelegationToken ACLResource = 6
 	ACLUser            ACLResource = 7
@@ -69,7 +69,7 @@ const ACLAny = 1
 type ACL struct {
 	Resource   ACLResource
 	Pattern    ACLPattern
-	Name       string // of the resource, or the prefix of names
+	Name       string // name of the resource, or the prefix of names
 	Principal  string // such as User:alice; User:* stands for everyone
 	Host       string // an address, a network such as 10.0.0.0/8, or * for all
 	Operation  ACLOperation

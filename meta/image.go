@@ -44,7 +44,7 @@ type Image struct {
 	// been durable since that offset or longer.
 	durableSince int64
 	partitions   int                               // number of partitions of all topics
-	scram        sorted[string, []ScramCredential] // by user
+	scram        sorted[string, []ScramCredential] // credentials by user
 	scramSecret  []byte
 	tokens       tokenState
 	configBytes  int
@@ -63,7 +63,7 @@ type Topic struct {
 	ID   wire.UUID
 	// Config holds the settings that differ from those of the broker. It is nil if there are none.
 	Config     map[string]string
-	Partitions []Partition // by partition number
+	Partitions []Partition // partitions by partition number
 }
 
 // Partition is the state of one partition. It is immutable. Partitions with the same replicas share
@@ -95,7 +95,7 @@ type Partition struct {
 // Partition.Replicas holds the old and the new ones.
 type Reassignment struct {
 	Adding   []int32 // replicas that the reassignment adds
-	Removing []int32 // replicas that it removes when it completes
+	Removing []int32 // replicas that the reassignment removes when it completes
 }
 
 // Broker is one registered broker. It is immutable.

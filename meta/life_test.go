@@ -29,7 +29,7 @@ type life struct {
 	replayed *Image   // made from encoded records, sometimes with snapshots
 	sessions *Sessions
 	rules    *Rules
-	nodes    []*node // by id, from 1
+	nodes    []*node // nodes by id, from 1
 	requests []request
 	history  []string // the last events
 

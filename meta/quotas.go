@@ -15,7 +15,7 @@ import (
 const (
 	ProducerByteRate       = "producer_byte_rate"       // bytes per second and broker
 	ConsumerByteRate       = "consumer_byte_rate"       // bytes per second and broker
-	RequestPercentage      = "request_percentage"       // of the time of one thread
+	RequestPercentage      = "request_percentage"       // percentage of the time of one thread
 	ControllerMutationRate = "controller_mutation_rate" // created and deleted partitions per second
 	ConnectionCreationRate = "connection_creation_rate" // connections per second, for addresses only
 )

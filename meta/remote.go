@@ -22,7 +22,7 @@ type RemoteSegmentRecord struct {
 	TopicID   wire.UUID
 	Partition int32
 	Segment   RemoteSegment
-	Epochs    []RemoteEpoch // of its batches
+	Epochs    []RemoteEpoch // leader epochs of the segment's batches
 }
 
 // RemoteStartRecord raises the start of a list, and drops the segments below it.
@@ -60,7 +60,7 @@ type remoteKey struct {
 // remoteState is the part of an image that describes the bucket.
 type remoteState struct {
 	lists           sorted[remoteKey, *RemoteList]
-	segments, drops int // of all lists
+	segments, drops int // totals of all lists
 	mark            string
 	folder          BucketFolderRecord
 	former          sorted[remoteKey, *RemoteList]

@@ -27,7 +27,7 @@ type RemoteChange struct {
 type RemoteAddition struct {
 	RemoteSegmentRecord
 	LeaderEpoch int32
-	Generation  int32  // of the list when the upload began
+	Generation  int32  // generation of the list when the upload began
 	Mark        string // the mark that the leader has found in its bucket
 }
 

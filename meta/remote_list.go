@@ -22,7 +22,7 @@ type RemoteList struct {
 	Start   int64
 	Epochs  []RemoteEpoch  // the leader epochs of the segments
 	Writers []RemoteWriter // the clusters in whose folders the segments lie
-	Drops   []RemoteDrop   // oldest first
+	Drops   []RemoteDrop   // drops, oldest first
 
 	local     *localStarts // nil: unknown
 	droppedTo int64        // Before of the newest drop of this generation, also if it is forgotten

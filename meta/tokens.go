@@ -16,11 +16,11 @@ type Token struct {
 	// and shows whether a node has the key with which the token was created.
 	Digest    wire.UUID
 	Owner     string // a login with the token acts as this user
-	Requester string // has created the token
+	Requester string // the user that has created the token
 	Renewers  []string
 	Issued    int64
 	Expires   int64 // last valid moment; at most Max
-	Max       int64 // renewals end here
+	Max       int64 // time at which renewals end
 }
 
 // Expired reports whether the token has ended before now.

@@ -25,20 +25,20 @@ type acceptor struct {
 	running    sync.WaitGroup // delayed closes of refused connections
 	handshakes handshakes
 	suspects   suspects
-	pace       pace // of all listeners together
+	pace       pace // pace of all listeners together
 	pick       struct {
 		sync.Mutex
 		next int
 	}
 
 	changing        sync.Mutex // held while listeners are started, stopped or replaced
-	started, closed bool       // under changing
+	started, closed bool       // guarded by changing
 }
 
 type listener struct {
 	name    string
 	tcp     *tcpport.Listener // nil after stop
-	running sync.WaitGroup    // its goroutine
+	running sync.WaitGroup    // the goroutine of the listener
 	removed atomic.Bool       // a connection that reaches its loop from now on is closed
 	addr    netip.AddrPort
 	reserve int // -1 when it is lost

@@ -25,8 +25,8 @@ type budget struct {
 
 	mu struct {
 		sync.Mutex
-		small, big []waiter // waiting to gather a frame
-		paused     []waiter // above the limit; they need no memory
+		small, big []waiter // connections that wait to gather a frame
+		paused     []waiter // connections that wait above the limit; they need no memory
 		token      bool     // a connection holds the token
 	}
 }

@@ -24,7 +24,7 @@ type stack struct {
 const (
 	minShift     = 10
 	maxShift     = 20
-	maxFreeBytes = 16 << 20 // per loop
+	maxFreeBytes = 16 << 20 // size of the free buffers that each loop keeps
 	maxLarge     = 8
 )
 

@@ -8,7 +8,7 @@ package netio
 type burst struct {
 	last  int64 // connections opened and closed until the last tick
 	moved int64 // connections opened and closed in this burst
-	calm  int   // quiet ticks since then
+	calm  int   // quiet ticks in a row
 }
 
 const (

@@ -8,7 +8,7 @@ import (
 func TestStormOver(t *testing.T) {
 	for _, tc := range []struct {
 		name  string
-		moves []int64 // at each tick
+		moves []int64 // connections opened and closed at each tick
 		over  []int   // ticks at which it is, from 0
 	}{
 		{"all at once", []int64{1000, 0, 0, 0, 0, 0, 0}, []int{3}},

@@ -27,10 +27,10 @@ import (
 // and the reply is the number, then each range with its length before it, then the padding's
 // length.
 const (
-	now      = iota // during Frame
-	later           // by a worker, in random order
+	now      = iota // answered during Frame
+	later           // answered by a worker, in random order
 	discard         // never answered
-	withHold        // by a worker; the connection handles nothing until then
+	withHold        // answered by a worker; the connection handles nothing until then
 	modeCount
 )
 

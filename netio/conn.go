@@ -27,18 +27,18 @@ type Conn struct {
 
 	// The loop owns the fields below.
 	place    int32 // index in the loop's list of connections
-	held     bool  // by Hold
-	muted    bool  // by Mute
+	held     bool  // Hold was called
+	muted    bool  // Mute was called
 	paused   bool  // the transport does not read
-	waiting  bool  // for the budget
+	waiting  bool  // the connection waits for the budget
 	draining bool  // no further frame is read; the connection closes after its last response
 	fin      bool  // our side is shut down; bytes from the client are dropped
 	// half is set when the client has shut down its side. fd is then a duplicate of our own
 	// (halfclose.go).
 	half    bool
 	dead    bool // Handler.Closed has been called
-	closing bool // on the loop's list of connections to close
-	ready   bool // on the loop's list of connections to continue
+	closing bool // the connection is on the loop's list of those to close
+	ready   bool // the connection is on the loop's list of those to continue
 	limit   int8 // set by LimitFrame: the largest frame has 1<<limit bytes; 0: the server's limit
 	fd      int
 	// sock is the transport's handle. It is nil after the transport has released the connection.

@@ -31,7 +31,7 @@ type parts struct {
 	size    [sizeBytes]byte // a size field that has arrived in part
 	sizeLen int
 	need    int    // size of the frame being gathered, or 0
-	frame   []byte // its bytes so far; the budget is charged for the capacity
+	frame   []byte // bytes of the frame so far; the budget is charged for the capacity
 	token   bool   // the frame may exceed the budget
 	granted int    // bytes that the budget has given and the frame has not used yet
 

@@ -45,7 +45,7 @@ type gnetLoop struct {
 	handle gnet.EventLoop
 	epoll  int // epoll instance of the loop
 	loop   *loop
-	input  *sleep.Input // of epoll
+	input  *sleep.Input // waits until epoll is readable
 	// hasTasks is a field of gnet. While it is 1, a new task causes no event.
 	hasTasks *int32
 	sentinel net.Conn // the other end

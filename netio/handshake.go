@@ -35,7 +35,7 @@ type handshakes struct {
 	mu      sync.Mutex
 	open    []*handshake
 	stopped bool
-	rest    time.Duration // due before the next computation
+	rest    time.Duration // pause that is due before the next computation
 }
 
 const (
@@ -62,7 +62,7 @@ var (
 type handshake struct {
 	all       *handshakes
 	nc        *net.TCPConn
-	cut       bool // closed to make room
+	cut       bool // the connection was closed to make room
 	responded bool // the server has sent something
 	// since is the time at which the handshake began to wait for its client, moved back by all earlier
 	// waits. So a client that sends byte after byte counts as silent. It is zero while the handshake
@@ -71,7 +71,7 @@ type handshake struct {
 	waited time.Duration // sum of the earlier waits
 
 	began    time.Time     // start of the current computation
-	computed time.Duration // sum of the earlier ones
+	computed time.Duration // sum of the earlier computations
 }
 
 func (h *handshakes) init() {

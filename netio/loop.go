@@ -62,15 +62,15 @@ type loop struct {
 	// to encrypt, and encrypted responses.
 	plain, unsealed, sealed []byte
 	began                   int64     // start of the pass on the clock of recorder.Now
-	woken                   time.Time // the same moment
+	woken                   time.Time // start of the pass as a time.Time
 	// looked is the last reading of the clock in this pass. 0: work was done since.
 	looked   int64
-	lastLook int64 // the same, also if work was done since
+	lastLook int64 // last reading of the clock in this pass, also if work was done since
 	counters counters
 
 	sweepFunc func()
-	sweeping  atomic.Bool // requested and not yet begun
-	idle      atomic.Bool // has nothing to sweep
+	sweeping  atomic.Bool // a sweep is requested and has not begun
+	idle      atomic.Bool // the loop has nothing to sweep
 
 	published published
 	kicked    atomic.Bool // set by poll.kick

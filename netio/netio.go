@@ -245,7 +245,7 @@ type Server struct {
 	poll    *poll
 	budget  budget
 	accept  acceptor
-	loads   chan struct{} // has one value for each running read; see maxLoads
+	loads   chan struct{} // the channel has one value for each running read; see maxLoads
 
 	lastID  atomic.Uint64
 	open    atomic.Int64 // connections accepted and not yet closed
@@ -264,7 +264,7 @@ type Server struct {
 	stopping atomic.Bool
 	fatal    sync.Once
 	stop     chan struct{} // ends the ticker
-	resume   chan struct{} // has one value if a connection has come since the ticker last paused
+	resume   chan struct{} // the channel has one value if a connection has come since the ticker last paused
 	ticker   sync.WaitGroup
 
 	drain struct {

@@ -10,7 +10,7 @@ import (
 // at once. Zero is ready.
 type pace struct {
 	mu  sync.Mutex
-	due time.Time // when the next one may come if none may come at once
+	due time.Time // time at which the next connection may come if none may come at once
 }
 
 // after returns how long to wait behind a connection that was accepted now.

@@ -24,14 +24,14 @@ import (
 type outbound struct {
 	head, tail *Reply
 	slots      int32
-	stalls     uint32 // since the queue was last empty; see evicted
+	stalls     uint32 // number of stalls since the queue was last empty; see evicted
 	queued     int64  // bytes of Buf of finished responses that have not left
 	charged    int64  // part of queued that the budget has been charged for
 	full       bool   // reading pauses until half of the queue has left
-	dirty      bool   // on the loop's list of connections to flush
-	stalled    bool   // waits for poll
-	loading    bool   // waits for the disk; see load
-	registered bool   // with poll
+	dirty      bool   // the connection is on the loop's list of those to flush
+	stalled    bool   // the connection waits for poll
+	loading    bool   // the connection waits for the disk; see load
+	registered bool   // the connection is registered with poll
 	cut        bool   // nothing more is sent
 	swept      int64  // bytes at the last sweep
 	bytes      int64  // total sent

@@ -55,9 +55,9 @@ func (l *loop) now() int64 {
 
 // Stats has counters since the start, and gauges.
 type Stats struct {
-	Connections   int64 // open now
+	Connections   int64 // connections that are open now
 	Accepted      int64
-	Refused       int64 // above MaxConnections, for lack of descriptors, or in the TLS handshake
+	Refused       int64 // connections refused above MaxConnections, for lack of descriptors, or in the TLS handshake
 	Handshakes    int64 // TLS handshakes that have failed
 	Frames        int64
 	BytesIn       int64

@@ -46,7 +46,7 @@ const (
 
 // socket is the net.Conn below crypto/tls.
 type socket struct {
-	direct  net.Conn   // during the handshake and after Detach; nil while the loop drives the session
+	direct  net.Conn   // used during the handshake and after Detach; nil while the loop drives the session
 	shaking *handshake // the handshake in work, or nil
 	in      []byte     // ciphertext to read
 	out     []byte     // ciphertext to send

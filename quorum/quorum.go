@@ -95,7 +95,7 @@ type Options struct {
 	// missed ones. 0: 75 ms.
 	Heartbeat       time.Duration
 	SnapshotBytes   int64 // a snapshot is written after so many bytes of records; 0: 4 MiB
-	SnapshotRecords int64 // or after so many records; 0: 100,000
+	SnapshotRecords int64 // a snapshot is also written after so many records; 0: 100,000
 }
 
 func (o Options) withDefaults() Options {

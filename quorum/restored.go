@@ -31,8 +31,8 @@ type recovery struct {
 	began, asked int64
 	warned       bool
 	fence        uint64             // the highest term in which this voter may have taken part
-	heard        map[uint64]bool    // by Raft id: the members whose term is known
-	ends         map[uint64]entryID // by Raft id: the last entry of the member's log
+	heard        map[uint64]bool    // Raft ids of the members whose term is known
+	ends         map[uint64]entryID // last entry of each member's log, by Raft id
 }
 
 // recoveryContext marks the question of a recovery and its response.

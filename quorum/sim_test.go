@@ -43,8 +43,8 @@ type sim struct {
 	faults                bool
 
 	// Facts that must never change.
-	leaders   map[uint64]int32     // by term
-	votes     map[[2]uint64]uint64 // by voter and term
+	leaders   map[uint64]int32     // leaders by term
+	votes     map[[2]uint64]uint64 // votes by voter and term
 	committed map[uint64]uint64    // hash of the entry by index
 	hashes    map[uint64]uint64    // hash of the image by index
 	proposed  int
@@ -89,7 +89,7 @@ type simNode struct {
 	seen uint64
 	// copies counts how often the files of the node were replaced by copies of them.
 	copies   uint64
-	restored bool // its disk was replaced by a backup
+	restored bool // the node's disk was replaced by a backup
 }
 
 type simEvent struct {

@@ -35,7 +35,7 @@ type timers struct {
 	ticked    int64            // time of the last tick of Raft on a leader
 	heard     int64            // time of the leader's last message
 	due       int64            // time at which this voter calls an election
-	sentAt    map[uint64]int64 // by Raft id: the time at which a snapshot was sent to that voter
+	sentAt    map[uint64]int64 // time at which a snapshot was sent to each voter, by Raft id
 }
 
 func (t *timers) election() int64 { return t.heartbeat * electionBeats }

@@ -43,7 +43,7 @@ type voter struct {
 	applied   uint64
 	hashPoint hashPoint // the latest image whose hash the voters compare
 
-	members map[uint64]meta.Node // by Raft id
+	members map[uint64]meta.Node // members by Raft id
 	// unknownMembers holds the nodes that claim to be a member, but have another directory than the
 	// member. The voter logs each of them once, and ignores their messages.
 	unknownMembers map[uint64]wire.UUID
@@ -53,7 +53,7 @@ type voter struct {
 
 	role
 	timers
-	since         struct{ bytes, records int64 } // applied since the last snapshot
+	since         struct{ bytes, records int64 } // amounts applied since the last snapshot
 	snapshotBytes int64                          // size of the last snapshot
 	snapshotting  bool                           // a snapshot is being written
 	startedAt     int64                          // time of the start, for firstCommitDelay

@@ -54,13 +54,13 @@ func reportCompaction(log *engine.Log, at *peer.Position) error {
 
 // compactionCheck is the leader's verdict on the report in a subscription.
 type compactionCheck struct {
-	version  engine.Version // of the leader's log before the check
+	version  engine.Version // version of the leader's log before the check
 	reported bool
 	outdated bool
 	change   bool // the follower has to store marks first
 	marks    engine.CompactionMarks
 
-	compactedTo int64 // of the leader's log
+	compactedTo int64 // offset up to which the leader's log is compacted
 }
 
 // checkCompaction compares the marks of a follower with those of this log. It may wait for the disk,

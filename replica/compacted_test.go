@@ -20,7 +20,7 @@ import (
 // trio is three brokers with a replica each of a compacted partition, whose tombstones and markers
 // expire at once. Only the leader is in the ISR. The test decides how many batches a follower gets.
 type trio struct {
-	pair    // for its jobs and its handling of frames
+	pair    // embedded for its jobs and its handling of frames
 	nodes   [4]*trioNode
 	leader  int32
 	now     int64
@@ -34,8 +34,8 @@ type trioNode struct {
 	table     *Table
 	logged    strings.Builder
 	receivers map[int32]*Receiver
-	sender    *Sender // of the leader, for this follower; nil: no stream
-	old       bool    // its frames are those of an earlier release
+	sender    *Sender // the leader's sender for this follower; nil: no stream
+	old       bool    // the node sends the frames of an earlier release
 	lives     int64
 }
 

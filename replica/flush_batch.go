@@ -12,7 +12,7 @@ import (
 type flushBatch struct {
 	f     *Flusher
 	dir   *engine.Dir
-	run   func() // commit as a value
+	run   func() // the method commit as a func value
 	start func() // gives run to a worker
 
 	mu      sync.Mutex

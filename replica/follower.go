@@ -33,12 +33,12 @@ type following struct {
 	receiver            *Receiver
 	leaderEpoch         int32
 	state               followState
-	handle              uint32 // of the newest subscription; written under Receiver.mu, too
+	handle              uint32 // handle of the newest subscription; written under Receiver.mu, too
 	held                []held // records that wait for background work of the log
 	heldBytes           int
 	unacked             int64 // bytes appended since the last acknowledgement
 	trimming            bool  // trim is deleting the records that the leader has deleted
-	known               bool  // it has subscribed: the leader knows the end of this log
+	known               bool  // the follower has subscribed: the leader knows the end of this log
 	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
 	outdated            bool  // the log has to be copied again, but may not yet
 	leaderHighWatermark int64 // may be above the end of this log
@@ -58,7 +58,7 @@ type following struct {
 type followState uint8
 
 const (
-	waiting   followState = iota // for a stream, for the next attempt, or for the log
+	waiting   followState = iota // the follower waits for a stream, for the next attempt, or for the log
 	asked                        // Subscribe was sent
 	streaming                    // the log is a prefix of the leader's, and records arrive
 	cutting                      // the log is being cut or emptied

@@ -18,7 +18,7 @@ type ISRChange struct {
 	// waits is true while the request is under way. It stays true if only a newer image can show
 	// the outcome.
 	waits  bool
-	unsure bool // sent before, with an unknown outcome
+	unsure bool // the change was sent before, with an unknown outcome
 }
 
 // doubt is a change that was refused although an earlier copy of the request had an unknown

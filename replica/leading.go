@@ -46,9 +46,9 @@ type follower struct {
 	brokerEpoch int64
 	handle      uint32
 	sub         *subscription // nil: no stream
-	subscribed  bool          // in this leader epoch: its log is a prefix of the leader's
+	subscribed  bool          // the follower has subscribed in this leader epoch: its log is a prefix of the leader's
 	logEnd      int64
-	writtenTo   int64 // the records below it survive kill -9
+	writtenTo   int64 // the records below this offset survive kill -9
 	flushedTo   int64
 	caughtUp    int64 // ms: the last time at which it had all records of the leader
 	// lagAt is a time in ms at which it acknowledged records, and lagEnd the end of the leader's
@@ -56,7 +56,7 @@ type follower struct {
 	lagAt   int64
 	lagEnd  int64
 	refused bool // the controller has refused it as a member of the ISR since the last Tick
-	copying bool // it has asked for records in this leader epoch: see keepFrom
+	copying bool // the follower has asked for records in this leader epoch: see keepFrom
 	// damagedAt is the offset of the last batch from this broker that it found damaged, or -1.
 	damagedAt int64
 }

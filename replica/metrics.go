@@ -12,9 +12,9 @@ import (
 // metrics counts the traffic of a partition. Appends are counted under Partition.mu, in memory that
 // the appender has just used.
 type metrics struct {
-	bytesIn, recordsIn            atomic.Int64 // appended as leader, without duplicates; written under mu
+	bytesIn, recordsIn            atomic.Int64 // totals appended as leader, without duplicates; written under mu
 	bytesOut, produces, fetches   atomic.Int64
-	failedProduces, failedFetches atomic.Int64 // by Kafka's rules: see CountProduce
+	failedProduces, failedFetches atomic.Int64 // counted by Kafka's rules: see CountProduce
 }
 
 // Counts is the traffic of partitions since the process started. Produces and Fetches count a

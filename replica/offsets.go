@@ -19,7 +19,7 @@ const (
 // Located is the place of a record in the log. All fields are -1 if there is no such record.
 type Located struct {
 	Offset, Timestamp int64
-	LeaderEpoch       int32 // of the record at Offset
+	LeaderEpoch       int32 // leader epoch of the record at Offset
 }
 
 var nowhere = Located{-1, -1, -1}

@@ -68,7 +68,7 @@ type Partition struct {
 
 	mu struct {
 		sync.Mutex
-		state     *meta.Partition // from the newest image; read only
+		state     *meta.Partition // state from the newest image; read only
 		leading   *leading        // nil unless this broker leads and has followers
 		following *following      // nil unless this broker follows a leader
 		early     []early         // subscriptions in a leader epoch that is not known here yet
@@ -84,7 +84,7 @@ type Partition struct {
 		epochStartSet bool
 		cutting       bool // the log is being cut or emptied: nothing may be appended
 	}
-	listed   bool   // under Table.mu: in Table.replicated
+	listed   bool   // the partition is in Table.replicated; guarded by Table.mu
 	flushJob func() // p.flush as a value, made for the first flush
 	metrics  metrics
 }

@@ -42,7 +42,7 @@ type ReadResult struct {
 	Remote bool
 
 	downloading bool  // the error was ErrRemote
-	role        int64 // at the time of the read
+	role        int64 // Partition.role at the time of the read
 	// With Remote: remoteState.downloads before the read, and the fields of the RemoteRead.
 	downloads, remoteEnd int64
 	remoteTxns           *RemoteTxns

@@ -25,7 +25,7 @@ type Receiver struct {
 
 	mu struct {
 		sync.Mutex
-		following []*following // oldest first
+		following []*following // partitions that are followed, oldest first
 		handles   map[uint32]*following
 		// last is the newest handle. No handle is used twice, not even on another stream.
 		last uint32

@@ -44,7 +44,7 @@ type Remote interface {
 // RemoteRead is the result of Remote.Read.
 type RemoteRead struct {
 	Slice vfs.Slice
-	End   int64 // above the offsets of all batches that begin in Slice
+	End   int64 // an offset above the offsets of all batches that begin in Slice
 	Txns  *RemoteTxns
 }
 

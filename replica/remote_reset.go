@@ -24,7 +24,7 @@ type placement uint8
 const (
 	undecided placement = iota // the local log decides
 	isPrefix                   // the follower continues at its end
-	mustReset                  // it continues at the end of a remote segment
+	mustReset                  // the follower continues at the end of a remote segment
 )
 
 // placeInList compares the position of a follower with the list. start is the local start of the

@@ -104,7 +104,7 @@ func TestPlaceInList(t *testing.T) {
 	const empty = -1
 	for _, c := range []struct {
 		name          string
-		epoch         int32 // of the follower's last batch
+		epoch         int32 // epoch of the follower's last batch
 		logEnd, start int64
 		copiesAll     bool
 		verdict       placement

@@ -81,7 +81,7 @@ type Options struct {
 type Table struct {
 	o       Options
 	mu      sync.Mutex          // held by Apply and Reconfigure
-	shared  *config.TopicConfig // under mu: the settings made last; most topics have the same
+	shared  *config.TopicConfig // settings that were made last, which most topics share; guarded by mu
 	byName  [shards]atomic.Pointer[map[string]*Topic]
 	byID    [shards]atomic.Pointer[map[wire.UUID]*Topic]
 	image   atomic.Pointer[meta.Image] // the newest image
@@ -91,9 +91,9 @@ type Table struct {
 	throttle   throttle
 	isrChanges isrChanges
 
-	registered bool                // under mu: an image has registered Options.Incarnation
-	receivers  map[int32]*Receiver // under mu: by leader
-	replicated []*Partition        // under mu: with more than one replica, oldest first
+	registered bool                // an image has registered Options.Incarnation; guarded by mu
+	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
+	replicated []*Partition        // partitions with more than one replica, oldest first; guarded by mu
 }
 
 // shards is the number of maps that hold the topics. A change copies one map, so that creating a
@@ -105,7 +105,7 @@ const shards = 256
 type Topic struct {
 	Name     string
 	ID       wire.UUID
-	Internal bool // only the coordinators write to it
+	Internal bool // only the coordinators write to the topic
 
 	config atomic.Pointer[config.TopicConfig]
 	// partitions is in the order of partition numbers. It has nil where this broker has no replica.

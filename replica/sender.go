@@ -54,7 +54,7 @@ type Sender struct {
 	mu struct {
 		sync.Mutex
 		handles map[uint32]*subscription
-		ready   readyQueue // with something to send, in the order in which it came
+		ready   readyQueue // subscriptions with something to send, in the order in which it came
 		out     []byte     // frames that go before any records
 		// due holds the subscriptions whose high watermark Tick sends, if no records have carried
 		// it.
@@ -73,14 +73,14 @@ type subscription struct {
 	sender      *Sender
 	handle      uint32
 	leaderEpoch int32
-	held        bool            // under throttle.mu: it waits for the next refill
+	held        bool            // the subscription waits for the next refill; guarded by throttle.mu
 	compaction  compactionCheck // written before the subscription gets its response
 
 	// Guarded by Sender.mu.
 	streaming bool
 	queued    bool
 	due       bool
-	blocked   bool  // by its window: nothing is sent before an acknowledgement
+	blocked   bool  // the window is full: nothing is sent before an acknowledgement
 	next      int64 // the offset of the next records to send
 	// The last high watermark and the last start of the log that were sent.
 	sentHighWatermark int64
@@ -99,7 +99,7 @@ func (sub *subscription) newer(brokerEpoch int64, handle uint32) bool {
 // readyQueue is a list of subscriptions that uses its memory again.
 type readyQueue struct {
 	list  []*subscription
-	taken int // how many at the start of list were taken
+	taken int // number of elements at the start of list that were taken
 }
 
 func (q *readyQueue) len() int { return len(q.list) - q.taken }

@@ -44,16 +44,16 @@ type Cache struct {
 	// window and most limit the written pages, without and with those for lagging readers.
 	window, most int64
 	mostRead     int64
-	sweepJob     func() // sweep as a value
+	sweepJob     func() // the method sweep as a func value
 
 	dropped atomic.Int64
 	passing atomic.Int64 // bytes that Passages hold
-	now     atomic.Int64 // ms, of the last Tick
+	now     atomic.Int64 // time of the last Tick in ms
 
 	mu struct {
 		sync.Mutex
-		shares    []*CacheShare // those that have written pages, in the order of their first ones
-		written   int64         // bytes of their pages
+		shares    []*CacheShare // shares that have written pages, in the order of their first pages
+		written   int64         // bytes of the written pages of all shares
 		read      []pages       // pages that were read from the disk, in the order in which they were sent
 		readSize  int64
 		ahead     []aheadPages
@@ -84,8 +84,8 @@ type CacheShare struct {
 	readers readers
 
 	held    int64   // bytes of written; guarded by cache.mu
-	written []pages // oldest first; guarded by cache.mu
-	listed  bool    // in cache.mu.shares
+	written []pages // written pages, oldest first; guarded by cache.mu
+	listed  bool    // the share is in cache.mu.shares
 	wasRead bool    // cache.mu.read may have pages of the log
 }
 
@@ -119,10 +119,10 @@ func (c *Cache) NewShare() *CacheShare {
 // CacheStats describe a Cache. All fields are bytes.
 type CacheStats struct {
 	Budget  int64
-	Pages   int64 // counted as being in the page cache
+	Pages   int64 // bytes counted as being in the page cache
 	Buffers int64 // memory of the buffers of direct writes
-	Dropped int64 // evicted since the start
-	Direct  int64 // written directly since the start
+	Dropped int64 // bytes evicted since the start
+	Direct  int64 // bytes written directly since the start
 }
 
 // Stats returns the current figures. They are zero for a nil cache.

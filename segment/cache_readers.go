@@ -71,7 +71,7 @@ type cursor struct {
 
 const (
 	readerMemory = 30_000 // ms for which a silent reader is remembered
-	maxCursors   = 8      // of a log; those that lag most stay
+	maxCursors   = 8      // cursors of a log; those that lag most stay
 )
 
 // noteReader notes that a reader gets the bytes from start to end.

@@ -36,7 +36,7 @@ type files struct {
 	pin     *vfs.Pin
 	log     vfs.File
 	direct  *direct.File // log, if its appends may bypass the page cache
-	mapping vfs.Mapping  // of the log; nil if the file system has no descriptor to map (vfs.Mem)
+	mapping vfs.Mapping  // mapping of the log; nil if the file system has no descriptor to map (vfs.Mem)
 	b       []byte       // the bytes of mapping
 	offsets *index.OffsetFile
 	times   *index.TimeFile
@@ -47,7 +47,7 @@ type files struct {
 	// wroteFrom is the position from which on pages were written since the files were opened. They
 	// are taken to be cached.
 	wroteFrom  int64
-	wroteSlots int   // the same for the entries of the offset index
+	wroteSlots int   // like wroteFrom, for the entries of the offset index
 	aheadTo    int64 // end of the zeros written behind the last batch; owned by the appender
 	// coldBelow is the position below which pages were evicted or bypassed.
 	coldBelow atomic.Int64
@@ -105,7 +105,7 @@ type openMode int
 const (
 	forReading   openMode = iota // the segment is sealed and trimmed
 	forAppending                 // the log file exists
-	forCreating                  // for appending to a new log file
+	forCreating                  // the log file is created for appending
 	onFullDisk                   // read-only, with a copy of the indexes in memory
 )
 

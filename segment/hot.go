@@ -9,7 +9,7 @@ package segment
 // taken the pages for other uses, so reads check them.
 const (
 	hotBytes = 8 << 20 // largest size of the hot range
-	hotSlots = 1024    // the same as a number of index entries
+	hotSlots = 1024    // largest size of the hot range in index entries
 	// longestPause is the time in ms without an append that ends the trust, and the direct path.
 	longestPause = 30_000
 )

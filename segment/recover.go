@@ -109,7 +109,7 @@ type recovery struct {
 	ro   RecoverOptions
 	fn   func(b record.Batch, position int64) error
 	log  vfs.File
-	size int64 // of the file
+	size int64 // size of the file
 	w    *builder
 	out  Recovered
 

@@ -83,8 +83,8 @@ type Segment struct {
 		suffix   string // added to the file names by Retire
 		spare    bool   // a spare that has no base offset yet
 		closed   bool
-		trimmed  bool // sealed, and the files are cut to their contents
-		synced   bool // trimmed, and everything is durable
+		trimmed  bool // the segment is sealed, and the files are cut to their contents
+		synced   bool // the segment is trimmed, and everything is durable
 		complete bool // Idle has trimmed and closed the files of an active segment
 		// dirSynced means that the file names are durable. It is written only with flush held, too.
 		dirSynced bool

@@ -32,7 +32,7 @@ type Demand struct {
 // Delivery is the result of Acquire.
 type Delivery struct {
 	Ranges  []Range // the records that the member has locked
-	Records int64   // their number
+	Records int64   // number of records in Ranges
 	// From and To are the positions in the batches between which these records lie.
 	From, To int
 }

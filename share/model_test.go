@@ -26,8 +26,8 @@ type world struct {
 
 	p           *Partition
 	leaderEpoch int32
-	write       *State     // in progress
-	responses   []response // that wait for a write
+	write       *State     // the write in progress
+	responses   []response // responses that wait for a write
 	held        map[string][]int64
 }
 
@@ -37,7 +37,7 @@ type history struct {
 	holder     string
 	until      int64
 	attempted  bool // a leader has applied an acceptance or a rejection
-	confirmed  bool // and the member has its response
+	confirmed  bool // the member has the response to an acceptance or a rejection
 	rejected   bool
 	lettered   bool
 }

@@ -40,12 +40,12 @@ type Partition struct {
 
 	stateEpoch int32
 	start, end int64
-	spans      []span // cover [start, end) without gaps
+	spans      []span // the spans cover [start, end) without gaps
 	changes    []span // collected for apply: ascending, without overlap, not below start
 	spare      []span // memory for the next value of spans
 
 	firstAvailable int64 // end if no record of the window is available
-	deadline       int64 // of the first lock to expire; -1: none
+	deadline       int64 // time at which the first lock expires; -1: none
 	counts         Counts
 
 	version int64 // rises with each change that has to be stored
@@ -56,10 +56,10 @@ type Partition struct {
 // span has neighbouring records that are equal in all respects.
 type span struct {
 	Range
-	rejected bool   // Archiving: by an acknowledgement, not by the delivery limit
+	rejected bool   // in the state Archiving: an acknowledgement was the cause, not the delivery limit
 	member   string // Acquired: the holder of the lock
 	until    int64  // Acquired: the end of the lock
-	version  int64  // of the partition when the stored form changed last
+	version  int64  // version of the partition when the stored form changed last
 }
 
 func (s span) size() int64 { return s.Last - s.First + 1 }

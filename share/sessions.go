@@ -37,7 +37,7 @@ type Session[S, P any] struct {
 
 	all        *Sessions[S, P]
 	connection uint64
-	epoch      int32 // of the next request
+	epoch      int32 // epoch of the next request
 	parts      []*SessionPart[P]
 	byKey      map[TopicPartition]*SessionPart[P]
 }

@@ -58,7 +58,7 @@ type entry struct {
 	State
 	snapshotEpoch int32
 	created       int64 // ms since 1970
-	updates       int   // since the last snapshot
+	updates       int   // number of updates since the last snapshot
 	// withinEpoch means that no offset of the state lies behind the end of its leader epoch. That
 	// holds after the write of a leader. It need not hold for a start that an operator has set, nor
 	// for a state from Kafka, whose leaders may write with an older epoch.

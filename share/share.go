@@ -102,7 +102,7 @@ type State struct {
 	StateEpoch int32
 	// LeaderEpoch is that of the last leader that has read the state. It fences older leaders.
 	LeaderEpoch int32
-	Start       int64   // all records below it are final; NoOffset: unknown, or unchanged
+	Start       int64   // all records below this offset are final; NoOffset: unknown, or unchanged
 	Complete    int32   // number of final records from Start on; -1: unknown
 	Ranges      []Range // ascending; a record that is in none of them was never delivered
 }

@@ -13,9 +13,10 @@ import "slices"
 // truncationCount is the delivery count that marks a write as a result of Truncation.
 const truncationCount = -1
 
-// Truncation returns a write that removes the records from end on. end is the end of the leader
-// epoch of summary in the log of the new leader. The write has no effect if another leader has read
-// the state since the summary.
+// Truncation returns a write that makes the coordinator forget all records at offset end and above.
+// The argument summary is the stored state that the new leader has got from OpSummarize. The
+// argument end is the offset at which summary.LeaderEpoch ends in the log of the new leader. The
+// write has no effect if another leader has read the state in the meantime.
 func Truncation(summary State, end int64) State {
 	return State{StateEpoch: summary.StateEpoch, Start: NoOffset, Complete: summary.LeaderEpoch,
 		Ranges: []Range{{First: end, Last: end, Deliveries: truncationCount}}}

@@ -10,7 +10,7 @@ func TestTruncationForgetsOnlyLostRecords(t *testing.T) {
 	const whole = "{1 5 5 3 [5-6 available x1 7-9 acknowledged x1]}"
 	for _, c := range []struct {
 		name  string
-		epoch int32 // of the summary
+		epoch int32 // leader epoch of the summary
 		end   int64
 		want  string
 	}{

@@ -19,7 +19,7 @@ type Marker struct {
 	Partitions []Partition
 
 	of      *writing
-	results []bool // by partition: the result was reported
+	results []bool // flag for each partition: the result was reported
 }
 
 // Partition is a partition of a topic.
@@ -38,8 +38,8 @@ const (
 type writing struct {
 	of      *transaction
 	missing int         // partitions without a marker
-	failed  []Partition // the part of them to try again when retry is due
-	pause   int64       // ms until then
+	failed  []Partition // partitions without a marker that are tried again when retry is due
+	pause   int64       // ms until retry is due
 	retry   schedule.Timer[*writing]
 }
 

@@ -61,13 +61,13 @@ type partitionProducer struct {
 type producer struct {
 	name    string
 	id      string
-	version int16 // of the protocol: 1 or 2
+	version int16 // version of the protocol: 1 or 2
 	pid     int64 // -1: it has to ask for an id
 	epoch   int16
 	tx      int // number of its transaction; 0: none
 	ending  bool
 	commit  bool
-	waits   bool   // for an answer
+	waits   bool   // the producer waits for an answer
 	repeat  func() // the last request, to repeat after a lost answer
 }
 
@@ -81,8 +81,8 @@ type decided struct {
 type sentMarker struct {
 	*Marker
 	partition int
-	shard     *Shard // its sender
-	epoch     int32  // of the coordinator
+	shard     *Shard // sender of the marker
+	epoch     int32  // epoch of the coordinator
 	again     bool   // a copy that came late
 }
 

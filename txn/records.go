@@ -31,7 +31,7 @@ type value struct {
 	state         State
 	partitions    partitions
 	updatedAt     int64
-	startedAt     int64 // of the current or last transaction; -1: there is none
+	startedAt     int64 // start time of the current or last transaction; -1: there is none
 	version       int16 // transaction.version of the requests that made this transaction
 }
 

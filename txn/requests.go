@@ -32,7 +32,7 @@ func refused(code wire.Code) ProducerResponse { return ProducerResponse{code, -1
 // PartitionsRequest adds partitions to a transaction (AddPartitionsToTxn), or asks whether they are
 // in it. AddOffsetsToTxn is a request for the partition of __consumer_offsets that has the group.
 type PartitionsRequest struct {
-	Version         int16 // of AddPartitionsToTxn; AddOffsetsToTxn has the same rules up to 3
+	Version         int16 // version of AddPartitionsToTxn; AddOffsetsToTxn has the same rules up to 3
 	TransactionalID string
 	ProducerID      int64
 	ProducerEpoch   int16

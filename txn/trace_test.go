@@ -53,7 +53,7 @@ type tracer struct {
 	ids      int64 // given producer ids
 	maxIDs   int64
 	log      []Record
-	markers  map[string][]*Marker // by transactional id, all since the last reload
+	markers  map[string][]*Marker // markers by transactional id, all since the last reload
 	out      strings.Builder
 }
 

@@ -82,8 +82,8 @@ type Shard struct {
 	ids     map[string]*transaction
 	records []Record
 	markers []*Marker
-	retries schedule.Queue[*writing] // of failed markers
-	waiters []*waiter                // by time
+	retries schedule.Queue[*writing] // retries of failed markers
+	waiters []*waiter                // waiters, sorted by the end of their wait
 	memory  budget.Account
 }
 

@@ -16,7 +16,7 @@ type conn struct {
 	out    queue
 
 	direct direct      // records that are being read into a file
-	fetch  parkedFetch // valid while parked
+	fetch  parkedFetch // only valid while parked is set
 	parked bool        // a fetch waits for records; later requests wait behind it
 	// later requests have arrived; the socket is not read until the fetch has its response
 	readPaused bool

@@ -47,7 +47,7 @@ type variant struct {
 	mapped   bool // write to a mapped file
 	direct   bool
 	sendfile bool
-	files    int // as in Options
+	files    int // value of Options.files
 }
 
 func (o Options) variant() (variant, error) {

@@ -114,7 +114,7 @@ func (l *loop) waitTimeout() int {
 	switch {
 	case len(l.parked) == 0:
 		return -1
-	case l.appended: // by a request that waited behind a parked fetch
+	case l.appended: // a request that waited behind a parked fetch has appended
 		return 0
 	}
 	first := l.parked[0].fetch.deadline

@@ -79,7 +79,7 @@ type direct struct {
 	partition *partition
 	topic     *topic
 	index     int32
-	header    wire.Header // without the client id
+	header    wire.Header // request header without the client id
 	acks      int16
 }
 

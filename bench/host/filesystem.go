@@ -14,11 +14,11 @@ type Filesystem struct {
 	Path    string `json:"path"`
 	Type    string `json:"type,omitempty"`
 	Device  string `json:"device,omitempty"`
-	Options string `json:"options,omitempty"` // of the mount and the file system
+	Options string `json:"options,omitempty"` // options of the mount and the file system
 	// Journal is none, yes, or the journaling mode: ordered, writeback or journal. Without a
 	// journal, fdatasync is much faster than on most servers.
 	Journal   string `json:"journal,omitempty"`
-	ReadAhead *int64 `json:"read_ahead_kb,omitempty"` // of the device
+	ReadAhead *int64 `json:"read_ahead_kb,omitempty"` // read-ahead of the device
 }
 
 // String returns a short description.

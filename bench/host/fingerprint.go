@@ -18,7 +18,7 @@ type Fingerprint struct {
 	Memory     int64  `json:"memory_bytes"`
 	Virtual    bool   `json:"virtual"`              // the processor reports a hypervisor
 	Hypervisor string `json:"hypervisor,omitempty"` // vendor name from the firmware
-	Governor   string `json:"governor,omitempty"`   // of the processor's frequency
+	Governor   string `json:"governor,omitempty"`   // governor of the processor's frequency
 	// with a source other than tsc, reading the clock needs a system call
 	Clock      string `json:"clocksource,omitempty"`
 	HugePages  string `json:"transparent_huge_pages,omitempty"`
@@ -28,7 +28,7 @@ type Fingerprint struct {
 	Data  Filesystem `json:"data"`
 	Costs Costs      `json:"costs"`
 
-	Go    string `json:"go"` // of the generator
+	Go    string `json:"go"` // Go version of the generator
 	Procs int    `json:"gomaxprocs"`
 }
 

@@ -28,7 +28,7 @@ type Hiccups struct {
 	done sync.WaitGroup
 
 	mu    sync.Mutex
-	start time.Time // of the first slot
+	start time.Time // start time of the first slot
 	slots []time.Duration
 	begun time.Time // start of the window
 	found Lateness

@@ -19,7 +19,7 @@ type Machine struct {
 	Interrupt time.Duration `json:"interrupt_ns"`
 	// Kernel is the time of kernel threads, for example for write-back. It is part of System.
 	Kernel time.Duration `json:"kernel_threads_ns"`
-	Steal  time.Duration `json:"steal_ns"` // taken by the hypervisor
+	Steal  time.Duration `json:"steal_ns"` // time taken by the hypervisor
 	Idle   time.Duration `json:"idle_ns"`  // includes waiting for the disk
 
 	Stalled struct { // pressure stall information: time in which at least one task waited

@@ -16,7 +16,7 @@ import (
 // Scraped holds the standard metrics of a process, which Millrace and the JMX exporter of
 // Prometheus both serve.
 type Scraped struct {
-	url      string // without a password
+	url      string // URL of the metrics, without a password
 	at       time.Time
 	cpu      time.Duration
 	resident int64

@@ -4,7 +4,7 @@ import "strings"
 
 // Room holds the limits of this machine for a run. Unknown limits are 0.
 type Room struct {
-	Files  int64 // that this process may open
+	Files  int64 // number of files that this process may open
 	Ports  int64 // local ports for the connections to one address
 	Memory int64 // bytes
 	Disk   int64 // free bytes

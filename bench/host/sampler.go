@@ -37,7 +37,7 @@ type Sampler struct {
 // watched is a process under observation.
 type watched struct {
 	pid     int
-	first   counters // at the start of the window
+	first   counters // counters at the start of the window
 	last    counters
 	lastAt  time.Time
 	peak    int64

@@ -28,8 +28,8 @@ type switches struct {
 // window only the processor time is read, and only for a tenth of the threads at a time.
 type threads struct {
 	live map[int]*thread
-	cpu  map[string]time.Duration // threads that have ended, by name
-	sum  switches                 // threads that have ended
+	cpu  map[string]time.Duration // processor time of threads that have ended, by name
+	sum  switches                 // switches of threads that have ended
 	most time.Duration            // highest time of a thread that has ended
 
 	round []int // thread ids to read in this round

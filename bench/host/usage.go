@@ -18,7 +18,7 @@ type Usage struct {
 	System time.Duration `json:"system_ns"`
 	// Threads holds the processor time by thread name, without numbers at the end of the names.
 	Threads map[string]time.Duration `json:"threads_ns,omitempty"`
-	Busiest time.Duration            `json:"busiest_thread_ns"` // of the busiest single thread
+	Busiest time.Duration            `json:"busiest_thread_ns"` // processor time of the busiest single thread
 
 	Anon int64 `json:"rss_anon"` // bytes at the end of the window
 	// mapped files at the end of the window; the kernel may reclaim them
@@ -26,7 +26,7 @@ type Usage struct {
 	PeakAnon    int64 `json:"rss_anon_peak"`
 	Voluntary   int64 `json:"voluntary_switches"`
 	Involuntary int64 `json:"involuntary_switches"`
-	ReadBytes   int64 `json:"disk_read_bytes"` // read from the block layer
+	ReadBytes   int64 `json:"disk_read_bytes"` // bytes read from the block layer
 	// WrittenBytes counts bytes of pages that became dirty. A mapped page counts once for each
 	// write-back.
 	WrittenBytes int64 `json:"disk_write_bytes"`

@@ -18,7 +18,7 @@ type Document struct {
 	Results     []*bench.Result
 	Comparisons []*trial.Comparison
 	Sweeps      []*trial.Swept
-	Peaks       []*trial.Peaks       // their runs are also among Results
+	Peaks       []*trial.Peaks       // the runs of the peaks are also among Results
 	Suites      []*trial.SuiteResult // shown as tables; their contents are also in the other fields
 }
 

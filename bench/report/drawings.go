@@ -13,7 +13,7 @@ import (
 // Drawing is a chart in a file of its own, to embed in a document. It has a background for light
 // and dark themes.
 type Drawing struct {
-	Name string // of the file
+	Name string // name of the file
 	SVG  string
 }
 

@@ -35,7 +35,7 @@ type use struct {
 	anon, file   figure // bytes at the end
 	peak         figure // highest anonymous memory, in bytes
 	written      figure // bytes written to the block layer
-	unit, verb   string // for perRequest: request or fetch, acknowledged or fetched
+	unit, verb   string // words for perRequest: request or fetch, acknowledged or fetched
 	threads      []thread
 	elapsed, cpu time.Duration
 }
@@ -79,7 +79,7 @@ func usage(r *bench.Result) use {
 		u.unit = "fetch"
 		u.verb = "fetched"
 	}
-	u.cores = per(u.cpu.Seconds(), cmp.Or(r.Load.Elapsed, u.elapsed).Seconds()) // as the metric cores
+	u.cores = per(u.cpu.Seconds(), cmp.Or(r.Load.Elapsed, u.elapsed).Seconds()) // same formula as the metric cores
 	u.user = per(user.Seconds(), u.cpu.Seconds())
 	u.perGigabyte = each(bytes, 1e9)
 	u.perRequest = each(requests, 1e6)

@@ -15,9 +15,9 @@ import (
 // lead is the result that the page begins with: one workload in a sentence and a picture.
 type lead struct {
 	cell     *cell
-	targets  []*target  // those that can be quoted, the compared one first
-	quantile percentile // of the latency in the sentence; zero for other workloads
-	key      string     // of that latency in Result.Latency
+	targets  []*target  // targets that can be quoted, the compared one first
+	quantile percentile // percentile of the latency in the sentence; zero for other workloads
+	key      string     // key of the sentence's latency in Result.Latency
 }
 
 // lead chooses the first workload with a fixed rate and a reliable percentile, or else the first

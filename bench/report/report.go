@@ -14,7 +14,7 @@ import (
 
 // row is a line of a latency table.
 type row struct {
-	name, key string // for readers, and in Result.Latency
+	name, key string // name for readers; key in Result.Latency
 	what      string // start and end of the measured time
 	of        *bench.Distribution
 }

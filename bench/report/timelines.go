@@ -55,7 +55,7 @@ func timeline(t *target) chart.Timeline {
 	for _, r := range t.runs {
 		var seconds []bench.Second
 		for _, s := range r.Series {
-			if s.Second >= 0 { // without the warm-up
+			if s.Second >= 0 { // the warm-up is left out
 				seconds = append(seconds, s)
 				counted = counted || len(s.Heat) > 0
 			}

@@ -21,12 +21,12 @@ import (
 type AB struct {
 	A, B   bench.Target // the names must differ, even for the same target
 	Spec   bench.Spec
-	Blocks int // each runs A B B A; default: 4, which gives 8 pairs
+	Blocks int // number of blocks, each of which runs A B B A; default: 4, which gives 8 pairs
 	// Again limits the number of disturbed or invalid runs that are repeated. Default: as many as
 	// Blocks, -1: none.
 	Again             int
 	AllowDisturbed    bool          // use disturbed runs, and say so in the notes
-	Settle            time.Duration // between runs; default: 2 s
+	Settle            time.Duration // pause between runs; default: 2 s
 	Headline          string        // metric; default: see func headline
 	Seed              uint64        // default: 1
 	UnequalDurability bool

@@ -16,7 +16,7 @@ type Segment struct {
 	Cell  string `json:"cell,omitempty"`
 	Block int    `json:"block"` // counted from 1
 	Try   int    `json:"try"`   // counted from 1; an unusable run is repeated
-	Place int    `json:"place"` // in the block, counted from 1
+	Place int    `json:"place"` // position in the block, counted from 1
 	// Pair is counted from 1. The runs of a pair are close in time and have the same seed.
 	Pair   int    `json:"pair"`
 	Target string `json:"target"`
@@ -40,7 +40,7 @@ type blocks struct {
 	n        int           // number of blocks
 	retries  int           // number of unusable runs that may still be repeated
 	allow    bool          // use disturbed runs
-	settle   time.Duration // between two runs, so that write-back caused by the first does not disturb the second
+	settle   time.Duration // pause between two runs, so that write-back caused by the first does not disturb the second
 	seed     uint64
 	files    *Files // nil: keep results only in memory
 	progress func(Step)

@@ -14,18 +14,18 @@ import (
 
 // Cell is a workload of a suite.
 type Cell struct {
-	Name  string // such as P1-64k
+	Name  string // a name such as P1-64k
 	Title string // a few words for readers who do not know the names
 	What  string // description
 	Kind  Kind
-	Spec  bench.Spec // of a load; other kinds use only its name, partitions and seed
+	Spec  bench.Spec // workload of a load; other kinds use only its name, partitions and seed
 	// Durability is os or fsync, and applies to the topics on every target. "": the default of each
 	// target, which may differ.
 	Durability string
 	Headline   string            // name of a metric
 	Ours       map[string]string // topic settings that exist only in Millrace
 	Calls      bool              // also count the broker's system calls, in a separate run
-	Floor      bool              // can run against bench/floor
+	Floor      bool              // the workload can run against bench/floor
 }
 
 // Kind is the type of a cell.

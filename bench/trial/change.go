@@ -20,7 +20,7 @@ const ChangesSchema = "millrace.bench.compare/v1"
 type Changes struct {
 	Schema  string   `json:"schema"`
 	Changes []Change `json:"changes"`
-	Judged  []Judged `json:"judged,omitempty"` // by the given demands
+	Judged  []Judged `json:"judged,omitempty"` // judgements by the given demands
 	Notes   []string `json:"notes,omitempty"`
 }
 

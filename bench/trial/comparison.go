@@ -16,20 +16,20 @@ const ComparisonSchema = "millrace.bench.ab/v1"
 // the figure of B divided by the figure of A.
 type Comparison struct {
 	Schema     string     `json:"schema"`
-	Version    string     `json:"version,omitempty"` // of the generator
+	Version    string     `json:"version,omitempty"` // version of the generator
 	Started    time.Time  `json:"started"`
 	Command    []string   `json:"command,omitempty"`
 	Cell       string     `json:"cell,omitempty"`
 	A          string     `json:"a"`
 	B          string     `json:"b"`
-	Durability [2]string  `json:"durability"` // of A and B
-	Spec       bench.Spec `json:"spec"`       // without the seeds of the runs
+	Durability [2]string  `json:"durability"` // durability of A and B
+	Spec       bench.Spec `json:"spec"`       // the workload without the seeds of the runs
 	Seed       uint64     `json:"seed"`
 	Warmed     bool       `json:"warmed,omitempty"` // the targets were warmed up first
 	Headline   string     `json:"headline"`         // a sentence to quote
 	Notes      []string   `json:"notes,omitempty"`
 	Metrics    []Ratio    `json:"metrics"`            // the headline metric comes first
-	Segments   []Segment  `json:"segments,omitempty"` // in a suite: the runs of the cell
+	Segments   []Segment  `json:"segments,omitempty"` // the runs of the cell, in a suite
 }
 
 // Difference is the result for one metric.

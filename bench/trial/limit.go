@@ -26,7 +26,7 @@ const (
 const (
 	fullProcessor = 0.9
 	fullNetwork   = 0.5
-	fullDisk      = 0.25 // in which a task waited for the disk
+	fullDisk      = 0.25 // share in which a task waited for the disk
 )
 
 // LimitOf returns the limit that a run without a rate has met, and the figures that show it.

@@ -25,7 +25,7 @@ type Max struct {
 	// Without a Size and a PayloadFile, it searches MB/s with 1,000 bytes and records/s with 100.
 	Spec     bench.Spec
 	Runs     int           // limit of the runs of the search; default: 22
-	Settle   time.Duration // between runs
+	Settle   time.Duration // pause between runs
 	Run      Run
 	Progress func(Step)
 }
@@ -43,7 +43,7 @@ type Peaks struct {
 	Target  bench.Target `json:"target"`
 	Bytes   Peak         `json:"bytes"`   // the most MB/s
 	Records Peak         `json:"records"` // the most records/s
-	Tried   []Tried      `json:"tried"`   // in the order of the runs
+	Tried   []Tried      `json:"tried"`   // attempts in the order of the runs
 }
 
 // Peak is the run that confirms the best workload.
@@ -84,7 +84,7 @@ type climb struct {
 	*Max
 	peaks *Peaks
 	spec  bench.Spec
-	left  int               // runs
+	left  int               // number of runs that are left
 	rates map[shape]float64 // records/s, by the records of a batch, the producers and the partitions
 }
 

@@ -75,7 +75,7 @@ func TestMaxKeepsWhatTheUserHasSet(t *testing.T) {
 func TestLimitOfARun(t *testing.T) {
 	const s = time.Second
 	for i, c := range []struct {
-		broker, thread, own, io time.Duration // in a window of 10 s with 4 cores
+		broker, thread, own, io time.Duration // times in a window of 10 s with 4 cores
 		change                  func(*bench.Result)
 		want                    Limit
 	}{

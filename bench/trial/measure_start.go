@@ -197,5 +197,5 @@ func exchange(conn net.Conn, request kmsg.Request, response kmsg.Response) error
 		return err
 	}
 	response.SetVersion(request.GetVersion())
-	return response.ReadFrom(body[5:]) // after the correlation id and the tagged fields
+	return response.ReadFrom(body[5:]) // the body follows the correlation id and the tagged fields
 }

@@ -147,7 +147,7 @@ var metrics = sync.OnceValue(func() []Metric {
 			}})
 		}
 	}
-	for _, m := range []Metric{ // of cells without a load
+	for _, m := range []Metric{ // metrics of cells without a load
 		{Name: "first_ack", Unit: "ms", Words: "time from start to first acknowledgement"},
 		{Name: "create", Unit: "ms", Words: "time to create the partitions"},
 		{Name: "create_topic", Unit: "ms", Words: "median time to create a topic"},

@@ -14,7 +14,7 @@ import (
 // SLO is an objective for a run, such as e2e.p99.9=10ms, cores=0.5 or throughput=100.
 type SLO struct {
 	Metric Metric
-	Limit  float64 // in the metric's unit
+	Limit  float64 // limit in the metric's unit
 	Text   string
 }
 
@@ -73,7 +73,7 @@ type hold int
 
 const (
 	held       hold = iota
-	borderline      // above the limit by less than the noise
+	borderline      // the value is above the limit by less than the noise
 	broken
 	unmeasured // the run does not have the figure
 )

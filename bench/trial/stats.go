@@ -78,7 +78,7 @@ func bca(x []float64, level float64, seed uint64) (low, high float64) {
 	}
 	slices.Sort(means)
 	bias := normalQuantile(min(max(below, 1), resamples-1) / resamples)
-	var squares, cubes float64 // of the changes of the mean when one value is left out
+	var squares, cubes float64 // sums of powers of the changes of the mean when one value is left out
 	for _, v := range x {
 		d := (v - m) / float64(n-1)
 		squares += d * d

@@ -34,11 +34,11 @@ type Sweep struct {
 	Target         bench.Target
 	Spec           bench.Spec // the search begins at its rate; default: 1000 records/s
 	SLOs           []SLO
-	Rates          []float64     // to measure; default: the sweep finds them
+	Rates          []float64     // rates to measure; default: the sweep finds them
 	Precision      float64       // relative width of the final interval; default: 0.05
 	Slack          float64       // default: 0.05
 	Highest        float64       // highest rate; default: 10 million records/s
-	Settle         time.Duration // between runs; default: 1 s
+	Settle         time.Duration // pause between runs; default: 1 s
 	AllowDisturbed bool          // judge a rate by disturbed runs, too
 	Files          *Files        // nil: keep results only in memory
 	// Configs returns further settings of the topics on a target. May be nil.
@@ -63,7 +63,7 @@ type Swept struct {
 	// broker, generator, disturbance or range
 	Bounded string  `json:"bounded_by"`
 	Words   string  `json:"words"`
-	Points  []Point `json:"points"` // in the order in which they were run
+	Points  []Point `json:"points"` // points in the order in which they were run
 }
 
 // Point is one run at one rate.

@@ -15,7 +15,7 @@ import (
 type knee struct {
 	at      float64
 	noise   float64
-	starved float64 // from this rate on the generator is late
+	starved float64 // lowest rate at which the generator is late
 	kept    bool    // the broker acknowledges all due records nevertheless
 	random  *rand.Rand
 	runs    int

@@ -27,10 +27,10 @@ type Run func(ctx context.Context, target bench.Target, spec bench.Spec) (*bench
 
 // Step is the start (Result is nil) or the end of a run, for reports of progress.
 type Step struct {
-	Cell          string // of a suite
+	Cell          string // name of the workload in a suite
 	Target        string
 	Block, Blocks int // counted from 1
-	Place, Places int // in the block, counted from 1
+	Place, Places int // position of the run in its block, counted from 1; number of runs in the block
 	Result        *bench.Result
 	Why           string // reason for a repetition or for the judgement of a rate
 }

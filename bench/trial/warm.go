@@ -16,7 +16,7 @@ type Warmed struct {
 	Took   time.Duration `json:"took_ns"`
 	// processor time; one value for each window of 10 s
 	Windows []float64 `json:"us_per_request"`
-	Slope   float64   `json:"slope"` // over the last three windows; 0.02 means 2 %
+	Slope   float64   `json:"slope"` // slope over the last three windows; 0.02 means 2 %
 	Steady  bool      `json:"steady"`
 }
 

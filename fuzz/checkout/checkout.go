@@ -35,8 +35,8 @@ func Root() string {
 
 // Target is a fuzz test in the source.
 type Target struct {
-	Name    string // without the prefix Fuzz
-	Package string // its directory below the top directory
+	Name    string // name without the prefix Fuzz
+	Package string // directory of the test, relative to the top directory
 	Comment string // the comment above the test, on one line
 }
 
@@ -84,7 +84,7 @@ type Builder struct {
 	OnBuild func(pkg string)
 
 	dir      string
-	binaries map[string]string // by package
+	binaries map[string]string // test binaries by package
 }
 
 // Close removes the binaries.

@@ -24,7 +24,7 @@ const (
 	readsDisk           // the bits below
 	readsFailure        // the number of the file operation that fails; 0: none
 	readsFile           // the file that is damaged: none, the offset index, the time index, the log
-	readsField          // its field, as in DirectoryDamage
+	readsField          // the damaged field of the file, as in DirectoryDamage
 	readsChange         // the change, as in DirectoryDamage
 	readsBatches        // each further byte describes a batch
 )

@@ -18,7 +18,7 @@ import (
 const (
 	streamCodec   = iota // gzip, snappy, lz4 or zstd; with the bit streamIsLegacy the format is 1
 	streamFraming        // see frame
-	streamRepeats        // from 240 on, the text is repeated until a value has 30 to 480 KB
+	streamRepeats        // a value of 240 or more repeats the text until a record's value has 30 to 480 KB
 	streamCut            // bytes that are removed from the end of the stream
 	streamPlace          // the byte of the stream that is changed; a negative place counts from the end
 	streamChange         // the number that is added to that byte

@@ -60,7 +60,7 @@ func syncSome(disk *vfs.Mem, dir string, keeps func(name string) bool) error {
 // change is a file operation that has changed the disk.
 type change struct {
 	op, name string
-	position int64 // of a write
+	position int64 // position of a write
 	isDirect bool
 }
 

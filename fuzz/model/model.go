@@ -31,7 +31,7 @@ const (
 	twoDirectories
 	probesAlways // a probe with a power cut follows each operation that has promised more
 	largeJournalFiles
-	largeSegments // they are allocated in several steps, and the buffers are large, too
+	largeSegments // segments are allocated in several steps, and the buffers are large, too
 )
 
 // A letter selects the operation with that name; see world.do. Any other byte selects one from the

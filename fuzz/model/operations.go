@@ -134,7 +134,7 @@ const (
 	withoutKey
 	emptyValue
 	withoutTimestamp
-	withoutFlush // it is acknowledged at once, as with acks=1
+	withoutFlush // the append is acknowledged at once, as with acks=1
 	laterTimestamp
 )
 

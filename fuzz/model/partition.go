@@ -43,12 +43,12 @@ type partition struct {
 	forgotten int64
 
 	leaderEpoch    int32
-	producerEpochs [4]int16 // by producer ID
+	producerEpochs [4]int16 // epochs by producer ID
 }
 
 // batch is an appended batch.
 type batch struct {
-	bytes      record.Batch // as it was appended
+	bytes      record.Batch // the batch as it was appended
 	records    []secondreader.Record
 	appendedAt int64
 

@@ -51,15 +51,15 @@ type world struct {
 	dirs       engine.Dirs
 	isRunning  bool     // the directories are open
 	wasFull    bool     // the disk has refused a write of this process
-	jobs, rest []func() // of DirOptions.Go and DirOptions.Rest
+	jobs, rest []func() // queued jobs of DirOptions.Go and DirOptions.Rest
 	plan       plan
 	promised   int64          // a sum that changes with each promise
-	journals   map[string]int // by file: how often a write has gone to its position 0
+	journals   map[string]int // number of writes to position 0, by file
 }
 
 // plan tells what happens in the middle of the next operation.
 type plan struct {
-	probes bool         // after each change of the disk
+	probes bool         // a probe runs after each change of the disk
 	watch  func(change) // the operation itself reacts to each change
 
 	crashAt int // number of the change after which the process ends; 0: none
@@ -67,13 +67,13 @@ type plan struct {
 	crashed *world
 
 	overlapFrom int  // number of the change from which appends overlap the operation; 0: none
-	overlaps    int  // how many of these appends are left
-	commits     bool // they come at once, and the journal takes each
+	overlaps    int  // number of overlapping appends that are left
+	commits     bool // the overlapping appends come at once, and the journal takes each
 	mayAppend   bool // the engine allows appends during the operation
 	isRetaining bool // Log.Retain runs
 
 	failAt    int // number of the file operation that fails; 0: none
-	failures  int // how many in a row fail
+	failures  int // number of operations in a row that fail
 	failure   error
 	hasFailed bool
 

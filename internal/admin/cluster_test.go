@@ -30,7 +30,7 @@ type trio struct {
 	t        *testing.T
 	clients  [3]string
 	voters   []string
-	settings []string // for all nodes
+	settings []string // settings for all nodes
 	dirs     [3]string
 	nodes    [3]*broker.Node // nil while a node is down
 	servers  [3]*Server
@@ -235,7 +235,7 @@ func TestSumsOverThreeNodes(t *testing.T) {
 		atMinISR     = "kafka_server_replicamanager_atminisrpartitioncount"
 		lostReplicas = "kafka_server_replicamanager_offlinereplicacount"
 		lostDisks    = "kafka_log_logmanager_offlinelogdirectorycount"
-		brokers      = "kafka_brokers" // from each node
+		brokers      = "kafka_brokers" // each node reports this metric
 	)
 	c.await("healthy", map[string]float64{offline: 0, controllers: 1, partitions: 18 + 6 + 3, leaders: 12, under: 0, underMinISR: 0, atMinISR: 3 + 3, lostReplicas: 0, brokers: 9,
 		`millrace_partitions{state="offline"}`: 0, `millrace_partitions{state="leader"}`: 12, `kafka_topic_partitions{topic="safe"}`: 6,

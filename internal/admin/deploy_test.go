@@ -33,7 +33,7 @@ func TestAlertsAndDashboardUseExistingMetrics(t *testing.T) {
 	}
 	type panel struct {
 		Targets []struct{ Expr string }
-		Panels  []panel // of a collapsed row
+		Panels  []panel // panels of a collapsed row
 	}
 	var dashboard panel
 	decodeFile(t, "../../deploy/alerts.yaml", yaml.Unmarshal, &alerts)

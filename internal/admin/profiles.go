@@ -15,7 +15,7 @@ const longestProfile = 5 * time.Minute
 // profiles serves Go's profiles at the paths of net/http/pprof.
 func profiles(mux *http.ServeMux) {
 	for path, handler := range map[string]http.HandlerFunc{
-		"/debug/pprof/":        pprof.Index, // and the named profiles below it
+		"/debug/pprof/":        pprof.Index, // Index also serves the named profiles below this path
 		"/debug/pprof/cmdline": programName,
 		"/debug/pprof/profile": pprof.Profile,
 		"/debug/pprof/symbol":  pprof.Symbol,

@@ -17,7 +17,7 @@ import (
 // sink receives the series of a scrape. A metric must have the same type, help and names of labels
 // each time. The zero value is ready for use.
 type sink struct {
-	families map[string]*dto.MetricFamily // by name
+	families map[string]*dto.MetricFamily // families by name
 }
 
 // gauge and counter write one series. labels are names and values in turn.

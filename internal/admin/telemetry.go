@@ -13,7 +13,7 @@ import (
 const (
 	// telemetryPatience is how long a scrape waits for the times of the other nodes.
 	telemetryPatience = time.Second
-	seriesOfClient    = 8 // at most, for one role
+	seriesOfClient    = 8 // largest number of series of one client in one role
 )
 
 // clients writes the telemetry of the clients that push to this node. It writes nothing without a

@@ -13,15 +13,15 @@ import (
 // Before the first scrape that is the start of the process.
 const (
 	windowIs   = 5 * time.Minute
-	windowStep = 15 * time.Second // between two moments that are kept
+	windowStep = 15 * time.Second // time between two moments that are kept
 )
 
 // moment has the counters at one time.
 type moment struct {
-	at      time.Duration // since the start of the process
+	at      time.Duration // time since the start of the process
 	busy    []time.Duration
-	took    map[string]*metric.Counts   // by API
-	phases  map[string]*recorder.Counts // by API
+	took    map[string]*metric.Counts   // durations of requests by API
+	phases  map[string]*recorder.Counts // durations of phases by API
 	commits metric.Counts
 	logEnd  int64
 }
@@ -40,7 +40,7 @@ type window struct{ kept []moment }
 // since returns the moment to count from, and keeps now if the last one is old enough.
 func (w *window) since(now moment) moment {
 	for len(w.kept) > 1 && now.at-w.kept[1].at >= windowIs {
-		w.kept[0] = moment{} // for the garbage collector
+		w.kept[0] = moment{} // the garbage collector may free the moment
 		w.kept = w.kept[1:]
 	}
 	if len(w.kept) == 0 {

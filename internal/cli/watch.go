@@ -45,7 +45,7 @@ func (w *Watch) Check(c *cobra.Command) error {
 // Frame is one output of a watch.
 type Frame struct {
 	Text     string
-	Document any // is printed on one line in place of Text, unless it is nil
+	Document any // printed on one line in place of Text, unless it is nil
 	// Problem is shown, and the watch goes on. It is the result of the watch if the frame is the
 	// last one of --count.
 	Problem error

@@ -16,7 +16,7 @@ import (
 // such a node, so its state is that which the leader of the quorum reports.
 type ControllerState struct {
 	ID      int32  `json:"id"`
-	Address string `json:"address"` // of its controller listener; "" if it is unknown
+	Address string `json:"address"` // address of the controller listener; "" if it is unknown
 	Leader  bool   `json:"leader"`
 	Votes   bool   `json:"votes"`
 	Up      bool   `json:"up"`

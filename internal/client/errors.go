@@ -39,7 +39,7 @@ const (
 	RegistryDown  // a schema registry cannot be reached, or has failed
 	RegistryLogin // a schema registry has refused the login, or needs one
 	UnknownSubject
-	UnknownSchema // or an unknown version of a subject
+	UnknownSchema // an unknown schema, or an unknown version of a subject
 )
 
 // Error is an error with a known cause. It wraps no other error, so it causes no retry.

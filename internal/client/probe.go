@@ -16,7 +16,7 @@ import (
 // Offer is what a listener expects of its clients.
 type Offer struct {
 	TLS        bool
-	Mechanisms []string // of SASL; nil: no login
+	Mechanisms []string // SASL mechanisms; nil: no login
 }
 
 func (o *Offer) String() string {

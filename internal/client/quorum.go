@@ -34,7 +34,7 @@ type Voter struct {
 	ID        int32    `json:"id"`
 	LogEnd    int64    `json:"log_end_offset"`
 	Lag       int64    `json:"lag"`
-	CaughtUp  *int64   `json:"caught_up_ms_ago"` // by the clock of the leader; null if unknown
+	CaughtUp  *int64   `json:"caught_up_ms_ago"` // time by the clock of the leader; null if unknown
 	Endpoints []string `json:"endpoints"`
 	// Directory is the id of the log directory with its votes. A change of the voters must name it.
 	Directory [16]byte `json:"-"`

@@ -108,7 +108,7 @@ func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (resp
 // representatives returns the names in the ACLs. For each prefix, and for the empty one, it adds a
 // longer name that no further ACL covers.
 func representatives(acls []kmsg.DescribeACLsResponseResource) []string {
-	const characters = "_-.0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" // those of topics
+	const characters = "_-.0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" // characters of topics
 	var named []string
 	prefixes := []string{""}
 	for _, r := range acls {

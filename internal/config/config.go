@@ -82,7 +82,7 @@ type Synonym struct {
 type Setting struct {
 	Name     string
 	Doc      string // one sentence
-	Default  string // as written in server.properties
+	Default  string // default value as written in server.properties
 	Null     bool   // the default is null, and Default is not used
 	Type     Type
 	Min, Max int64 // numbers only, both inclusive
@@ -100,8 +100,8 @@ type Setting struct {
 	Topic       string // broker settings: the topic setting that takes its default from here
 	// Synonyms are the broker settings that give a topic setting its default, in order of precedence.
 	Synonyms  []Synonym
-	Sensitive bool // never shown
-	Internal  bool // as in Kafka it is described only if it is set
+	Sensitive bool // the value is never shown
+	Internal  bool // the setting is described only if it is set, as in Kafka
 	Support   Support
 	Why       string // Refused: the reason, or the alternative
 }
@@ -127,7 +127,7 @@ type Config struct {
 // state is immutable after it is published.
 type state struct {
 	set        map[string]value
-	dynamic    [2]layer // set at run time: for this broker, for all brokers
+	dynamic    [2]layer // values set at run time: for this broker, for all brokers
 	listeners  []Listener
 	advertised []Listener
 	changes    listenerChanges

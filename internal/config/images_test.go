@@ -17,7 +17,7 @@ import (
 type containerCase struct {
 	name      string
 	variables string
-	files     map[string]string // by their path in the container
+	files     map[string]string // files by their path in the container
 	mounts    string            // mount points, separated by blanks; ro: marks one that is read-only
 	// want has settings as key=value. "users LISTENER" are the users of PLAIN, "first" those of SCRAM,
 	// and "node" is the login at the other nodes with the protocol of the controller listener.

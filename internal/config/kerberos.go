@@ -12,7 +12,7 @@ import (
 
 // Kerberos has the settings of GSSAPI on one listener. This package reads none of their files.
 type Kerberos struct {
-	Login    krbconfig.Login // has a keytab, a principal and a service
+	Login    krbconfig.Login // the login has a keytab, a principal and a service
 	Rules    krbconfig.Rules
 	Warnings []string
 }

@@ -36,7 +36,7 @@ func IsListenerSetting(name string) bool { return slices.Contains(ListenerSettin
 // ListenerSet has the listeners for clients and their advertised addresses. It is immutable.
 type ListenerSet struct {
 	Listeners, Advertised []Listener
-	Warnings              []string // those that the configuration file does not cause
+	Warnings              []string // warnings that the configuration file does not cause
 	// texts has the values of ListenerSettings that differ from those of the file.
 	texts map[string]string
 }

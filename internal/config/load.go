@@ -157,7 +157,7 @@ func (l *loader) load(file string, properties []property, overrides []string) (*
 // setText is a setting as it was written.
 type setText struct {
 	key, text, where string
-	variable         bool  // of the container's environment
+	variable         bool  // the setting is a variable of the container's environment
 	mistake          error // the text cannot be used
 }
 
@@ -170,7 +170,7 @@ type loader struct {
 	ignored  []ignored
 
 	container  bool
-	borrowed   InterBroker // has the fields that protectReplication sets
+	borrowed   InterBroker // holds the fields that protectReplication sets
 	env        environment // empty for a program that runs a node by itself
 	firstUsers []FirstUser
 }

@@ -15,9 +15,9 @@ type NodeLogin struct {
 	// User is the name under which the others know this node. It is empty if a KDC or an OAuth
 	// provider decides that.
 	User     string
-	Password sasl.Secret  // of PLAIN and SCRAM
-	Kerberos *Kerberos    // of GSSAPI
-	Tokens   *TokenSource // of OAUTHBEARER; nil for an unsigned token
+	Password sasl.Secret  // password for PLAIN and SCRAM
+	Kerberos *Kerberos    // settings for GSSAPI
+	Tokens   *TokenSource // source of tokens for OAUTHBEARER; nil for an unsigned token
 	// Accepted has the users that the JAAS line admits as nodes with SCRAM: that of this node, and
 	// those of the options user_NAME.
 	Accepted map[string]sasl.Secret
@@ -31,7 +31,7 @@ type TokenSource struct {
 	ClientID     string
 	ClientSecret sasl.Secret
 	Scope        string
-	TLS          map[string]string // as SASL.KeysTLS
+	TLS          map[string]string // TLS settings, in the form of SASL.KeysTLS
 }
 
 const (
@@ -99,7 +99,7 @@ func (s Scope) nodeLoginWith(m string) (*NodeLogin, error) {
 // tokenClasses has Kafka's classes that get a token in a way that Millrace has, too, by setting.
 var tokenClasses = [...]struct {
 	setting string
-	classes []string // below the package oauthbearer
+	classes []string // class names below the package oauthbearer
 }{
 	{"sasl.login.callback.handler.class", []string{"OAuthBearerLoginCallbackHandler", "secured.OAuthBearerLoginCallbackHandler",
 		"internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler"}},

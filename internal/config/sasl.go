@@ -11,9 +11,9 @@ import (
 
 // SASL says how clients log in at one listener, or the nodes at the controller listener.
 type SASL struct {
-	Mechanisms []string               // in the order of sasl.enabled.mechanisms
-	Users      map[string]sasl.Secret // of PLAIN, with their passwords
-	Tokens     sasl.TokenRules        // of OAUTHBEARER
+	Mechanisms []string               // mechanisms in the order of sasl.enabled.mechanisms
+	Users      map[string]sasl.Secret // users of PLAIN, with their passwords
+	Tokens     sasl.TokenRules        // rules for the tokens of OAUTHBEARER
 	// KeysURL is where the keys of the tokens are; empty for unsigned tokens.
 	KeysURL     string
 	KeysRefresh time.Duration

@@ -28,7 +28,7 @@ const (
 type Schemas struct {
 	Listener
 	On            bool
-	Compatibility string // in upper case
+	Compatibility string // compatibility level in upper case
 	OldClients    bool   // responses have only the fields that old Java clients know
 	ValidateNew   bool   // the default of validateNewSchemas
 }

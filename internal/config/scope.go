@@ -15,7 +15,7 @@ import (
 // change: later changes of the settings need a new one.
 type Scope struct {
 	state    *state
-	prefixes []string // from the strongest to the weakest
+	prefixes []string // prefixes from the strongest to the weakest
 }
 
 // listenerPrefix begins the names of the settings that belong to one listener.

@@ -14,8 +14,8 @@ type Durability uint8
 
 const (
 	Fsync      Durability = iota // every in-sync replica has called fdatasync
-	Replicated                   // in the page cache of every in-sync replica; a flush begins within 50 ms
-	OS                           // in those page caches, too, but only the operating system flushes it
+	Replicated                   // the record is in the page cache of each in-sync replica; a flush begins within 50 ms
+	OS                           // the record is in the same page caches, but only the operating system flushes it
 )
 
 // Sentence describes the durability of an acknowledged batch, for banners and reports.
@@ -48,7 +48,7 @@ type TopicConfig struct {
 	MaxCompactionLagMs   int64
 	MinCleanableRatio    float64
 	MaxMessageBytes      int32
-	MaxDecompressedBytes int32 // of one record
+	MaxDecompressedBytes int32 // largest size of one record
 	Recompress           bool  // batches are stored with Codec, whatever codec the producer used
 	Codec                int8  // Kafka's number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd
 	GzipLevel            int32

@@ -69,7 +69,7 @@ type API struct {
 
 // Frame returns the request with this body, without the size of the frame.
 func (a API) Frame(body []byte) []byte {
-	const room = 16 // for a header without a client ID
+	const room = 16 // bytes for a header without a client ID
 	frame := make([]byte, 0, room+len(body))
 	if a.Bare {
 		return append(binary.BigEndian.AppendUint16(frame, uint16(a.Key)), body...)

@@ -17,7 +17,7 @@ import (
 // internalTopic is a topic that the cluster creates at its first use.
 type internalTopic struct {
 	name, users    string
-	factor, minISR string // its settings in a broker; minISR is "" if it has none
+	factor, minISR string // names of the topic's settings in a broker; minISR is "" if there is none
 }
 
 var internalTopics = [...]internalTopic{
@@ -58,7 +58,7 @@ func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []clien
 	if err != nil {
 		return nil, err
 	}
-	most := map[string]int{} // by setting, the largest value that would apply
+	most := map[string]int{} // largest value that would apply, by setting
 	for _, r := range described {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
 			return nil, err

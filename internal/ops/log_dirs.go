@@ -19,11 +19,11 @@ type LogDirs struct {
 	All       []LogDir // sorted by path
 	// HasCordons reports that the broker has the version of the API that shows cordons.
 	HasCordons bool
-	Usable     []string         // those that take replicas
-	Cordoned   bool             // all of them are cordoned
-	Failed     bool             // one of them has failed, so its replicas are not listed
+	Usable     []string         // directories that take replicas
+	Cordoned   bool             // all directories are cordoned
+	Failed     bool             // a directory has failed, so its replicas are not listed
 	Room       int64            // bytes that the usable ones can take; -1 if unknown
-	Rooms      map[string]int64 // the same for each directory that tells its size
+	Rooms      map[string]int64 // bytes that each directory can take, if it tells its size
 	Full       map[string]bool  // the directories in which the broker refuses producers
 	Damaged    map[client.PartitionName]bool
 	Replicas   map[client.PartitionName]ReplicaCopy

@@ -68,7 +68,7 @@ type Node struct {
 	Rack string
 
 	Fenced       bool
-	Unregistered bool  // only its replicas name it
+	Unregistered bool  // only replicas name the node
 	Up           bool  // it is not fenced, and has responded
 	Unreachable  error // why a broker that is not fenced has not responded
 

@@ -15,7 +15,7 @@ import (
 type Identity struct {
 	ClusterID   string
 	Follower    int32
-	BrokerEpoch int64 // of the follower
+	BrokerEpoch int64 // epoch of the follower
 	Leader      int32
 }
 
@@ -64,9 +64,9 @@ func ParseHello(body []byte) (i Identity, err error) {
 type Position struct {
 	TopicID          wire.UUID
 	Partition        int32
-	LastFetchedEpoch int32 // of the last record; -1 for an empty log
+	LastFetchedEpoch int32 // leader epoch of the last record; -1 for an empty log
 	LogEnd           int64
-	FlushedTo        int64 // at most LogEnd
+	FlushedTo        int64 // end of the flushed records; at most LogEnd
 	Compaction       Compaction
 }
 

@@ -37,7 +37,7 @@ type Dialer struct {
 // SetupError is the failure of a TLS handshake or of a login at another node.
 type SetupError struct {
 	Address string
-	login   bool // after the TLS handshake, if any
+	login   bool // the login has failed, after the TLS handshake if there was one
 	err     error
 }
 

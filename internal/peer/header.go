@@ -37,8 +37,8 @@ type Header struct {
 	Kind          Kind
 	Code          wire.Code
 	Handle        uint32
-	LeaderEpoch   int32 // of the partition, as the sender of the frame knows it
-	Length        int   // of the body, in bytes
+	LeaderEpoch   int32 // leader epoch of the partition, as the sender of the frame knows it
+	Length        int   // length of the body, in bytes
 	BaseOffset    int64
 	HighWatermark int64
 	LogStart      int64

@@ -66,5 +66,5 @@ func (k Kind) String() string {
 // Limits of a frame's body.
 const (
 	MaxData    = 128 << 20 // a batch that is larger than the window travels alone
-	MaxEntries = 2048      // of an Ack or Marks
+	MaxEntries = 2048      // entries of an Ack or Marks
 )

@@ -25,7 +25,7 @@ const (
 const (
 	readBuffer = 256 << 10
 	bodyStep   = 1 << 20  // memory for a body is allocated in such steps, as its bytes arrive
-	bodyPiece  = 64 << 10 // of a body that is copied or encrypted
+	bodyPiece  = 64 << 10 // size of one piece of a body that is copied or encrypted
 )
 
 // Stream is one connection between two brokers, with or without TLS. One goroutine reads, and one

@@ -162,7 +162,7 @@ func QuantilesOf(c *metric.Counts) Quantiles {
 type Point struct {
 	At      time.Time            `json:"at"`
 	Count   int64                `json:"count"`
-	Latency Quantiles            `json:"latency"` // without a wait that the client has asked for
+	Latency Quantiles            `json:"latency"` // latency without a wait that the client has asked for
 	Phases  [NumPhases]Quantiles `json:"phases"`
 }
 

@@ -21,7 +21,7 @@ const (
 	EventLoop         // the event loop had other work
 	Handler           // the handler itself, with its writes to the page cache
 	Worker            // a worker, which checks compressed batches or reads files
-	Coordinator       // of a group or a transaction
+	Coordinator       // the coordinator of a group or a transaction
 	Controller        // the metadata quorum
 	Collector         // the garbage collector has stopped the process
 	Machine           // the process did not run: it was stopped, or had no processor
@@ -47,16 +47,16 @@ func CauseNames() []string { return slices.Clone(causeNames[1:]) }
 // Slow is the slowest request of one connection during one stall.
 type Slow struct {
 	Node       int32          `json:"node"`
-	At         time.Time      `json:"at"` // of its arrival
+	At         time.Time      `json:"at"` // arrival time of the request
 	API        string         `json:"api"`
 	Version    int16          `json:"version"`
 	ClientID   string         `json:"client_id"`
 	Principal  string         `json:"principal"`
 	Address    netip.AddrPort `json:"address"`
 	Listener   string         `json:"listener"`
-	Topic      string         `json:"topic,omitempty"` // of the partition that took longest
+	Topic      string         `json:"topic,omitempty"` // topic of the partition that took longest
 	Partition  int32          `json:"partition"`       // -1 without a topic
-	Partitions int32          `json:"partitions"`      // number in the request
+	Partitions int32          `json:"partitions"`      // number of partitions in the request
 	BytesIn    int64          `json:"bytes_in"`
 	BytesOut   int64          `json:"bytes_out"`
 	Error      string         `json:"error,omitempty"`
@@ -68,7 +68,7 @@ type Slow struct {
 	Phases Phases        `json:"phases_ns"`
 
 	Cause     Cause         `json:"cause"`
-	Phase     Phase         `json:"phase"`    // the longest one that counts as lost
+	Phase     Phase         `json:"phase"`    // the longest phase that counts as lost
 	Delay     time.Duration `json:"delay_ns"` // the time that Cause has taken
 	Follower  int32         `json:"follower"` // -1 unless a follower was the last replica
 	Directory string        `json:"directory,omitempty"`
@@ -81,8 +81,8 @@ type Slow struct {
 
 // Each cause keeps its own requests, so that a storm of one cause does not replace the others.
 const (
-	keptRecent = 16 // the newest
-	keptWorst  = 16 // the slowest of those before, for an hour
+	keptRecent = 16 // number of the newest slow requests that are kept
+	keptWorst  = 16 // number of the slowest earlier requests that are kept, for an hour
 	// Slow requests of a connection belong to one stall if they are at most stallGap apart. A stall
 	// gets another entry after longestStall.
 	stallGap     = int64(time.Second)
@@ -94,7 +94,7 @@ type entry struct {
 	Slow
 	connection  uint64
 	api         uint8
-	read, left  int64 // of the request
+	read, left  int64 // Trace.Read and Trace.Left of the request
 	first, last int64 // the ends of the first and the last request of the stall
 }
 
@@ -230,7 +230,7 @@ func (r *Recorder) Slow(since time.Duration) []Slow {
 type Totals struct {
 	// Requests counts by the cause within the request. It is 0 for Collector and Machine.
 	Requests [numCauses]int64
-	Paused   [numCauses]time.Duration // for Collector and Machine
+	Paused   [numCauses]time.Duration // total pauses; only the causes Collector and Machine have any
 }
 
 // Totals returns the counts.

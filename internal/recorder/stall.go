@@ -5,7 +5,7 @@ import "time"
 // A stall gets one line in the log, when it is over. The line has its slowest request.
 const (
 	logFrom    = 100 * time.Millisecond        // a shorter delay is only listed
-	stallOver  = int64(500 * time.Millisecond) // after its last slow request
+	stallOver  = int64(500 * time.Millisecond) // a stall ends this long after its last slow request
 	stallLasts = int64(time.Minute)            // a stall that goes on is logged after this time
 	// The time between two lines doubles while stalls follow each other.
 	shortestLogGap = int64(5 * time.Second)
@@ -15,7 +15,7 @@ const (
 // stall collects the slow requests and pauses since the last line. slowRequests.mu guards it.
 type stall struct {
 	worst       entry
-	pause       pause // the longest
+	pause       pause // the longest pause
 	requests    int64
 	first, last int64 // 0: nothing has happened
 	logged, gap int64

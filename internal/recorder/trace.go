@@ -31,9 +31,9 @@ const (
 	Read                       // a fetch waits for files and pages from the disk
 	Flush                      // the leader's disk makes the batches durable
 	Followers                  // the leader has the batches, and an in-sync follower does not
-	Wait                       // for records, a coordinator, the controller or a worker
+	Wait                       // the request waits for records, a coordinator, the controller or a worker
 	ResponseQueue              // an earlier request of the connection has no response yet
-	Send                       // until the kernel has taken the last byte
+	Send                       // the response is sent, until the kernel has taken the last byte
 	Throttle                   // a quota makes the client wait after the response
 	NumPhases
 )

@@ -29,7 +29,7 @@ type Parser struct {
 // parsed is an entry of the cache.
 type parsed struct {
 	format.Schema
-	keys [2]func() digest // of Key, without and with normalisation
+	keys [2]func() digest // digests of Key, without and with normalisation
 
 	source digest
 	bytes  int

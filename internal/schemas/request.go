@@ -52,7 +52,7 @@ type Request struct {
 	// Properties are those that the metadata must have for GetByMetadata.
 	Properties map[string]string `json:",omitempty"`
 
-	Offset, Limit int  `json:",omitempty"` // of a list; the limit 0 means none
+	Offset, Limit int  `json:",omitempty"` // range of a list; the limit 0 means none
 	Bare          bool `json:",omitempty"` // the response is only the text of the schema
 	Serialized    bool `json:",omitempty"` // format=serialized
 	// These are the parameters of the same names.
@@ -98,7 +98,7 @@ type decision struct {
 	records []Record
 
 	work        Work  // the highest class so far
-	interrupted error // of begin
+	interrupted error // error of the method begin
 }
 
 // Decide returns the body of the response, and the records that must be durable before it is sent.

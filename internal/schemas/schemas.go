@@ -31,10 +31,10 @@ const (
 	maxSubject     = 1024      // bytes of a name
 	maxReferences  = 100       // direct references of a schema
 	maxImports     = 1000      // direct and indirect references
-	maxImportBytes = 8 << 20   // their text
-	maxDepth       = 32        // of references
-	maxVersions    = 10_000    // of a subject, with the soft-deleted ones
-	maxReasons     = 100       // why a schema is incompatible
+	maxImportBytes = 8 << 20   // total size of the text of the imports
+	maxDepth       = 32        // depth of references
+	maxVersions    = 10_000    // versions of a subject, including soft-deleted ones
+	maxReasons     = 100       // reasons why a schema is incompatible
 )
 
 // Types of schemas.

@@ -14,27 +14,27 @@ import (
 // copies or immutable values, so no caller holds the lock while it parses.
 type State struct {
 	mu       sync.RWMutex
-	subjects map[string][]*entry // ascending by number, and never empty
+	subjects map[string][]*entry // versions of each subject, ascending by number and never empty
 	// byID and byGUID list versions in the order of their records. A list is never empty.
 	byID   map[int32]*list.List[entry]
 	byGUID map[GUID]*list.List[entry]
 	// referrers has the versions that refer to a subject, by the number of the version that they name.
 	// That version need not exist.
 	referrers map[string]map[int32]map[*entry]struct{}
-	configs   map[string]config // by subject; "" has the global one
-	modes     map[string]string // the same
+	configs   map[string]config // settings by subject; "" has the global ones
+	modes     map[string]string // modes by subject; "" has the global one
 	// otherKeys has the keys of records that are not spelled as this package spells them, by that
 	// spelling. Compaction removes such a record only after a tombstone with the same bytes.
 	otherKeys map[string][]string
 
-	highestID int32 // of all schemas that there have ever been
-	markedID  int32 // in the header of the last NOOP record; -1 if that has none
+	highestID int32 // highest id that a schema has ever had
+	markedID  int32 // id in the header of the last NOOP record; -1 if that record has none
 	counts    Counts
 }
 
 // Counts has the size of a State.
 type Counts struct {
-	Subjects, Versions int // with the soft-deleted ones
+	Subjects, Versions int // counts that include soft-deleted subjects and versions
 	Bytes              int // estimated memory
 }
 

@@ -50,7 +50,7 @@ type memNode struct {
 	dir bool
 
 	// The fields of a file.
-	data    []byte // its length is the size of the file; it must not move while mapped
+	data    []byte // content, as long as the file; it must not move while mapped
 	durable []byte
 	// given has the bytes that a failed sync has given up. They count as written. nil means none.
 	given   []byte

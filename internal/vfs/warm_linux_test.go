@@ -15,7 +15,7 @@ type copyingFile struct {
 	File
 	fd     int
 	copied int
-	err    error // of ReadAt
+	err    error // error of ReadAt
 }
 
 func (f *copyingFile) Fd() int { return f.fd }

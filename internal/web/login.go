@@ -45,7 +45,7 @@ type Login struct {
 
 	node     Node
 	insecure bool
-	checking chan struct{} // has an element while a password is checked
+	checking chan struct{} // the channel has an element while a password is checked
 }
 
 // NewLogin chooses the listener. loopback says that only this machine can reach the service.

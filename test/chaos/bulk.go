@@ -31,7 +31,7 @@ type bulk struct {
 	h       *history
 	say     func(string, ...any)
 	tally   *tally
-	writers int     // of a process
+	writers int     // number of writers in each process
 	program library // this program
 	closing atomic.Bool
 	ending  atomic.Bool

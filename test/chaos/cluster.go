@@ -31,7 +31,7 @@ const startLimit = 2 * time.Minute
 
 // subject is the kind of cluster under test.
 type subject struct {
-	binary   string // of Millrace
+	binary   string // path of the binary of Millrace
 	kafka    bool   // the nodes are those of Apache Kafka
 	separate bool   // three brokers and three controllers instead of three nodes with both roles
 }
@@ -57,7 +57,7 @@ type cluster struct {
 	dir    string
 	at     brokerproc.Cluster
 	nodes  []*brokerproc.Process
-	links  map[[2]int]*link // by source and target; nil if the nodes are connected directly
+	links  map[[2]int]*link // links by source and target; nil if the nodes are connected directly
 	client *kgo.Client
 	admin  *kadm.Client
 }

@@ -26,7 +26,7 @@ type committedReader struct {
 type progress struct {
 	next    int64 // offset after the last record or marker
 	records int64
-	sum     uint32 // of all values in order
+	sum     uint32 // checksum of all values in order
 }
 
 // readCommitted starts a reader. It calls see for each record.

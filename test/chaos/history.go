@@ -35,7 +35,7 @@ type event struct {
 	Group     string `json:"group,omitempty"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
-	Epoch     int32  `json:"epoch,omitempty"` // of the leader that returned the high watermark
+	Epoch     int32  `json:"epoch,omitempty"` // epoch of the leader that returned the high watermark
 	Order     order  `json:"order,omitzero"`
 	Note      string `json:"note,omitempty"`
 }

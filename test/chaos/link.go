@@ -14,7 +14,7 @@ type link struct {
 	listener net.Listener
 	mu       sync.Mutex
 	healed   *sync.Cond
-	blocked  [2]bool // towards the target, and back
+	blocked  [2]bool // the direction towards the target, and the direction back
 	closed   bool
 	open     map[net.Conn]bool
 }

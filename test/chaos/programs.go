@@ -24,7 +24,7 @@ import (
 //	trouble REASON
 type program struct {
 	name    string
-	*worker // its stderr is valid after ended is closed
+	*worker // the worker's stderr is valid after ended is closed
 	ended   chan struct{}
 	err     error // valid after ended is closed
 }

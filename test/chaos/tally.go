@@ -13,7 +13,7 @@ import (
 type origin struct {
 	writer uint16
 	life   uint32 // a writer begins a new life in a new process, and after an error
-	number uint32 // in this life
+	number uint32 // number of the transaction in this life
 	// partitions has a bit for each partition with a record of the transaction.
 	partitions uint8
 	commit     bool // the writer will commit the transaction, unless it fails
@@ -48,7 +48,7 @@ func (o origin) String() string { return fmt.Sprintf("%d/%d/%d", o.writer, o.lif
 // report is what a writer says about a transaction after its end.
 type report struct {
 	origin
-	committed bool // else aborted
+	committed bool // false means aborted
 	took      time.Duration
 }
 
@@ -95,13 +95,13 @@ type lane struct {
 //	invented    no writer has sent this record
 //	copied      the copy of a transaction has other partitions
 type tally struct {
-	times metric.Histogram // of committed transactions
+	times metric.Histogram // durations of committed transactions
 
 	mu     sync.Mutex // guards the fields below
 	v      verdict
-	lives  map[life][]outcome // by the number of the transaction
+	lives  map[life][]outcome // outcomes of each life, by the number of the transaction
 	last   map[lane]uint64    // life and number of the last record
-	seen   []time.Time        // by writer: time of the last report
+	seen   []time.Time        // time of each writer's last report
 	counts map[result]int64
 	commit time.Time     // time of the last commit
 	gap    time.Duration // longest time between two commits

@@ -28,7 +28,7 @@ type trio struct {
 	t         *testing.T
 	kafka     bool
 	dirs      [3]string
-	addresses []string // for clients
+	addresses []string // addresses for clients
 	watch     []string // addresses of JMX or of /metrics
 	nodes     [3]*server
 	admin     *kadm.Client

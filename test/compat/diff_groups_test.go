@@ -41,7 +41,7 @@ type member struct {
 	generation int32
 	v          int16
 	kind       string   // protocol type
-	protocols  []string // by preference
+	protocols  []string // protocols in order of preference
 	chosen     string   // chosen by the group
 	session    int32
 	rebalance  int32

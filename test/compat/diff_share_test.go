@@ -49,7 +49,7 @@ type sharer struct {
 	*speaker
 	group, topic string
 	topicID      [16]byte
-	v            int16 // of ShareFetch and ShareAcknowledge
+	v            int16 // version of ShareFetch and ShareAcknowledge
 	epoch        int32
 	session      int32 // epoch of the next request
 }

@@ -27,7 +27,7 @@ var tokenKeys = []int16{38, 39, 40, 41}
 type tokenTalk struct {
 	*talk
 	began  int64             // ms since 1970
-	labels map[string]string // by id and by secret
+	labels map[string]string // labels by id and by secret
 }
 
 func newTokenTalk(c *talk) *tokenTalk {

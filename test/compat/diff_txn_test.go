@@ -42,7 +42,7 @@ type writer struct {
 	id       string
 	producer int64
 	epoch    int16
-	sequence map[string]int32 // by topic and partition
+	sequence map[string]int32 // sequence numbers by topic and partition
 	timeout  int32
 }
 

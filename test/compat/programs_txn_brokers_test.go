@@ -31,7 +31,7 @@ const quickAborts = "transaction.abort.timed.out.transaction.cleanup.interval.ms
 type txnBrokers struct {
 	t     *testing.T
 	nodes []*server
-	addr  string // of all brokers, with commas between them
+	addr  string // addresses of all brokers, with commas between them
 	admin *kadm.Client
 }
 

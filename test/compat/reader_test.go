@@ -36,7 +36,7 @@ type reader struct {
 	// The fields below are guarded by the lock of the group.
 	told     bool // it has printed an assignment
 	assigned []int32
-	read     map[int32][]row // in the order of reading
+	read     map[int32][]row // ranges in the order of reading
 	// there was a new assignment since the last record of the partition, so a new row begins
 	anew   map[int32]bool
 	stderr []string

@@ -21,7 +21,7 @@ import (
 // readers holds the members of one group and the records that they have read together.
 type readers struct {
 	name, topic, addr string
-	ways              []way // of its members
+	ways              []way // ways of the members
 	mu                sync.Mutex
 	all               []*reader
 	// keys and values of the records, by partition and offset

@@ -32,7 +32,7 @@ type s3Server struct {
 	endpoint string
 	argv     []string
 	log      string
-	prepare  func() error // is repeated after a start until it succeeds
+	prepare  func() error // repeated after a start until it succeeds
 	running  *exec.Cmd
 }
 

@@ -29,7 +29,7 @@ var securedKafka = os.Getenv("MILLRACE_COMPAT_SECURED") == "kafka" // tries the 
 // securedCluster has nodes that need TLS and a login, from clients and from each other, and that
 // check ACLs. The user admin may do everything. It logs in with PLAIN and the password admin-secret.
 type securedCluster struct {
-	addr  string // of the first node
+	addr  string // address of the first node
 	ca    string // file with the certificate of the authority
 	nodes []*server
 }

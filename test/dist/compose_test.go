@@ -45,7 +45,7 @@ type composeService struct {
 type composition struct {
 	t        testing.TB
 	lan      *lan
-	volumes  string // has a folder for each volume
+	volumes  string // directory with a folder for each volume
 	services map[string]*composeService
 }
 

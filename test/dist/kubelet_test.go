@@ -63,7 +63,7 @@ type livePod struct {
 	process          *process
 	address          string
 	env              []string
-	status           string // as last reported
+	status           string // status as last reported
 	ready, signalled bool
 }
 

@@ -28,8 +28,8 @@ type kubernetes struct {
 	token  string
 	client *http.Client
 
-	volumes string              // has a folder for each volume
-	pods    map[string]*livePod // by name
+	volumes string              // directory with a folder for each volume
+	pods    map[string]*livePod // pods by name
 	// mayCrash lets a container end by itself. Its pod then stays unready.
 	mayCrash bool
 	// beforeStop is called before a deleted pod gets SIGTERM. It may be nil.

@@ -15,7 +15,7 @@ type module struct {
 	command []string
 	before  string   // log line that it awaits before it copies the script
 	script  string   // the path of the script
-	text    []string // its lines; MAPPED is host:port of the published port
+	text    []string // lines of the script; MAPPED is host:port of the published port
 	awaits  string   // log line that means ready
 	port    string   // published port of the container
 	open    []string // ports that must be open, in hexadecimal

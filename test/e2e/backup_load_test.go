@@ -25,7 +25,7 @@ import (
 // acknowledged is what a cluster has promised up to some time.
 type acknowledged struct {
 	orders map[[2]int64]string // values by partition and offset
-	offset int64               // of the group, in orders-0
+	offset int64               // committed offset of the group in orders-0
 	steps  [2]int64            // committed transactions in mid and in out
 }
 

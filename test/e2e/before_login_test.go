@@ -112,7 +112,7 @@ func TestAConnectionBeforeItsLoginCostsLittle(t *testing.T) {
 		name   string
 		sealed bool
 		most   int // connections; 0: any number
-		bytes  int // that the broker gets of each client, at least
+		bytes  int // least number of bytes that the broker gets from each client
 		begin  func(net.Conn) error
 	}{
 		{name: "silent", begin: nothing},

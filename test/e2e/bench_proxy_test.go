@@ -15,7 +15,7 @@ import (
 // meddler is a proxy in front of a broker, which advertises the address of the proxy. It changes
 // one Produce request and forwards everything else unchanged.
 type meddler struct {
-	address string // for clients
+	address string // address for clients
 	broker  string
 	fault   fault // nil: none
 	after   int64 // number of Produce requests to forward first

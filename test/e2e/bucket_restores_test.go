@@ -22,7 +22,7 @@ import (
 type bucketUser struct {
 	nodes []*brokertest.Node
 	t     *testing.T
-	id    string // of the cluster, if it was restored
+	id    string // id of the cluster, if it was restored
 }
 
 func newBucketUser(t *testing.T, program, bucket string, nodes int) *bucketUser {
@@ -105,7 +105,7 @@ func TestTwoRestoresOfOneBackupKeepEachOthersObjects(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		nodes   int
-		release string // that makes the restores and their first uploads
+		release string // release that makes the restores and their first uploads
 	}{"one node": {1, ""}, "two nodes": {2, ""}, "restored by 0.4.0": {1, "0.4.0"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -29,8 +29,8 @@ type stream struct {
 	done    sync.WaitGroup
 	sent    []uint64
 	mu      sync.Mutex
-	acked   []time.Time     // by partition: creation time of the last acknowledged record
-	last    []time.Time     // by partition: time of the last acknowledgement
+	acked   []time.Time     // creation time of the last acknowledged record, by partition
+	last    []time.Time     // time of the last acknowledgement, by partition
 	longest []time.Duration // longest time between two acknowledgements
 	count   atomic.Uint64
 	failed  atomic.Pointer[error]

@@ -84,7 +84,7 @@ type crowdMember struct {
 	kill  func()
 	leave chan struct{}
 	owned []int32
-	until time.Time // its session lasts at least so long; a busy machine may let it end
+	until time.Time // earliest end of the member's session; a busy machine may let it end
 }
 
 func (c *consumerCrowd) start() *crowdMember {

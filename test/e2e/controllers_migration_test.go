@@ -24,7 +24,7 @@ type orders struct {
 	admin *kadm.Client
 
 	readMu sync.Mutex
-	next   [3]uint64 // by partition: the number of the first record that the group has not read
+	next   [3]uint64 // number of the first record that the group has not read, by partition
 	wrong  error
 }
 

@@ -18,7 +18,7 @@ func TestOlderBackups(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		folder         string
-		end, committed int64 // after the backup is back
+		end, committed int64 // offsets after the backup is back
 	}{{"t-0", 100, 40}, {"__consumer_offsets-0", 150, 30}} {
 		t.Run(c.folder, func(t *testing.T) {
 			dir := t.TempDir()

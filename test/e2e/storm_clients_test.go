@@ -33,7 +33,7 @@ type clientStorm struct {
 	overlap map[int32]*clientMember
 	// by partition: one past the highest offset that any member has read
 	consumed  []int64
-	committed []int64 // by partition: highest acknowledged commit
+	committed []int64 // highest acknowledged commit, by partition
 	// partitions lost by running members that were too slow for their session
 	expelled int
 	commits  int

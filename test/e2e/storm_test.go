@@ -32,7 +32,7 @@ type storm struct {
 	stop atomic.Bool
 
 	mu         sync.Mutex
-	owners     map[int32]map[int32]string // by generation and partition
+	owners     map[int32]map[int32]string // owners by generation and partition
 	generation int32                      // newest generation of any member
 	acked      [stormPartitions]int64     // highest acknowledged commit
 	commits    int

@@ -102,7 +102,7 @@ type changingGroup struct {
 	members [3]func() // stop the members
 
 	mu   sync.Mutex
-	read map[[2]int64]int // by partition and offset
+	read map[[2]int64]int // number of reads by partition and offset
 	last [3]time.Time     // when each member has last read a record
 }
 

@@ -19,7 +19,7 @@ type api struct {
 	request, response *structure
 }
 
-const never = 1<<15 - 1 // above every version
+const never = 1<<15 - 1 // a number above every version
 
 // span is a range of versions with both ends inclusive. It is empty if lo > hi.
 type span struct{ lo, hi int }

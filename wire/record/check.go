@@ -35,7 +35,7 @@ type CheckError struct {
 	// Index is the position of the first bad record in the batch. It is -1 if the batch itself is
 	// bad.
 	Index   int32
-	Reason  string // for the error message of the partition
+	Reason  string // text for the error message of the partition
 	Records []RecordError
 }
 

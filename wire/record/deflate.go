@@ -23,7 +23,7 @@ var errOutputTooLarge = errors.New("the output exceeds the limit")
 // encoder, and the output. The caller owns the output in the end.
 type deflater struct {
 	codec Codec
-	block []byte // not compressed yet
+	block []byte // bytes that are not compressed yet
 	out   output
 	err   error // the first error stays
 

@@ -30,7 +30,7 @@ const (
 	// LegacyHeaderSize is the number of bytes that LegacyHeader reads. No entry is shorter.
 	LegacyHeaderSize = 26
 
-	minLegacy0 = 26 // with a null key and a null value
+	minLegacy0 = 26 // size of a message with a null key and a null value
 	minLegacy1 = 34
 )
 

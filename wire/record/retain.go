@@ -40,7 +40,7 @@ type Retained struct {
 type Retainer struct {
 	it   Iterator
 	kept []byte  // the records that stay, with their lengths
-	w    Builder // for its encoders
+	w    Builder // only the encoders of the builder are used
 }
 
 // Retain appends the remaining part of b to dst: b itself if all records stay, and nothing if none

@@ -49,9 +49,9 @@ const startLimit = 5 * time.Minute
 // cluster is one or three brokers of one kind.
 type cluster struct {
 	name      string
-	binary    string // of Millrace; "": Kafka
+	binary    string // path of the binary of Millrace; "": Kafka
 	started   time.Time
-	warm      bool // it has had its first warm-up
+	warm      bool // the cluster has had its first warm-up
 	dir       string
 	nodes     []*brokerproc.Process
 	addresses []string

@@ -21,13 +21,13 @@ import (
 // commit nothing, so each new owner of a partition reads that record.
 type group struct {
 	brokers    []string
-	name       string // also of the topic
+	name       string // name of the group and of its topic
 	partitions int
 	members    []*kgo.Client
 	polling    sync.WaitGroup
 
 	mu   sync.Mutex
-	last map[int32]reading // by partition
+	last map[int32]reading // latest reading, by partition
 }
 
 // reading is the arrival of the record of a partition.

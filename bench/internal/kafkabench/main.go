@@ -32,16 +32,16 @@ import (
 
 // session holds what all steps share.
 type session struct {
-	dir    string // for the results of the steps
+	dir    string // directory for the results of the steps
 	binary string
 	old    string // a binary of Millrace that takes the place of Kafka, or ""
 	commit string
 	small  bool
-	pairs  int      // of each step; 0: its own number
+	pairs  int      // pairs of runs in each step; 0: the step's own number
 	only   []string // names of tables or of steps; empty: all
 
-	running map[int][2]*cluster // by the number of nodes
-	brokers [2]*cluster         // of the current step
+	running map[int][2]*cluster // running clusters by the number of nodes
+	brokers [2]*cluster         // clusters of the current step
 	java    *javaClients        // nil before the first step that needs them
 }
 

@@ -15,7 +15,7 @@ import (
 // step measures some rows of a table.
 type step struct {
 	table, name string
-	nodes       int // of each kind of broker
+	nodes       int // number of nodes for each kind of broker
 	measure     func(context.Context) (summary.Table, error)
 }
 

@@ -16,7 +16,7 @@ import (
 
 // sample is one run of one broker.
 type sample struct {
-	values  []float64    // by row; 0: the run does not have the figure
+	values  []float64    // figures by row; 0: the run does not have the figure
 	limited map[int]bool // the rows for which the generator was the limit
 }
 

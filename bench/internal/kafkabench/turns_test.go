@@ -33,7 +33,7 @@ func TestTurnsKeepEveryRun(t *testing.T) {
 
 func TestOnlyWorkOfOthersDisturbsARow(t *testing.T) {
 	for name, c := range map[string]struct {
-		stolen [2][4]time.Duration // in percent
+		stolen [2][4]time.Duration // percent
 		others time.Duration
 		want   string // follows, disturbed
 	}{

@@ -24,7 +24,7 @@ const (
 var topicNames = [2]string{"stream", "compacted"}
 
 const (
-	partitions = 4 // of each topic
+	partitions = 4 // partitions of each topic
 	// waitLimit is the longest wait for a node to start or to stop, and for the last records.
 	waitLimit = 2 * time.Minute
 	// The sizes of the stream are seconds of its load, so that retention works alike at each rate.

@@ -17,7 +17,7 @@ import (
 const (
 	updatesPerSecond = 1000
 	updatesAtOnce    = 100
-	updateBytes      = 200 // of a value, which begins with the number of the update
+	updateBytes      = 200 // size of a value, which begins with the number of the update
 )
 
 // updater writes new values for random keys to the compacted topic.

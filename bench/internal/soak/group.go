@@ -30,7 +30,7 @@ func (g *group) run(ctx context.Context, step time.Duration) {
 	defer members.Wait()
 	tick := time.NewTicker(step)
 	defer tick.Stop()
-	var leave []context.CancelFunc // of the members, oldest first
+	var leave []context.CancelFunc // cancel funcs of the members, oldest first
 	for ctx.Err() == nil {
 		if len(leave) < 3 {
 			membership, cancel := context.WithCancel(ctx)

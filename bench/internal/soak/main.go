@@ -22,10 +22,10 @@ import (
 // options holds the choices of one run.
 type options struct {
 	binary, commit string
-	dir            string  // for the result, the logs and the data of the nodes
-	rate           float64 // of the stream, in MB/s
+	dir            string  // directory for the result, the logs and the data of the nodes
+	rate           float64 // rate of the stream, in MB/s
 	length         time.Duration
-	interval       time.Duration // of one sample
+	interval       time.Duration // duration of one sample
 }
 
 // longestRun bounds the memory of the generator, which keeps a histogram of each second.

@@ -33,7 +33,7 @@ type result struct {
 
 // sample holds the figures of one interval.
 type sample struct {
-	P99  float64 `json:"p99_ms"` // from produce to consume
+	P99  float64 `json:"p99_ms"` // latency from produce to consume
 	Rate float64 `json:"mb_per_second"`
 	// bytes of keys and values that were acknowledged, by topic
 	Written [2]int64 `json:"written_bytes"`
@@ -57,7 +57,7 @@ type cpuShares struct {
 
 // node holds the highest readings of one node in an interval. 0 means that there was no reading.
 type node struct {
-	Memory      int64 `json:"memory_bytes"` // resident and anonymous
+	Memory      int64 `json:"memory_bytes"` // resident anonymous memory
 	Descriptors int64 `json:"descriptors"`
 	Mappings    int64 `json:"mappings"`
 	Threads     int64 `json:"threads"`
@@ -65,8 +65,8 @@ type node struct {
 	Disk        int64 `json:"disk_bytes"` // allocated blocks of the data directory
 
 	// These are the last readings of the interval.
-	LogBytes   [2]int64 `json:"log_bytes"`   // by topic
-	ISRShrinks int64    `json:"isr_shrinks"` // since the start
+	LogBytes   [2]int64 `json:"log_bytes"`   // sizes by topic
+	ISRShrinks int64    `json:"isr_shrinks"` // count since the start
 }
 
 // add merges a later reading.

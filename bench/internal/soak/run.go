@@ -21,7 +21,7 @@ const (
 	// readEvery is the number of seconds between two readings of the nodes. It shares no factor
 	// with the periods of retention, so that the readings of a minute fall in different phases.
 	readEvery  = 7
-	mostErrors = 10 // that a result keeps
+	mostErrors = 10 // number of errors that a result keeps
 )
 
 // soak is a run in progress.

@@ -30,14 +30,14 @@ type Summary struct {
 	Machine string `json:"machine"`
 	// Small is set for a run that only tries the machinery. Its figures mean nothing.
 	Small  bool              `json:"small,omitempty"`
-	Tables map[string]*Table `json:"tables"` // by their name in page.txt
+	Tables map[string]*Table `json:"tables"` // tables by their name in page.txt
 }
 
 // Table has the rows of one table, and remarks below it.
 type Table struct {
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`
-	Usage []Usage  `json:"usage,omitempty"` // of each workload; the page has one table for all
+	Usage []Usage  `json:"usage,omitempty"` // usage of each workload; the page has one table for all
 }
 
 // Add appends the content of another table.

@@ -10,7 +10,7 @@ import (
 // is clearly visible.
 type Curve struct {
 	Lines []CurveLine
-	Limit float64 // of an objective in ms; 0: none
+	Limit float64 // limit of an objective in ms; 0: none
 }
 
 // CurveLine belongs to one target.

@@ -8,7 +8,7 @@ import (
 // scale maps values to pixels.
 type scale struct {
 	transform func(float64) float64
-	low, high float64 // after the transformation
+	low, high float64 // bounds after the transformation
 	from, to  float64 // pixels
 	ticks     []tick
 }

@@ -3,8 +3,8 @@
 package diskspace
 
 const (
-	keptShare = 20      // 1/20 of a volume is kept free,
-	keptMost  = 5 << 30 // but at most 5 GiB
+	keptShare = 20      // 1/20 of a volume is kept free
+	keptMost  = 5 << 30 // upper limit of the space that is kept free: 5 GiB
 )
 
 // KeptFree returns the number of bytes that a broker keeps free on a volume of total bytes. With

@@ -10,10 +10,10 @@ import "container/heap"
 // changes, and the timer gets its new place in the heap when the old time comes.
 type Timer[T any] struct {
 	Owner T
-	at    int64  // its time in the heap; never after due
-	due   int64  // when Next returns it
+	at    int64  // time of the timer in the heap; never after due
+	due   int64  // time at which Next returns the timer
 	order uint64 // order of timers with the same time
-	index int    // in the heap, plus 1; 0: not planned
+	index int    // index in the heap, plus 1; 0: not planned
 }
 
 // Planned reports whether the timer is in a queue.

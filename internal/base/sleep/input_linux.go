@@ -17,10 +17,10 @@ type Input struct {
 	history
 	fd    int
 	epoll *os.File
-	raw   syscall.RawConn    // of epoll
-	try   func(uintptr) bool // arrived as a value
+	raw   syscall.RawConn    // raw connection of epoll
+	try   func(uintptr) bool // the method arrived as a func value
 	armed bool
-	err   error // of arrived
+	err   error // error that the method arrived has met
 }
 
 // NewInput returns an Input for a descriptor that stays open during each Wait.

@@ -143,7 +143,7 @@ func (p *Pool) Stop() {
 
 // Load describes a pool at one moment.
 type Load struct {
-	Limit   int // of goroutines
+	Limit   int // largest number of goroutines
 	Started int // goroutines, busy or idle
 	Queued  int // jobs that have not begun
 }

@@ -87,7 +87,7 @@ func aclOperations() (words []string) {
 
 // aclFlags are the flags that describe ACLs.
 type aclFlags struct {
-	names       [5][]string // of the resources, by index in aclResourceFlags
+	names       [5][]string // names of the resources, by index in aclResourceFlags
 	cluster     bool
 	allow, deny []string
 	operations  []string

@@ -89,7 +89,7 @@ type Runner struct {
 	Live    string
 	Command []string // command line that repeats the run
 	Keep    bool     // keeps the topics of the run
-	Notes   []string // for each result
+	Notes   []string // notes for each result
 	Shard   bench.Shard
 	StartAt time.Time // zero: when the run is ready
 	// Secured says how to connect to a running broker. It is set when the broker has responded.

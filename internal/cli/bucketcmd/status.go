@@ -38,7 +38,7 @@ type (
 		Name       string      `json:"name"`
 		Segments   int         `json:"segments"`
 		Bytes      int64       `json:"bucket_bytes"`
-		LocalBytes *int64      `json:"local_bytes"` // of all replicas
+		LocalBytes *int64      `json:"local_bytes"` // size of all replicas
 		Partitions []partition `json:"partitions"`
 	}
 	partition struct {
@@ -56,7 +56,7 @@ type (
 		TopicID string     `json:"topic_id"`
 		Deleted bool       `json:"topic_deleted"`
 		Bytes   int64      `json:"bytes"`
-		Next    *time.Time `json:"next"` // when the first of them are due
+		Next    *time.Time `json:"next"` // time at which the first deletions are due
 	}
 )
 

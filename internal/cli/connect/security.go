@@ -24,9 +24,9 @@ import (
 // SecurityFlags say how a command connects to brokers: with TLS, and as which user. A password is
 // never the value of a flag, because other users of the machine can see the arguments.
 type SecurityFlags struct {
-	File                          string // in the format of Kafka's clients
+	File                          string // settings file in the format of Kafka's clients
 	user, passwordFile, mechanism string
-	keytab, service               string // of Kerberos
+	keytab, service               string // keytab and service name for Kerberos
 	tls                           bool
 	ca, cert, key                 string
 	silent                        bool // do not ask for a password

@@ -26,7 +26,7 @@ type demoClusterDocument struct {
 	Return    struct {
 		Ready   time.Duration `json:"ready_after_ns"`
 		InSync  time.Duration `json:"in_sync_after_ns"`
-		Elected time.Duration `json:"leaders_back_after_ns"` // from the request to elect them
+		Elected time.Duration `json:"leaders_back_after_ns"` // time from the request to elect them
 	} `json:"broker_returned"`
 
 	Orders demoOrders   `json:"orders"`

@@ -37,7 +37,7 @@ type consoleDemo struct {
 	requests   chan visitorRequest
 	background sync.WaitGroup
 
-	mu     sync.Mutex // also guards the members of the groups
+	mu     sync.Mutex // the mutex also guards the members of the groups
 	admins [3]string  // the admin listener of each broker; "" while it does not run
 }
 
@@ -45,7 +45,7 @@ type consoleDemo struct {
 type visitorRequest struct {
 	Action string // kill, start or pause
 	Broker int32
-	Member string // its client id; empty for a broker
+	Member string // client id of the member; empty for a broker
 	done   chan error
 }
 

@@ -25,10 +25,10 @@ type demoDocument struct {
 	Partitions int           `json:"partitions"`
 	ReadyAfter time.Duration `json:"ready_after_ns"`
 	Produced   *bench.Phase  `json:"produced"`
-	Tiered     *tierCounts   `json:"tiered,omitempty"` // before the records were consumed
+	Tiered     *tierCounts   `json:"tiered,omitempty"` // counts before the records were consumed
 	Consumed   *bench.Phase  `json:"consumed"`
 	Verified   bench.Verdict `json:"verified"`
-	Latency    *bench.Result `json:"latency"` // from a separate run, as in millrace bench run
+	Latency    *bench.Result `json:"latency"` // result from a separate run, as in millrace bench run
 	BrokerCPU  struct {
 		User   time.Duration `json:"user_ns"`
 		System time.Duration `json:"system_ns"`

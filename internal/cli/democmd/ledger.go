@@ -61,7 +61,7 @@ type groupProof struct {
 	Group      string   `json:"group"`
 	Members    []string `json:"members"`
 	Processed  int64    `json:"processed"`
-	Again      int64    `json:"came_again"` // redelivered and recognised
+	Again      int64    `json:"came_again"` // orders that were redelivered and recognised
 	Lost       int64    `json:"lost"`
 	Twice      int64    `json:"twice_or_out_of_order"`
 	Unreadable int64    `json:"unreadable"`

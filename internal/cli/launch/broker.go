@@ -22,7 +22,7 @@ import (
 // Broker is a temporary broker, or another server of this binary.
 type Broker struct {
 	*brokerproc.Process
-	Dir        string // has all files of the child
+	Dir        string // directory with all files of the child
 	begin      time.Time
 	ReadyAfter time.Duration
 }

@@ -48,7 +48,7 @@ type dumping struct {
 	argument   string // the path that is being printed
 	order      offsetOrder
 	contiguous map[string]bool // results of isContiguous
-	found      finding         // of the current file
+	found      finding         // finding of the current file
 
 	all, hex      bool  // the flags
 	skipped       error // first file that could not be opened, or whose format is unknown

@@ -28,8 +28,8 @@ import (
 
 // offsetOrder checks the offsets of batches, which their checksums do not cover.
 type offsetOrder struct {
-	path string // of the current file
-	base int64  // offset in its name; -1: the file is not a segment
+	path string // path of the current file
+	base int64  // offset in the file's name; -1: the file is not a segment
 	// renamed means that the name may not be the original one, so base says nothing about the batches.
 	renamed bool
 	next    int64 // one past the last offset of the previous batch

@@ -29,9 +29,9 @@ import (
 type consumeFlags struct {
 	cli.RecordFormat
 	offset, group string
-	protocol      string // of the group: classic, consumer or share
+	protocol      string // protocol of the group: classic, consumer or share
 	offsetGiven   bool
-	isolation     string // of the flag; empty if it is not given
+	isolation     string // value of the flag; empty if it is not given
 	committed     bool   // read_committed, by the flag or by the file of --command-config
 	exit          bool
 	decode        bool
@@ -245,9 +245,9 @@ type reading struct {
 	ends map[part]int64
 	// next offset to read in each partition; set after the first record, or when the end is known
 	next       map[part]int64
-	unread     []error            // with -e: errors of partitions that cannot be read
-	leaderless map[part]time.Time // since when each of these partitions has had no leader
-	unreadable time.Time          // with -e: since when a leader cannot read, and no record has come
+	unread     []error            // errors of partitions that cannot be read; only with -e
+	leaderless map[part]time.Time // time since which each of these partitions has had no leader
+	unreadable time.Time          // time since which a leader cannot read and no record has come; only with -e
 	member     membership
 }
 

@@ -23,8 +23,8 @@ import (
 // membership is the state of a group member. The client calls its callbacks in other goroutines.
 type membership struct {
 	mu       sync.Mutex
-	assigned bool                     // with -e: the first whole assignment has arrived
-	owned    map[part]bool            // with -e: the partitions of this member; nil before the first assignment
+	assigned bool                     // the first whole assignment has arrived; only with -e
+	owned    map[part]bool            // partitions of this member, only with -e; nil before the first assignment
 	err      error                    // first error of a callback
 	wake     func()                   // cancels the current poll
 	printed  map[part]kgo.EpochOffset // offsets to commit

@@ -37,7 +37,7 @@ type partEncoder struct {
 	flag    string
 	choice  string // the value of the flag; "": the bytes stay as they are
 	message string
-	file    *schemafile.File // if choice names one
+	file    *schemafile.File // the file that choice names, if any
 	subject string           // if choice names one
 	version int              // of that subject
 	schema  *schemareg.Schema

@@ -117,7 +117,7 @@ type checkDocument struct {
 	Compatible bool     `json:"compatible"`
 	Level      string   `json:"level,omitempty"`
 	NewSubject bool     `json:"new_subject"`       // the subject has no version
-	Version    int      `json:"version,omitempty"` // that equals the schema
+	Version    int      `json:"version,omitempty"` // the version that equals the schema
 	Reasons    []string `json:"reasons"`
 }
 

@@ -34,9 +34,9 @@ type logOutput struct {
 
 	mu      sync.Mutex
 	queue   [][]byte      // the first line is being written; a goroutine runs unless it is empty
-	bytes   int           // in queue
+	bytes   int           // number of bytes in queue
 	dropped int           // lines that followed those in queue
-	written chan struct{} // has one value if the goroutine has written a line
+	written chan struct{} // the channel has one value if the goroutine has written a line
 }
 
 func newLogOutput(file *os.File) *logOutput {

@@ -90,15 +90,15 @@ type document struct {
 	At      time.Time            `json:"at"`
 	Total   observe.Rate         `json:"total"`
 	Brokers []brokerRow          `json:"brokers"`
-	Topics  []topicRow           `json:"topics"`  // the busiest first
-	Groups  []groupRow           `json:"groups"`  // the worst first
-	Clients []observe.ClientRate `json:"clients"` // the busiest first
+	Topics  []topicRow           `json:"topics"`  // topics, the busiest first
+	Groups  []groupRow           `json:"groups"`  // groups, the worst first
+	Clients []observe.ClientRate `json:"clients"` // clients, the busiest first
 	Slow    []slowRow            `json:"slow"`    // requests and pauses, the slowest first
 	Silent  []int32              `json:"silent_brokers"`
 	Notes   []string             `json:"notes"`
 
 	Controllers []client.ControllerState `json:"controllers"` // nodes with only the controller role
-	Telemetry   []diagnosis.Row          `json:"telemetry"`   // the slowest first
+	Telemetry   []diagnosis.Row          `json:"telemetry"`   // rows, the slowest first
 }
 
 type brokerRow struct {
@@ -117,8 +117,8 @@ type brokerRow struct {
 
 type topicRow struct {
 	Name       string `json:"name"`
-	Partitions int    `json:"partitions"` // with a leader
-	Size       int64  `json:"size"`       // of all replicas
+	Partitions int    `json:"partitions"` // partitions with a leader
+	Size       int64  `json:"size"`       // size of all replicas
 	observe.Rate
 }
 

@@ -110,7 +110,7 @@ type Member struct {
 	Epoch      *int32                   `json:"epoch,omitempty"` // not in a classic group
 	// Target: the assignment that the member will get, if it differs from the current one
 	Target  *[]client.TopicPartitions `json:"target_assignment,omitempty"`
-	Classic bool                      `json:"classic_protocol,omitempty"` // of a member of a consumer group
+	Classic bool                      `json:"classic_protocol,omitempty"` // classic protocol in a consumer group
 	Thread  *Thread                   `json:"streams,omitempty"`
 }
 
@@ -124,7 +124,7 @@ type Description struct {
 	// The epochs are missing for a classic group.
 	GroupEpoch      *int32        `json:"group_epoch,omitempty"`
 	AssignmentEpoch *int32        `json:"assignment_epoch,omitempty"`
-	Subtopologies   []Subtopology `json:"subtopologies,omitempty"` // of a streams group
+	Subtopologies   []Subtopology `json:"subtopologies,omitempty"` // only for a streams group
 	Members         []Member      `json:"members"`
 	// Lag: sum over all partitions with a committed offset; null if there is none
 	Lag        *int64         `json:"lag"`

@@ -18,11 +18,11 @@ import (
 type PartitionLag struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Committed *int64 `json:"committed_offset"` // of a share group: its start offset
+	Committed *int64 `json:"committed_offset"` // committed offset; for a share group, its start offset
 	Start     *int64 `json:"start_offset"`
 	End       *int64 `json:"end_offset"`
 	Lag       *int64 `json:"lag"`
-	AgeMs     *int64 `json:"age_ms"` // of the oldest unread record; set by Timer.Add
+	AgeMs     *int64 `json:"age_ms"` // age of the oldest unread record; set by Timer.Add
 	MemberID  string `json:"member_id,omitempty"`
 	Metadata  string `json:"metadata,omitempty"`
 	Note      string `json:"note,omitempty"`

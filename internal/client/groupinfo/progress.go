@@ -12,7 +12,7 @@ import (
 
 // Progress is the lag of a group in time. Unknown values are null.
 type Progress struct {
-	AgeMs        *int64   `json:"age_ms"`         // of the oldest unread record
+	AgeMs        *int64   `json:"age_ms"`         // age of the oldest unread record
 	In           *float64 `json:"in_per_second"`  // records written to the partitions of the group
 	Out          *float64 `json:"out_per_second"` // records committed
 	Trend        *string  `json:"trend"`

@@ -20,7 +20,7 @@ type (
 	// Subtopology is a part of a Kafka Streams application with its topics.
 	Subtopology struct {
 		ID         string   `json:"id"`
-		Sources    []string `json:"source_topics"` // with the repartition topics that it reads
+		Sources    []string `json:"source_topics"` // source topics, including the repartition topics that it reads
 		Sinks      []string `json:"repartition_sink_topics"`
 		Changelogs []string `json:"changelog_topics"`
 	}
@@ -29,7 +29,7 @@ type (
 		Process  string  `json:"process_id"`
 		Endpoint string  `json:"endpoint,omitempty"` // HOST:PORT for interactive queries
 		Active   []Tasks `json:"active_tasks"`
-		Standby  []Tasks `json:"standby_tasks"` // with the warm-up tasks
+		Standby  []Tasks `json:"standby_tasks"` // standby tasks, including the warm-up tasks
 	}
 	// Tasks are tasks of one subtopology.
 	Tasks struct {

@@ -19,7 +19,7 @@ import (
 // it, so a file of JSON Schema belongs to the subject with its path from the first file.
 type Linker struct {
 	Registry *schemareg.Client
-	Given    []sr.SchemaReference // by the user; they count before files
+	Given    []sr.SchemaReference // references that the user has given; they take precedence over files
 	// Added gets each imported file that was registered. If it is nil, Link changes nothing, and an
 	// import that is not registered is an error.
 	Added func(path string, v schemareg.Version)

@@ -14,7 +14,7 @@ import (
 
 const (
 	cachedSchemas = 1000    // entries, with those for failures
-	cachedBytes   = 8 << 20 // of the texts of the schemas and of their imports
+	cachedBytes   = 8 << 20 // total size of the texts of the schemas and of their imports
 	// A failure is remembered for failureLifetime. If the whole registry is unavailable, no request
 	// is sent for outageFactor times as long as the failed one took, so a reader is slowed little.
 	failureLifetime = 5 * time.Second
@@ -25,8 +25,8 @@ const (
 
 // Schema is a parsed schema of the registry.
 type Schema struct {
-	ID     ID     // by which it was asked for; Encode names it in the same way
-	Number int    // its id, or 0 if the registry has not told it
+	ID     ID     // the ID by which the schema was requested; Encode names it in the same way
+	Number int    // id of the schema, or 0 if the registry has not told it
 	Type   string // AVRO, PROTOBUF or JSON
 	parsed format.Schema
 }
@@ -43,7 +43,7 @@ type entry struct {
 	schema  *Schema
 	bytes   int
 	err     error
-	expires time.Time // with err
+	expires time.Time // time at which err expires
 }
 
 func (c *cache) get(id ID) (entry, bool) {

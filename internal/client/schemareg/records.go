@@ -51,7 +51,7 @@ func (p Part) Subject(topic string) string { return topic + "-" + string(p) }
 // ID names a schema by exactly one of its fields.
 type ID struct {
 	Number int
-	GUID   string // in the notation of a UUID, in lower case
+	GUID   string // GUID in the notation of a UUID, in lower case
 }
 
 func (id ID) String() string {
@@ -110,7 +110,7 @@ var (
 
 // Decoded is a key or a value as JSON.
 type Decoded struct {
-	JSON   []byte // on one line
+	JSON   []byte // JSON on one line
 	Schema *Schema
 	// OtherMessage reports that a record of Protobuf has another message than the first of its
 	// file.

@@ -26,8 +26,8 @@ const largestResponse = 16 << 20
 
 // Options say how a Client reaches its registry.
 type Options struct {
-	Name string   // of the registry in messages; by default its URLs
-	URLs []string // of one registry, without a login; the next one is tried after a network error
+	Name string   // name of the registry in messages; by default its URLs
+	URLs []string // URLs of one registry, without a login; the next one is tried after a network error
 	// Transport sends the requests, and adds the login.
 	Transport http.RoundTripper
 	Timeout   time.Duration // the longest time of one call, with its retries
@@ -36,7 +36,7 @@ type Options struct {
 // Client calls one registry. It is safe for concurrent use.
 type Client struct {
 	api     *sr.Client
-	name    string // of the registry in messages
+	name    string // name of the registry in messages
 	timeout time.Duration
 	cache   cache
 }

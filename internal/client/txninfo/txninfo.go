@@ -22,7 +22,7 @@ import (
 // Transaction is a transactional id with its current or last transaction, or a hanging transaction.
 type Transaction struct {
 	ID            string `json:"transactional_id"` // empty for a hanging transaction
-	State         string `json:"state"`            // as in Kafka, or Hanging
+	State         string `json:"state"`            // the state as Kafka names it, or Hanging
 	ProducerID    int64  `json:"producer_id"`
 	ProducerEpoch int16  `json:"producer_epoch"`
 	// Since: start of the open transaction, or last write of a hanging one; null if none is open
@@ -33,7 +33,7 @@ type Transaction struct {
 	Partitions  []client.TopicPartitions `json:"partitions"`
 	Error       string                   `json:"error,omitempty"`
 	Err         error                    `json:"-"`
-	Starts      []OpenProducer           `json:"-"` // of a hanging transaction: its start in each partition
+	Starts      []OpenProducer           `json:"-"` // start of a hanging transaction in each partition
 }
 
 // StateHanging is the state of a transaction that is open in a partition, while its coordinator

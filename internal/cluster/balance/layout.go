@@ -15,13 +15,13 @@ type layout struct {
 	drain   bool  // only the replicas of leaving nodes may move
 
 	parts []part
-	held  [][]int32 // by node: its partitions, in no order
-	next  []int     // by node: the index in held at which the next search begins
+	held  [][]int32 // partitions of each node, in no order
+	next  []int     // index in held at which the next search begins, by node
 	// sample is the number of suitable replicas among which a move chooses.
 	sample int
 
-	replicas, leaders []int   // by node
-	bytes             []int64 // by node
+	replicas, leaders []int   // counts by node
+	bytes             []int64 // bytes by node
 	// The means are those of the open nodes at the end of the plan.
 	meanReplicas, meanBytes float64
 
@@ -34,7 +34,7 @@ type part struct {
 	size  int64
 	was   []int // nodes of the replicas before the plan
 	on    []int // nodes of the replicas now; the first one leads
-	slot  []int // for each of on: the index of this partition in layout.held
+	slot  []int // index of this partition in layout.held, for each node in on
 	topic *topic
 }
 

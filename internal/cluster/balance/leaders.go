@@ -5,7 +5,7 @@ import "slices"
 // evenLeaders evens out the preferred leaders by another order of replicas, which copies nothing.
 func (l *layout) evenLeaders() {
 	n := len(l.ids)
-	follows := make([]int32, n*n) // at leader*n+follower: the partitions whose order may change
+	follows := make([]int32, n*n) // partitions whose order may change, at the index leader*n+follower
 	count := func(p *part, sign int32) {
 		for _, follower := range p.on[1:] {
 			follows[p.on[0]*n+follower] += sign

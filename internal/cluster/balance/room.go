@@ -35,8 +35,8 @@ func Fit(nodes []Node, before, after []Partition) (misfits []Misfit, stayed int)
 // fitting is one attempt of Fit.
 type fitting struct {
 	nodes []Node
-	index map[int32]int // by id
-	room  [][]int64     // by node and disk: the bytes that are left
+	index map[int32]int // index in nodes, by id
+	room  [][]int64     // bytes that are left, by node and disk
 	// tight chooses the fullest disk that can take a replica, which leaves the most room for the
 	// next.
 	tight bool

@@ -12,7 +12,7 @@ import (
 func TestReplicasGoWhereThereIsRoom(t *testing.T) {
 	for _, c := range []struct {
 		what  string
-		rooms [][]int64 // of the nodes 1 and up; node 0 leaves
+		rooms [][]int64 // room of the nodes 1 and up; node 0 leaves
 		sizes []int64
 		want  string
 	}{

@@ -39,7 +39,7 @@ import (
 // Limits of memory that clients can make the broker use.
 const (
 	maxQueued      = 16 << 10 // tasks in one inbox
-	maxQueuedBytes = 64 << 20 // of undecided tasks in all shards of a coordinator
+	maxQueuedBytes = 64 << 20 // size of undecided tasks in all shards of a coordinator
 )
 
 // Options are the settings that all coordinators have.
@@ -101,7 +101,7 @@ type runner struct {
 	found   atomic.Bool // LoadAll has finished
 
 	mu     sync.Mutex
-	shards map[int32]*shard // by partition
+	shards map[int32]*shard // shards by partition
 	closed bool
 }
 
@@ -120,7 +120,7 @@ type state interface {
 	// endTransaction applies a marker of the log.
 	endTransaction(producerID int64, commit bool)
 	Loaded(now int64)
-	Deadline() int64 // in ms: when Advance has work; -1: never
+	Deadline() int64 // time in ms at which Advance has work; -1: never
 	Advance(now int64)
 	Release()
 

@@ -222,7 +222,7 @@ func TestAFollowerTakesOverWithoutLoading(t *testing.T) {
 func TestCopiesGiveRoom(t *testing.T) {
 	const each = 128 + 100 // an offset with its metadata, about
 	x := newPair(t, 2, 1000*each)
-	var groups [2]string // of each partition
+	var groups [2]string // one group of each partition
 	for i := 0; groups[0] == "" || groups[1] == ""; i++ {
 		id := fmt.Sprint("g", i)
 		groups[Partition(id, 2)] = id

@@ -12,7 +12,7 @@ import (
 
 // Limits of memory that clients can make the broker use for groups.
 const (
-	maxExpireMs    = 1 << 40   // between two searches for expired offsets: 35 years
+	maxExpireMs    = 1 << 40   // longest time between two searches for expired offsets: 35 years
 	maxMemberBytes = 256 << 20 // groups and their members in all shards
 	// maxOffsetBytes limits the committed offsets in all shards. Copies of partitions that other
 	// brokers lead may use the rest of both limits.

@@ -33,12 +33,12 @@ type world struct {
 	t      testing.TB
 	id     int32
 	on     []int32           // brokers that have a replica of every partition
-	from   *replica.Receiver // of what the other broker leads
+	from   *replica.Receiver // receiver of the partitions that the other broker leads
 	memory int               // what offsets may take; 0: the default
 	loads  loads
 	disk   *vfs.Mem
 	full   atomic.Bool // no space on the disk
-	late   atomic.Bool // which shows only when files are synced
+	late   atomic.Bool // the lack of space shows only when files are synced
 	dir    *engine.Dir
 	table  *replica.Table
 	image  *meta.Image

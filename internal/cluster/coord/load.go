@@ -22,7 +22,7 @@ var errTail = errors.New("coord: the end of the log cannot be made durable")
 type loader struct {
 	s     *shard
 	state state // nil if there was no memory for a copy
-	epoch int32 // of the leader
+	epoch int32 // epoch of the leader
 	leads bool
 	next  int64 // offset of the next record to replay
 	last  int32 // leader epoch of the last replayed batch, or -1
@@ -37,7 +37,7 @@ type loader struct {
 	iterator record.Iterator
 	upgrader record.Upgrader
 	parked   replica.Parked
-	ready    chan struct{} // has one element when the awaited event has happened
+	ready    chan struct{} // the channel has one element when the awaited event has happened
 }
 
 // load returns when this broker leads the partition and the log is replayed to its end. All of it

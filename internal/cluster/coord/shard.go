@@ -22,7 +22,7 @@ const (
 	// a batch succeeds.
 	firstPause = 50 * time.Millisecond
 	maxPause   = 5 * time.Second
-	lastWait   = 5 * time.Second // for the batch in progress when the shard has to end
+	lastWait   = 5 * time.Second // longest wait for the batch in progress when the shard has to end
 )
 
 var (
@@ -43,7 +43,7 @@ type shard struct {
 	partition *replica.Partition
 	log       *slog.Logger
 
-	wake     chan struct{} // has one element when there is work
+	wake     chan struct{} // the channel has one element when there is work
 	resigned atomic.Bool
 
 	inbox struct {
@@ -68,15 +68,15 @@ type shard struct {
 	now   int64 // time of the round
 	pause time.Duration
 
-	queue    taskList // accepted, not decided
-	waiting  taskList // decided, response not known yet: joins and syncs
-	pending  round    // decided, not appended
-	inFlight round    // appended (in part while phase is appending), not durable
+	queue    taskList // tasks that are accepted and not decided
+	waiting  taskList // decided tasks whose response is not known yet: joins and syncs
+	pending  round    // round that is decided and not appended
+	inFlight round    // round that is appended (in part while phase is appending) and not durable
 	phase    phase
-	lateAt   int64 // in ms: when the batch in progress is given up
+	lateAt   int64 // time in ms at which the batch in progress is given up
 	turn     turn
 	until    time.Time   // end of the turn
-	over     *time.Timer // fires at that time
+	over     *time.Timer // fires at the end of the turn
 	ack      replica.AckWaiter
 
 	builder record.Builder

@@ -57,7 +57,7 @@ type job struct {
 
 	shard *shard
 	own   bool // a task of the broker itself, which is never refused
-	waits bool // on the shard's list of undecided responses
+	waits bool // the job is on the shard's list of undecided responses
 	ready bool
 	// producers are those whose state in the partition the task depends on
 	producers []int64

@@ -44,7 +44,7 @@ type Transactions struct {
 	// Ends delays the requests that end transactions while a backup has paused them.
 	Ends    Gate
 	options TransactionOptions
-	ids     atomic.Int64 // of all active shards
+	ids     atomic.Int64 // number of transactional ids in all active shards
 }
 
 // Len returns the number of transactional ids that this broker coordinates.

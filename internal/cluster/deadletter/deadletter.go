@@ -63,7 +63,7 @@ const (
 // Writer runs jobs, each on a goroutine of its own.
 type Writer struct {
 	o       Options
-	turns   chan struct{} // has an element for each attempt in progress
+	turns   chan struct{} // the channel has an element for each attempt in progress
 	stop    chan struct{}
 	running sync.WaitGroup
 

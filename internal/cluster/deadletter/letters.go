@@ -41,7 +41,7 @@ type batcher struct {
 	letters []letter
 	done    int // letters that are durable or refused
 	added   int // letters that are done, in the builder, or left out of it
-	leftOut int // of the letters from done to added
+	leftOut int // number of letters from done to added that were left out
 	// A batch of the letters below singleUntil was refused, so each of them gets its own batch.
 	singleUntil int
 	builder     record.Builder

@@ -15,7 +15,7 @@ const forgetAfter = int64(2 * Longest / time.Millisecond)
 // Expiry finds the requests that a broker does not release, because it has died. The zero value is
 // ready for use. Each node has its own, so a new controller may wait again.
 type Expiry struct {
-	seen map[int32]sighting // by broker
+	seen map[int32]sighting // sightings by broker
 }
 
 // sighting is the first time at which a request was the newest one of its broker.

@@ -14,7 +14,7 @@ const Longest = time.Minute
 
 // Sender numbers the requests of one process of a broker. Any goroutine may use it.
 type Sender struct {
-	process ID // without numbers
+	process ID // ID of the process, without sequence numbers
 
 	mu   sync.Mutex
 	last int64   // highest number so far

@@ -25,7 +25,7 @@ type BrokerOptions struct {
 	// Soon runs f at the end of the current pass of an event loop for clients. It returns false if
 	// none is running. nil: no event loop ever runs f.
 	Soon    func(f func()) bool
-	Visitor *netio.Visitor // of the server for clients; nil: none
+	Visitor *netio.Visitor // visitor of the server for clients; nil: none
 }
 
 // Broker keeps the broker of this node registered, and replicates its partitions. Its exported
@@ -121,7 +121,7 @@ func (br *Broker) DirectoryFailed() {
 type role interface {
 	register() error              // the last step of Join
 	started() bool                // the start waits for no further tick
-	tick(count int, leader int32) // is called each heartbeatEvery
+	tick(count int, leader int32) // called once per heartbeatEvery
 	lostContact() bool            // the controller has not been heard since the last call
 	onRemoved()
 	acceptStream(c *netio.Conn)

@@ -16,7 +16,7 @@ type Client struct {
 	*local
 	links      *Links
 	images     *images
-	controller *Controller // of this node
+	controller *Controller // controller of this node
 
 	stopped  atomic.Bool // requests are not repeated any more
 	failover failoverWait

@@ -32,7 +32,7 @@ type Controller struct {
 	elections        elections
 	uncleanElections atomic.Int64
 
-	expiry   forward.Expiry // it belongs to the quorum's goroutine
+	expiry   forward.Expiry // owned by the quorum's goroutine
 	expiring atomic.Bool    // a proposal of forgetRequests is open
 }
 

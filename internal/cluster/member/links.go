@@ -18,13 +18,13 @@ import (
 // may be called on any goroutine.
 type Links struct {
 	dialer  *peer.Dialer
-	died    func(id int32) // is called when the address of a node refuses connections
+	died    func(id int32) // called when the address of a node refuses connections
 	log     *slog.Logger
 	offerTo func(ctx context.Context, id int32, l *nodeLinks) // Member.offerTo
 	all     atomic.Pointer[map[int32]*nodeLinks]
 	// brokers has the connections to the listeners that brokers have registered for each other.
 	brokers atomic.Pointer[map[int32]*nodeLinks]
-	closing sync.WaitGroup // of replaced elements of brokers
+	closing sync.WaitGroup // goroutines that close replaced elements of brokers
 }
 
 // nodeLinks are the connections to one other node, one for each lane.

@@ -87,7 +87,7 @@ type Options struct {
 
 	// TLS returns the configuration of the controller listener. nil, also as a result: it has no TLS.
 	TLS    func(listener string) *tls.Config
-	Dialer peer.Dialer // for connections to the controller listeners of other nodes
+	Dialer peer.Dialer // dialer for connections to the controller listeners of other nodes
 	// BrokerDialer returns the dialer for a listener for clients of other brokers. CheckBrokerLogin
 	// returns an error if this broker has no login there.
 	BrokerDialer     func(listener string) peer.Dialer
@@ -105,7 +105,7 @@ type local struct {
 
 	controllerOnly bool // the node lacks the broker role
 
-	lastSetupError atomic.Pointer[peer.SetupError] // for the error of a start
+	lastSetupError atomic.Pointer[peer.SetupError] // kept for the error of a start
 
 	quorum     *quorum.Quorum
 	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it

@@ -45,7 +45,7 @@ type replicationOptions struct {
 	// Soon runs f at the end of the current pass of an event loop. It returns false if none is
 	// running. It is netio's Server.Soon; nil: no event loop ever runs f.
 	Soon          func(f func()) bool
-	Visitor       *netio.Visitor // of the server for clients; nil: none
+	Visitor       *netio.Visitor // visitor of the server for clients; nil: none
 	FollowerReads bool           // leaders send consumers to followers
 	Log           *slog.Logger
 }
@@ -53,14 +53,14 @@ type replicationOptions struct {
 const (
 	redialLeast = 5 * time.Millisecond
 	redialMost  = 500 * time.Millisecond
-	maxStreams  = 1000 // in both directions together; far more than a cluster needs
+	maxStreams  = 1000 // streams in both directions together; far more than a cluster needs
 
 	// A new high watermark waits at most marksAfter for records that carry it, or marksForReaders if
 	// consumers read from followers. Each expiry wakes threads on both brokers.
 	marksAfter      = 50 * time.Millisecond
 	marksForReaders = 5 * time.Millisecond
 
-	smallBody = 80 << 10 // in bytes; such a frame is processed within about 30 µs
+	smallBody = 80 << 10 // bytes; a frame of this size is processed within about 30 µs
 	atOnce    = 32       // frames that are processed before the results are sent
 )
 

@@ -44,7 +44,7 @@ type replicas struct {
 	rules meta.Rules
 	asks  chan *replica.ISRChange
 	done  sync.WaitGroup
-	via   func(leader string) string // where a follower is sent that looks for a leader; nil: there
+	via   func(leader string) string // returns the address at which a follower reaches a leader; nil: the leader's own
 }
 
 var replicasTopic = wire.UUID{9, 0, 0, 0, 0, 0, 0x47}

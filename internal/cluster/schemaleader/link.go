@@ -49,10 +49,10 @@ func laneOf(q *schemas.Request) nodecall.Lane {
 // must stay.
 type message struct {
 	Request *schemas.Request `json:",omitempty"`
-	Caller  acl.Caller       `json:",omitzero"`  // of Request
+	Caller  acl.Caller       `json:",omitzero"`  // caller of Request
 	Confirm *leadership      `json:",omitempty"` // asks whether the other node knows a later one
 	Group   bool             `json:",omitempty"` // asks whether the group of another registry is empty
-	Within  time.Duration    // for which the sender waits
+	Within  time.Duration    // time for which the sender waits
 }
 
 // leadership names the time in which one node leads the topic. It is zero without a topic.

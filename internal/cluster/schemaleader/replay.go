@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	readBytes = 1 << 20 // of one read from the log
+	readBytes = 1 << 20 // size of one read from the log
 	maxLogged = 10      // skipped records of one replay that the log names
 )
 
@@ -32,9 +32,9 @@ type replay struct {
 	loaded   atomic.Bool
 	outdated atomic.Bool // the log has lost records that the state lacks
 
-	reading chan struct{} // has an element while a goroutine reads; it guards the fields below
+	reading chan struct{} // the channel has an element while a goroutine reads; it guards the fields below
 	begun   bool
-	version engine.Version // of the log before the last read
+	version engine.Version // version of the log before the last read
 	skipped int
 }
 

@@ -37,7 +37,7 @@ const (
 	// respondWithin is the time for which a request waits for a leader and for the replicas. It is
 	// below the time after which a link between nodes is reset.
 	respondWithin = 10 * time.Second
-	maxPause      = 50 * time.Millisecond // between two attempts
+	maxPause      = 50 * time.Millisecond // longest pause between two attempts
 
 	// Each class of schemas.Work has its own limit, so long checks delay no look-up.
 	lookUpsAtOnce = 4

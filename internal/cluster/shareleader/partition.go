@@ -39,7 +39,7 @@ type partition struct {
 	lettersOut  bool            // a job of dead letters is in progress
 
 	timer   work.Timer // ends locks
-	timerAt int64      // when it fires; 0: it is not set
+	timerAt int64      // time at which timer fires; 0: it is not set
 
 	reader
 	handOver

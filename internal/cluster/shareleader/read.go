@@ -18,7 +18,7 @@ type reader struct {
 
 	busy    bool  // the log is being opened, a worker reads pages into memory, or a part is downloaded
 	warmAt  int64 // offset of the pages that a worker has read last; -1: none
-	warmed  int   // their size
+	warmed  int   // size of the pages at warmAt
 	warmErr error // the error of that worker, for the next fetch
 
 	recordBytes int64 // average size of a record in the last delivery

@@ -18,7 +18,7 @@ import (
 type Request struct {
 	Conn          *netio.Conn
 	Group, Member string
-	Epoch         int32 // of the session
+	Epoch         int32 // epoch of the session
 	Settings      *Settings
 	Named         []Named
 	Renew         bool   // the acknowledgements may renew locks
@@ -33,7 +33,7 @@ type Request struct {
 	l       *Leader
 	session *session
 	parts   []Part
-	records int64 // acquired so far
+	records int64 // records acquired so far
 	bytes   int
 	held    bool // a visit only applies the acknowledgements
 	// lastAttempt means that the response has the last attempt of a record, and gets no other record.
@@ -74,16 +74,16 @@ type Part struct {
 	Acknowledged bool // the response reports AckErr
 	AckErr       error
 	Fetched      bool  // the request has asked for records
-	Err          error // of the fetch
+	Err          error // error of the fetch
 	Slice        vfs.Slice
 	Acquired     []share.Range
 
 	r    *Request
 	p    *partition
-	acks []share.Ack // not applied yet
+	acks []share.Ack // acknowledgements that are not applied yet
 
 	// partition.mu guards the fields below.
-	version int64 // of the share partition; the response waits until it is durable
+	version int64 // version of the share partition; the response waits until it is durable
 	queued  bool  // the part has been in the queue of the share partition
 	link    list.Link[Part]
 	// passedOver has the records that were there when the fetch began to wait for more bytes.

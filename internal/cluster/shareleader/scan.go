@@ -16,7 +16,7 @@ import (
 type scanner struct {
 	slice       vfs.Slice
 	next, bound int64               // the slice was read for these offsets
-	aborted     []engine.AbortedTxn // by first offset
+	aborted     []engine.AbortedTxn // aborted transactions, sorted by first offset
 	err         error
 
 	open   map[int64]bool // producers inside of an aborted transaction

@@ -72,7 +72,7 @@ type Leader struct {
 	timers   *work.Timers
 	leaving  atomic.Bool // HandOver was called
 	stopping atomic.Bool
-	bytes    atomic.Int64 // of all share partitions
+	bytes    atomic.Int64 // memory of all share partitions
 	metrics  metrics
 	// Times of the last warnings, in ms; 0: none.
 	warnedOfMemory, warnedOfState atomic.Int64
@@ -80,7 +80,7 @@ type Leader struct {
 	mu         sync.Mutex
 	sessions   share.Sessions[sessionData, partData]
 	partitions map[share.Key]*partition
-	serial     uint64 // of the last request
+	serial     uint64 // serial number of the last request
 	// expected has the ends of the waits for the last leaders of partitions, in ms. expectedUntil is
 	// the latest one.
 	expected      map[share.TopicPartition]int64

@@ -16,7 +16,7 @@ import (
 const (
 	firstPause = 10
 	maxPause   = 500
-	patience   = 10_000 // afterwards the partition is dropped
+	patience   = 10_000 // time after which the partition is dropped
 )
 
 // verifyInterval is the time in ms after which a fetch verifies its partition again. It is below

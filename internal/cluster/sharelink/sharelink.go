@@ -47,7 +47,7 @@ func New(o Options) *Link { return &Link{o: o} }
 // Call is the part of a request for one partition, with its result.
 type Call struct {
 	share.TopicPartition
-	Arg     share.State // as the comment of the share.Op says
+	Arg     share.State // argument; the comment of each share.Op says which fields count
 	Result  share.State
 	Code    wire.Code
 	Message string

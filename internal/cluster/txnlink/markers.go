@@ -18,7 +18,7 @@ const markersAtOnce = 10_000
 // pendingMarker is a marker for one partition.
 type pendingMarker struct {
 	marker  *txn.Marker
-	index   int // in marker.Partitions
+	index   int // index in marker.Partitions
 	epoch   int32
 	written func([]coord.Written)
 }

@@ -14,7 +14,7 @@ const maxRequestBytes = 1 << 20
 type queues[T any] struct {
 	call     nodecall.Func
 	api      nodecall.API
-	maxItems int         // in one request
+	maxItems int         // largest number of items in one request
 	size     func(T) int // approximate bytes of an item in a request
 	body     func(items []T) []byte
 	// handle is called once for each request. response is nil if the request has failed.

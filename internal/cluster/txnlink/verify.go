@@ -143,7 +143,7 @@ func (l *Link) respond(q *Question, codes []wire.Code) {
 func (r Rules) forClient(code wire.Code) wire.Code {
 	switch code {
 	case wire.ProducerFenced:
-		return wire.InvalidProducerEpoch // after which clients abort their transaction
+		return wire.InvalidProducerEpoch // clients abort their transaction after this error
 	case wire.TransactionAbortable:
 		if r == VerifiesOld {
 			return wire.InvalidTxnState

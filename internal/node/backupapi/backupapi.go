@@ -45,7 +45,7 @@ type Request struct {
 
 // Response is the metadata of a cluster as one node knows it.
 type Response struct {
-	Index    int64 // of the node's image
+	Index    int64 // index of the node's image
 	Redacted bool  // the snapshot lacks secrets that the cluster has
 	Snapshot []byte
 }

@@ -32,7 +32,7 @@ type Options struct {
 // Dirs has the cordons of one node. Any goroutine may call its methods.
 type Dirs struct {
 	o     Options
-	paths []string // of Dirs, then NotFound
+	paths []string // paths of Options.Dirs, followed by Options.NotFound
 	state atomic.Pointer[state]
 }
 

@@ -30,20 +30,20 @@ type Row struct {
 	InClient *time.Duration `json:"client_ns"`
 
 	Node     *int32         `json:"broker"`     // nil if the values cover all brokers
-	Latency  *time.Duration `json:"latency_ns"` // as the client sees it
-	InBroker *time.Duration `json:"broker_ns"`  // without Wait
-	Wait     *time.Duration `json:"wait_ns"`    // of a fetch for records
+	Latency  *time.Duration `json:"latency_ns"` // latency as the client sees it
+	InBroker *time.Duration `json:"broker_ns"`  // time in the broker, without Wait
+	Wait     *time.Duration `json:"wait_ns"`    // time for which a fetch waits for records
 	Network  *time.Duration `json:"network_ns"`
 
 	Cause    Cause  `json:"verdict"`
-	Sentence string `json:"sentence"` // has no text of the client
+	Sentence string `json:"sentence"` // the sentence has no text of the client
 }
 
 // Source is the newest push of an instance.
 type Source struct {
 	Instance string        `json:"instance"`
 	Software string        `json:"software"`
-	Node     int32         `json:"broker"` // that got it
+	Node     int32         `json:"broker"` // the node that got the push
 	Age      time.Duration `json:"age_ns"`
 	Closed   bool          `json:"closed"`
 }

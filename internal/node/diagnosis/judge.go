@@ -31,7 +31,7 @@ type findings struct {
 	role      Role
 	push      *Push
 	instances int
-	throttle  time.Duration // mean
+	throttle  time.Duration // mean throttle time
 	atQuota   bool          // a quota stops the client for most of the time
 	blocked   bool          // a producer waits for responses before it can send more
 }

@@ -67,7 +67,7 @@ type Values struct {
 
 // Latency is the mean time of a client's requests to one broker.
 type Latency struct {
-	Node int32         `json:"node"` // or AllNodes
+	Node int32         `json:"node"` // a node id, or AllNodes
 	Mean time.Duration `json:"mean_ns"`
 }
 
@@ -86,7 +86,7 @@ type Requests struct {
 // Step has the sums of the requests that have ended during Part.StepLength.
 type Step struct {
 	Count    int64
-	Total    time.Duration // from the read of a request until the kernel has its response
+	Total    time.Duration // time from the read of a request until the kernel has its response
 	Wait     time.Duration // the part of Total in which fetches have waited for records
 	Throttle time.Duration // delays by quotas, which follow the responses
 }
@@ -125,6 +125,6 @@ func (r *Requests) steps() (steps []Step) {
 
 // Pause is a time in which the process of a node did not run.
 type Pause struct {
-	Age    time.Duration `json:"age_ns"` // of its begin
+	Age    time.Duration `json:"age_ns"` // time since the pause began
 	Length time.Duration `json:"length_ns"`
 }

@@ -11,7 +11,7 @@ import (
 
 // window describes the times that the means of a push may cover.
 type window struct {
-	age               time.Duration // of its end
+	age               time.Duration // age of the end of the window
 	shortest, longest time.Duration
 }
 

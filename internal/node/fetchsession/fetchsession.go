@@ -49,7 +49,7 @@ type Cache struct {
 
 	mu         sync.Mutex
 	byID       map[int32]*Session
-	partitions int // in all sessions together
+	partitions int // number of partitions in all sessions together
 }
 
 // Session is the state of one client's fetch session. Its lock may be taken while the cache's lock

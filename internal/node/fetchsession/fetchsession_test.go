@@ -21,7 +21,7 @@ func TestSessionSlots(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		size    int
-		used    int64 // of the one session in the cache
+		used    int64 // last use of the one session in the cache
 		created int64
 		fits    bool
 	}{

@@ -56,7 +56,7 @@ type Service struct {
 
 	// switching is held while listeners are checked or replaced. It comes before mu.
 	switching sync.Mutex
-	bound     []config.Listener // the listeners that have a socket; under switching
+	bound     []config.Listener // the listeners that have a socket; guarded by switching
 
 	mu struct {
 		sync.Mutex

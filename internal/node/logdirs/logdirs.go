@@ -14,7 +14,7 @@ import (
 
 // Options names the log directories of a node.
 type Options struct {
-	Paths        []string // for partitions
+	Paths        []string // directories for partitions
 	MetadataPath string   // metadata.log.dir; may be empty
 	InCluster    bool     // other nodes may have the metadata log
 	// Dir has the options of each directory, except for Path and OnOffline. FS and Log must be set.
@@ -27,15 +27,15 @@ type Options struct {
 // A Set has the log directories of a node. Its exported fields do not change after Open.
 type Set struct {
 	Metadata *engine.Dir   // directory of the metadata log
-	All      []*engine.Dir // Metadata first
+	All      []*engine.Dir // all directories, with Metadata first
 	// Data are the directories for partitions. They include Metadata, unless metadata.log.dir names a
 	// directory of its own.
 	Data     engine.Dirs
-	Cache    *engine.Cache // of all directories; nil if it is switched off
+	Cache    *engine.Cache // shared cache of all directories; nil if it is switched off
 	NotFound []string      // paths that could not be opened
 
 	o      Options
-	stalls []stall // by index in All; the caller of Stalled owns them
+	stalls []stall // stalls by index in All; the caller of Stalled owns them
 }
 
 // Open opens the log directories. If there are several and one cannot be read, the node runs without

@@ -29,7 +29,7 @@ type Partition = nodecall.Partition
 type End struct {
 	Offset int64
 	at     time.Time     // time of the leader's response
-	Age    time.Duration // time since then, if the leader does not respond now
+	Age    time.Duration // time since the leader's response, if the leader does not respond now
 }
 
 // A Finder looks the ends of partitions up. Any goroutine may call its methods, which may wait for
@@ -44,7 +44,7 @@ type Finder struct {
 	AtOnce int
 
 	mu    sync.Mutex
-	known map[Partition]End // from the last call of FindOrRecall
+	known map[Partition]End // ends from the last call of FindOrRecall
 }
 
 // Find sets the end of each partition in wanted. It returns the existing partitions without a leader.

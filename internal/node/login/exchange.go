@@ -40,16 +40,16 @@ type saslConn struct {
 	state     saslState
 	repeated  bool        // the client has authenticated before, on this connection
 	headers   bool        // messages come as SaslAuthenticate requests
-	mechanism string      // of the current authentication
+	mechanism string      // mechanism of the current authentication
 	server    sasl.Server // nil unless an authentication is in progress
 	// session, sessionMechanism and expires describe the last successful authentication.
 	session          sasl.Session
 	sessionMechanism string
 	expires          int64 // end on the monotonic clock, in ms; 0: none
-	began            int64 // start of the last repeated authentication, on the same clock
+	began            int64 // start of the last repeated authentication on the monotonic clock, in ms
 	// checked is the index of the image in which the credential was last seen.
 	checked int64
-	token   *meta.Token // of the session, in that image; nil if it has none
+	token   *meta.Token // delegation token of the session in the checked image; nil if the session has none
 
 	// timer closes the connection if the client does not authenticate, and later delays the
 	// response to a failed authentication.

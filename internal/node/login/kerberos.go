@@ -16,10 +16,10 @@ import (
 
 // keytabs has the state of GSSAPI that outlives a change of the settings. The zero value is ready.
 type keytabs struct {
-	replays kerberos.ReplayCache // of all listeners, because they may have the same principal
+	replays kerberos.ReplayCache // one cache for all listeners, because they may have the same principal
 
 	mu       sync.Mutex
-	services map[string]*kerberos.Service // by keytab and principal
+	services map[string]*kerberos.Service // services by keytab and principal
 }
 
 // gssapiListener is the part of a saslListener for GSSAPI. It is immutable.

@@ -35,7 +35,7 @@ type securedListener struct {
 	seen   [sha256.Size]byte // content of the files at the last look
 	tried  [sha256.Size]byte // content that could not be used
 	warned int               // index in expiryWarnings of the last warning; counts from 1
-	expiry time.Time         // to which warned belongs
+	expiry time.Time         // the expiry time to which warned belongs
 }
 
 // openSecurity reads the certificates of all listeners.

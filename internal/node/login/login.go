@@ -34,7 +34,7 @@ type Options struct {
 	Delegation *delegation.Tokens
 
 	Now   func() int64            // monotonic time in ms
-	NowOn func(*netio.Conn) int64 // the same, when the event loop of the connection woke up
+	NowOn func(*netio.Conn) int64 // monotonic time in ms at which the event loop of the connection woke up
 	Wall  func() int64            // ms since 1970
 
 	// API returns the name and the versions of an API. The name is empty if the node lacks the API.
@@ -64,7 +64,7 @@ type Listeners struct {
 	firstUsers   nodeUsers
 	counts       counts
 
-	lastLook time.Time   // for new certificates; Tick owns it
+	lastLook time.Time   // time of the last search for new certificates; Tick owns it
 	renewing atomic.Bool // a job looks for new certificates
 }
 

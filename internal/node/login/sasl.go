@@ -13,18 +13,18 @@ import (
 
 // saslListener says how clients authenticate at one listener. It is immutable.
 type saslListener struct {
-	mechanisms []string        // the enabled ones, as clients see them
+	mechanisms []string        // the enabled mechanisms, as clients see them
 	passwords  *sasl.Passwords // users of PLAIN
-	rules      sasl.TokenRules // of OAUTHBEARER
+	rules      sasl.TokenRules // rules for the tokens of OAUTHBEARER
 	keys       *tokenKeys      // nil without OAUTHBEARER, and for unsigned tokens
 	gssapi     *gssapiListener // nil without GSSAPI
 	lifetimes  map[string]int64
-	delay      int64 // of the response to a failed authentication, in ms
+	delay      int64 // delay of the response to a failed authentication, in ms
 	maxFrame   int   // largest request before authentication, in bytes
 
 	allowed []string // principals that may authenticate; nil: all users
-	name    string   // of the listener
-	ofNodes bool     // it is the controller listener
+	name    string   // name of the listener
+	ofNodes bool     // the listener is the controller listener
 	// own authenticates this node at the same listener of other nodes. If it is nil, noOwn says
 	// why.
 	own       *ownLogin

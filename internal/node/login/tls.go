@@ -15,10 +15,10 @@ import (
 // tlsListener is the TLS part of a listener's security.
 type tlsListener struct {
 	config   *tls.Config
-	outgoing *certs.Outgoing // for connections of this node to the same listener of other nodes
+	outgoing *certs.Outgoing // TLS settings for connections of this node to the same listener of other nodes
 	rules    certs.Rules     // map the subjects of certificates to principals
 	loadedStores
-	values [len(tlsSettings)]string // of tlsSettings, when config was built
+	values [len(tlsSettings)]string // values of tlsSettings when config was built
 	// nodes has the principals that may connect to the controller listener. nil: all with a
 	// trusted certificate.
 	nodes []string

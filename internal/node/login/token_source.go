@@ -24,10 +24,10 @@ type tokenSource struct {
 
 	mu       sync.Mutex
 	token    sasl.Secret
-	end      time.Time     // of the token
+	end      time.Time     // expiry time of the token
 	askAt    time.Time     // a later login starts a request
-	err      error         // of the last request
-	fetching chan struct{} // is closed when the request ends; nil: there is none
+	err      error         // error of the last request
+	fetching chan struct{} // closed when the request ends; nil: there is no request
 }
 
 const (

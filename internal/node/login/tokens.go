@@ -27,7 +27,7 @@ type providers struct {
 	fetches sync.WaitGroup
 
 	mu   sync.Mutex
-	keys map[string]*tokenKeys // by URL and the other settings of the provider
+	keys map[string]*tokenKeys // keys by URL and the other settings of the provider
 }
 
 func newProviders(log *slog.Logger) *providers {

@@ -38,7 +38,7 @@ type Options struct {
 // Mover moves the replicas of one node. Any goroutine may call its methods.
 type Mover struct {
 	o     Options
-	table *replica.Table // set once, under changing
+	table *replica.Table // set once, while changing is held
 	wake  chan struct{}
 	stop  chan struct{}
 	done  chan struct{}
@@ -46,7 +46,7 @@ type Mover struct {
 	// changing is held while a move begins or ends, which includes file work. It is locked before
 	// mu and before the locks of package replica.
 	changing sync.Mutex
-	futures  []*engine.Future // under changing: found by the start, and not handled yet
+	futures  []*engine.Future // futures that the start has found and that are not handled yet; guarded by changing
 
 	// mu is held only for work in memory, and locked after the locks of package replica.
 	mu struct {
@@ -56,7 +56,7 @@ type Mover struct {
 		queue []*move // the moves in the order of their requests, and some that have ended
 		// current is the replica that is being copied; nil: none.
 		current    *replica.Partition
-		preferred  map[name]*engine.Dir // for replicas that do not exist yet
+		preferred  map[name]*engine.Dir // directories for replicas that do not exist yet
 		placed     map[name]placement   // replicas that were created in their preferred directory
 		departures map[name][]*engine.Departure
 		// stranded holds the directories of moves that cannot continue, because their replica is

@@ -16,7 +16,7 @@ const maxPreferred = 100_000
 
 // placement is a replica that was created in another directory than the image said.
 type placement struct {
-	id      wire.UUID // of the topic
+	id      wire.UUID // ID of the topic
 	dir     wire.UUID
 	applied bool // Apply has given the image with the replica
 }

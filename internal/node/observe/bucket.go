@@ -39,7 +39,7 @@ type Bucket struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 
 	BacklogBytes int64     `json:"backlog_bytes,omitempty"`
-	Backlogs     []Backlog `json:"backlogs,omitempty"` // the longest wait first
+	Backlogs     []Backlog `json:"backlogs,omitempty"` // backlogs, the longest wait first
 	Stalled      int       `json:"stalled,omitempty"`  // backlogs without progress for StalledFrom
 	LostObjects  int       `json:"lost_objects,omitempty"`
 	Losses       []Loss    `json:"losses,omitempty"`
@@ -53,7 +53,7 @@ type Backlog struct {
 	Topic     string        `json:"topic"`
 	Partition int32         `json:"partition"`
 	Bytes     int64         `json:"bytes"`
-	Stalled   time.Duration `json:"stalled_ns,omitempty"` // since the last progress
+	Stalled   time.Duration `json:"stalled_ns,omitempty"` // time since the last progress
 	Problem   string        `json:"problem,omitempty"`    // the reason, if it is not the bucket
 }
 

@@ -4,7 +4,7 @@ package observe
 // lists those.
 type Directory struct {
 	Path     string `json:"path"`
-	Metadata bool   `json:"metadata"` // it has the metadata log
+	Metadata bool   `json:"metadata"` // the directory has the metadata log
 	Journal  bool   `json:"journal"`
 	// Certificates reports that it has the files of `millrace server --secure`.
 	Certificates bool `json:"certificates"`

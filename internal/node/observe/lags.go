@@ -29,14 +29,14 @@ const (
 // use it. A busy group takes about 5 KB for each topic, and an idle one 200 bytes.
 type Lags struct {
 	mu     sync.Mutex
-	series map[[2]string]*lagSeries // by group and topic
+	series map[[2]string]*lagSeries // series by group and topic
 }
 
 type lagSeries struct {
-	ends    []partitionEnds // by partition, at the last update
+	ends    []partitionEnds // ends of the partitions at the last update, by partition
 	now     lagSample
 	seen    time.Time
-	samples []lagSample // the oldest first
+	samples []lagSample // samples, the oldest first
 }
 
 type partitionEnds struct {

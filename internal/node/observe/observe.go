@@ -71,15 +71,15 @@ type Report struct {
 	// GroupsHidden reports that the report lacks a group with members, which the user may not describe.
 	GroupsHidden bool `json:"groups_hidden,omitempty"`
 
-	Nodes   []Node           `json:"nodes,omitempty"`   // by ID
-	Topics  []Topic          `json:"topics,omitempty"`  // by name
-	Clients []Client         `json:"clients,omitempty"` // by ID
-	Slow    []recorder.Slow  `json:"slow,omitempty"`    // the slowest first
-	Pauses  []recorder.Pause `json:"pauses,omitempty"`  // the longest first
-	Latency []recorder.Step  `json:"latency,omitempty"` // the oldest first; see recorder.Series
-	Groups  []Group          `json:"groups,omitempty"`  // by name
-	Records []Record         `json:"records,omitempty"` // those that were found
-	Buckets []Bucket         `json:"buckets,omitempty"` // by node
+	Nodes   []Node           `json:"nodes,omitempty"`   // nodes, sorted by ID
+	Topics  []Topic          `json:"topics,omitempty"`  // topics, sorted by name
+	Clients []Client         `json:"clients,omitempty"` // clients, sorted by ID
+	Slow    []recorder.Slow  `json:"slow,omitempty"`    // slow requests, the slowest first
+	Pauses  []recorder.Pause `json:"pauses,omitempty"`  // pauses, the longest first
+	Latency []recorder.Step  `json:"latency,omitempty"` // steps, the oldest first; see recorder.Series
+	Groups  []Group          `json:"groups,omitempty"`  // groups, sorted by name
+	Records []Record         `json:"records,omitempty"` // the requested records that were found
+	Buckets []Bucket         `json:"buckets,omitempty"` // buckets, sorted by node
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
 
@@ -111,7 +111,7 @@ type Node struct {
 	Replicas        int   `json:"replicas"`
 	UnderReplicated int   `json:"under_replicated"`
 	Offline         int   `json:"offline"`   // partitions without a leader; one broker counts them
-	DiskFree        int64 `json:"disk_free"` // bytes, of the fullest log directory; -1: unknown
+	DiskFree        int64 `json:"disk_free"` // bytes in the fullest log directory; -1: unknown
 	DiskSize        int64 `json:"disk_size"`
 	// Directories is set for Query.Directories. Releases up to 0.3.0 leave it out.
 	Directories []Directory `json:"directories,omitempty"`
@@ -141,8 +141,8 @@ type Client struct {
 	ID         string `json:"id"`         // see ShortClientID
 	Principal  string `json:"principal"`
 	Address    string `json:"address"`
-	BytesIn    int64  `json:"bytes_in"`  // of produce requests
-	BytesOut   int64  `json:"bytes_out"` // of fetch responses
+	BytesIn    int64  `json:"bytes_in"`  // bytes of produce requests
+	BytesOut   int64  `json:"bytes_out"` // bytes of fetch responses
 	// Writes and Reads have up to four topics of recent requests.
 	Writes []string `json:"writes,omitempty"`
 	Reads  []string `json:"reads,omitempty"`
@@ -188,13 +188,13 @@ type GroupTopic struct {
 	// Recent covers the last 30 seconds and Longer the last 5 minutes, as far as they are known.
 	Recent  Flow       `json:"recent"`
 	Longer  Flow       `json:"longer"`
-	History []LagPoint `json:"history,omitempty"` // the oldest first
+	History []LagPoint `json:"history,omitempty"` // points, the oldest first
 }
 
 // Committed is the progress of a group in one partition.
 type Committed struct {
 	Partition int32 `json:"partition"`
-	Offset    int64 `json:"offset"` // at most the end of the partition
+	Offset    int64 `json:"offset"` // committed offset; at most the end of the partition
 	Lag       int64 `json:"lag"`    // records; -1: unknown
 	// Age is the age of the oldest unread record. It is 0 without one, and -1 if it is unknown.
 	// Markers and aborted records count in Lag, but not here.
@@ -206,8 +206,8 @@ type Committed struct {
 
 // Flow has the rates of a group, in records per second.
 type Flow struct {
-	In   float64       `json:"in"`      // written to the partitions
-	Out  float64       `json:"out"`     // committed by the group
+	In   float64       `json:"in"`      // rate of writes to the partitions
+	Out  float64       `json:"out"`     // rate of commits by the group
 	Over time.Duration `json:"over_ns"` // time of the measurement; 0: the rates are unknown
 }
 

@@ -33,7 +33,7 @@ const commitInterval = 5 * time.Second
 // Progress summarises the lag of a group.
 type Progress struct {
 	Lag int64         `json:"lag"`    // records; -1: unknown
-	Age time.Duration `json:"age_ns"` // of the oldest unread record; -1: unknown
+	Age time.Duration `json:"age_ns"` // age of the oldest unread record; -1: unknown
 	Flow
 	Trend      Trend         `json:"trend"`
 	CaughtUpIn time.Duration `json:"caught_up_in_ns"` // set for CatchingUp

@@ -36,7 +36,7 @@ type ClientRate struct {
 	Principal   string   `json:"principal"`
 	Host        string   `json:"host"`
 	Connections int      `json:"connections"`
-	Rate                 // without records
+	Rate                 // the rate does not count records
 	Writes      []string `json:"writes,omitempty"`
 	Reads       []string `json:"reads,omitempty"`
 }
@@ -44,9 +44,9 @@ type ClientRate struct {
 // Rates is the traffic between two reports.
 type Rates struct {
 	Total   Rate
-	Nodes   map[int32]NodeRate // without brokers that were silent or have restarted
+	Nodes   map[int32]NodeRate // rates of the nodes, except brokers that were silent or have restarted
 	Topics  map[string]Rate
-	Clients []ClientRate // the busiest first
+	Clients []ClientRate // clients, the busiest first
 }
 
 // Between returns the rates between two reports for the same query.

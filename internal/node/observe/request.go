@@ -20,7 +20,7 @@ import (
 const (
 	Software    = "millrace-observe"
 	MaxQuery    = 4 << 20 // bytes
-	MostRecords = 10_000  // in one query
+	MostRecords = 10_000  // largest number of records in one query
 	// mostValues limits the memory of a decoded query. A record has four values.
 	mostValues = 5 * MostRecords
 )

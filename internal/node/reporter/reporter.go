@@ -49,7 +49,7 @@ type Options struct {
 type Reporter struct {
 	o          Options
 	timestamps *timestamps.Finder
-	gathering  chan struct{} // has a value for each report that is collected for a client
+	gathering  chan struct{} // the channel has a value for each report that is collected for a client
 
 	ctx     context.Context // ends with Stop
 	cancel  context.CancelFunc

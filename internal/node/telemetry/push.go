@@ -23,12 +23,12 @@ const (
 	bytesPerSecond = 8 << 20
 	leastCharged   = 2 << 10
 
-	mostSeries = 50_000 // of all instances
+	mostSeries = 50_000 // largest number of series of all instances together
 )
 
 // kept is a push that was accepted. It is immutable.
 type kept struct {
-	diagnosis.Push // without Age
+	diagnosis.Push // Age is not set
 	at             int64
 	series         []Series // sorted by compareSeries
 }

@@ -41,7 +41,7 @@ type tally struct {
 	step time.Duration
 
 	mu      sync.Mutex
-	removed bool  // from the table; the connections look the client up again
+	removed bool  // the tally has left the table; the connections look the client up again
 	newest  int64 // number of the newest step, which is steps[newest%keptSteps]
 	steps   [keptSteps]diagnosis.Step
 }

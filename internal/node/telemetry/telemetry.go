@@ -27,14 +27,14 @@ type Options struct {
 	NodeID   int32
 	MaxBytes int           // telemetry.max.bytes
 	Now      func() int64  // ns on the clock of the traces of requests
-	Random   func() uint64 // for the ids of instances
+	Random   func() uint64 // source of random numbers for the ids of instances
 	Log      *slog.Logger
 }
 
 // A Collector has the telemetry of one node. Any goroutine may call its methods.
 type Collector struct {
 	o        Options
-	settings map[string]map[string]string  // of each subscription; the caller of Apply owns it
+	settings map[string]map[string]string  // settings of each subscription; the caller of Apply owns it
 	current  atomic.Pointer[subscriptions] // nil without a subscription
 
 	// mu guards the fields below, and those of the instances. It is not held while a push is
@@ -42,7 +42,7 @@ type Collector struct {
 	mu        sync.Mutex
 	instances map[instanceKey]*instance
 	byUse     list.List[instance] // the one that was used longest ago is first
-	series    int                 // of all instances
+	series    int                 // number of series of all instances
 	busyUntil int64               // pushes before this time exceed bytesPerSecond
 	nextSweep int64
 	nextLog   int64
@@ -59,11 +59,11 @@ type subscriptions struct {
 // Stats has the counters of a node since its start, and the present sizes of its tables.
 type Stats struct {
 	Subscriptions, Instances, Series int
-	Pushes                           map[wire.Code]int64 // by the code of the response
+	Pushes                           map[wire.Code]int64 // pushes by the code of the response
 	// These count the things that a limit has left out.
 	EvictedInstances, DroppedSeries, UncountedClients int64
 
-	Reported []Reported // of the running instances, sorted by their ids
+	Reported []Reported // reports of the running instances, sorted by their ids
 }
 
 // New returns a collector without subscriptions.

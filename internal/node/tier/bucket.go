@@ -63,7 +63,7 @@ type bucket struct {
 
 // failure is a series of failed requests.
 type failure struct {
-	err                 error // of the last request; nil: it has succeeded
+	err                 error // error of the last request; nil: it has succeeded
 	since, at, warnedAt int64 // ms
 }
 

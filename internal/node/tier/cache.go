@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	partDownloads  = 6 // at the same time; each needs a buffer
+	partDownloads  = 6 // number of parts that are downloaded at the same time; each needs a buffer
 	indexDownloads = 8
 	indexBytes     = 16 << 20 // memory for indexes
 	// leastCharge is the least space that a part takes in the cache. It limits the number of files.
@@ -32,10 +32,10 @@ const (
 	askEvery    = 1000    // waiting readers show at this interval that they still wait
 	idleAfter   = 30_000  // any part gives way after such a pause of its reader
 	heldAtMost  = 30_000  // an unsent response keeps its part from a waiting reader for this time
-	retryAfter  = 500     // after a failed request
+	retryAfter  = 500     // pause after a failed request
 	lostFor     = 5000    // readers get the error of a missing or damaged object without a new request
 	fetchTakes  = 100     // a fetch has asked for all its partitions after this time
-	roomEvery   = 50      // between two attempts to make room
+	roomEvery   = 50      // pause between two attempts to make room
 	sweepEvery  = 10_000
 )
 
@@ -75,12 +75,12 @@ type cache struct {
 // pool is the part of the cache for one kind of object.
 type pool struct {
 	limit, used int64 // bytes; used includes freeing and the running downloads
-	freeing     int64 // of evicted files that still exist
+	freeing     int64 // bytes of evicted files that still exist
 	running     int
 	maxRunning  int
-	wanted      list.List[entry] // queued for a reader that waits
-	ahead       list.List[entry] // queued ahead of a reader
-	ready       list.List[entry] // the least recently used first
+	wanted      list.List[entry] // entries that are queued for a reader that waits
+	ahead       list.List[entry] // entries that are queued ahead of a reader
+	ready       list.List[entry] // ready entries, the least recently used first
 }
 
 // key identifies an object.
@@ -119,11 +119,11 @@ type entry struct {
 	path    string
 
 	state    state
-	err      error    // with failed: the error for readers
+	err      error    // error for readers in the state failed
 	wanted   bool     // a reader has got ErrRemote
-	early    bool     // of a part: it was asked for ahead of a reader
-	ahead    int      // of an index: the number of its first parts that a reader will need
-	size     int64    // its share of pool.used
+	early    bool     // the entry is a part that was requested ahead of a reader
+	ahead    int      // number of first parts that a reader will need; only for an index
+	size     int64    // the entry's share of pool.used
 	pin      *vfs.Pin // nil while the file is closed
 	openers  int      // readers that are opening the file
 	served   int      // bytes

@@ -27,10 +27,10 @@ const (
 type files struct {
 	s        *Service
 	once     sync.Once
-	prefix   string // of this start
+	prefix   string // prefix of the file names of this start
 	last     atomic.Int64
 	warned   atomic.Int64          // ms
-	failure  atomic.Pointer[error] // of the last write
+	failure  atomic.Pointer[error] // error of the last write
 	failedAt atomic.Int64          // ms
 }
 

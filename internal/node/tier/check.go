@@ -20,7 +20,7 @@ type Backup struct {
 // sends no such request.
 type checker struct {
 	mu        sync.Mutex
-	done      chan struct{} // of the last check; nil: there was none
+	done      chan struct{} // closed when the last check ends; nil: there was no check
 	running   bool
 	checkedAt int64   // ms
 	backup    *Backup // nil unless this node was the controller at the last check

@@ -31,7 +31,7 @@ const (
 // A drop is a committed fact, so a node that is no longer the controller does no harm.
 type collector struct {
 	s      *Service
-	warned atomic.Bool // of objects that stay in a shared folder
+	warned atomic.Bool // the warning about objects that stay in a shared folder has been logged
 
 	mu      sync.Mutex
 	queue   []deletion
@@ -183,7 +183,7 @@ func (c *collector) deleteObjects(d *deletion) error {
 // may be nil.
 func (c *collector) deleteInSharedFolder(d *deletion, mark string, own *meta.RemoteList) error {
 	b, folder := c.s.bucket, remote.FolderOfMark(mark)
-	unlisted := map[uint64]bool{} // by the names of the segments
+	unlisted := map[uint64]bool{} // keyed by the names of the segments
 	err := c.deleteIn(folder, d, func(base int64, name uint64) bool {
 		i := own.Find(base)
 		listed := i < own.Len() && own.At(i).Base == base && own.At(i).Name == name

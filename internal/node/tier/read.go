@@ -14,7 +14,7 @@ import (
 // The methods in this file implement replica.Remote.
 
 const (
-	partsAhead = 4 // of a reader that goes on
+	partsAhead = 4 // number of parts that are downloaded ahead of a reader that continues
 	// lookAheadEvery is the time in ms between two attempts for the same part. An attempt fails
 	// while the cache is full.
 	lookAheadEvery = 200

@@ -21,7 +21,7 @@ type retention struct {
 
 	mu      sync.Mutex
 	queue   []*replica.Partition
-	total   map[*replica.Partition]bool // has the queued partitions
+	total   map[*replica.Partition]bool // holds the queued partitions
 	running int
 }
 

@@ -15,14 +15,14 @@ type Status struct {
 	// last one.
 	LostObjects int64
 	LastLost    string
-	Losses      []Loss // those that still matter
+	Losses      []Loss // losses that still matter
 	// Failure is the last error of a kind of request that fails, or of the cache. FailingMs is the
 	// time since the first failed request of that series.
 	Failure                string
 	FailingMs              int64
 	CacheBytes, CacheLimit int64
-	Backlogs               []Backlog // the longest wait first
-	Backup                 *Backup   // from the last Check, if this node was the controller
+	Backlogs               []Backlog // backlogs, the longest wait first
+	Backup                 *Backup   // result from the last Check, if this node was the controller
 }
 
 // Backlog describes a partition that this node leads and that has closed segments to upload.

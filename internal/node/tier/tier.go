@@ -74,10 +74,10 @@ type Service struct {
 	cancel  context.CancelFunc
 	started atomic.Bool
 	ticking atomic.Bool
-	wait    func() // for the jobs; nil: the owner runs them
+	wait    func() // waits for the jobs; nil: the owner runs them
 
 	mu     sync.Mutex
-	topics map[wire.UUID]bool // the tiered ones
+	topics map[wire.UUID]bool // the tiered topics
 }
 
 // New returns a service that does no work before Start.

@@ -33,15 +33,15 @@ type upload struct {
 	backlog *backlog
 	p       *replica.Partition
 
-	list        *meta.RemoteList // at the begin
+	list        *meta.RemoteList // the list when the upload began
 	leaderEpoch int32
 	mark        string
-	base, next  int64 // of the segment; of the next part
+	base, next  int64 // base offset of the segment; first offset of the next part
 	local       engine.SegmentInfo
 	folder      string
 	builder     *remote.Builder
 	scanner     segment.Scanner
-	failures    int // of the present step, except put
+	failures    int // failures of the present step, unless that step is put
 
 	// steps counts the running puts, and one for the fills. The last one continues the upload.
 	steps atomic.Int32

@@ -20,12 +20,12 @@ type uploader struct {
 	s         *Service
 	partBytes int
 	speed     speed
-	segments  atomic.Int64 // committed since the start
+	segments  atomic.Int64 // segments committed since the start
 
 	mu       sync.Mutex
 	backlogs map[*replica.Partition]*backlog
 	queue    []*backlog
-	running  int // uploads
+	running  int // number of running uploads
 	puts     int // buffers in use
 	fillers  []*upload
 	buffers  buffers
@@ -40,13 +40,13 @@ type backlog struct {
 	// since is the time in ms of the last progress. It is 0 while remote.copy.lag.* delays the upload.
 	since   int64
 	problem string // why the last attempt has stopped, apart from the bucket
-	busy    bool   // queued or running
-	seen    bool   // by the present tick
+	busy    bool   // an upload is queued or running
+	seen    bool   // the present tick has seen the partition
 	// The next attempt is made at notBefore, or earlier if the log grows beyond unlessAbove.
 	notBefore, unlessAbove int64
 
 	// The running upload owns these fields.
-	previous  *remote.Index // of the last upload
+	previous  *remote.Index // index of the last upload
 	emptyTo   int64         // the closed segments have no batch from the end of the list up to here
 	emptyIn   int32         // the leader epoch of emptyTo
 	loggedFor string        // the last problem that was logged
@@ -123,7 +123,7 @@ func (u *uploader) startLocked() {
 // outcome says why an upload has ended.
 type outcome struct {
 	progress bool // the next upload can begin at once
-	delayed  bool // by remote.copy.lag.*
+	delayed  bool // remote.copy.lag.* delays the upload
 	problem  string
 	pause    int64 // ms until the next attempt; 0: the next tick
 }

@@ -13,7 +13,7 @@ const (
 	readStep = 64 << 10
 	// Rates in bytes per second.
 	leastReadRate = 32 << 20
-	oneReaderRate = 200 << 20 // up to this rate, uploads read one after the other
+	oneReaderRate = 200 << 20 // highest rate at which uploads read one after the other
 )
 
 // speed spreads the reads of uploads over time. A closed segment is seldom in memory. If it were read
@@ -30,7 +30,7 @@ type speed struct {
 	rate      int64 // bytes per second; 0: no limit
 	pace      pace
 	bytes, at int64   // the bytes of all producers at a time in ms
-	peak      float64 // their highest recent rate
+	peak      float64 // highest recent rate of the producers
 }
 
 // tick measures the producers of this broker.
@@ -44,7 +44,7 @@ func (sp *speed) tick() {
 }
 
 func (sp *speed) update(bytes, now, setting int64) {
-	const halfLife = 60_000 // ms, of the peak
+	const halfLife = 60_000 // half-life of the peak in ms
 	sp.mu.Lock()
 	defer sp.mu.Unlock()
 	passed := float64(max(now-sp.at, 1000))

@@ -11,7 +11,7 @@ import (
 type pacer struct {
 	throttle *throttle
 	rate     func() float64
-	bytes    int       // since the clock was last read
+	bytes    int       // bytes since the clock was last read
 	began    time.Time // end of the last rest
 }
 

@@ -13,7 +13,7 @@ import (
 func TestThrottleKeepsToItsRate(t *testing.T) {
 	for _, test := range []struct {
 		rate   float64
-		at     time.Duration // at least
+		at     time.Duration // shortest expected time
 		atMost time.Duration
 	}{{1e6, 250 * time.Millisecond, 300 * time.Millisecond}, {math.MaxFloat64, 0, 0}} {
 		synctest.Test(t, func(t *testing.T) {

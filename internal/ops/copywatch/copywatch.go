@@ -28,7 +28,7 @@ type Transfer struct {
 	ReplicaName
 	Sources []int32 // nil between disks
 	Dir     string  // the planned directory, or ""
-	Size    int64   // at the time of the plan
+	Size    int64   // size at the time of the plan
 }
 
 // Measurement is the state of some transfers at one moment.
@@ -153,7 +153,7 @@ type Watch struct {
 	cl       *client.Cluster
 	limit    time.Duration // longest time without any progress
 	copied   map[ReplicaName]int64
-	count    int // of the transfers at the last check; 0 before the first
+	count    int // number of transfers at the last check; 0 before the first
 	advanced time.Time
 }
 

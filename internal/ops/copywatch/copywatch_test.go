@@ -56,7 +56,7 @@ func TestCopiesThatStandStillTimeOut(t *testing.T) {
 		what  string
 		rate  int64
 		looks []look
-		want  string // of the last look
+		want  string // result of the last look
 	}{
 		{"within the limit", 0, []look{{0, 10, false}, {60, 10, false}}, ""},
 		{"beyond the limit", 0, []look{{0, 10, false}, {61, 10, false}}, "timeout"},

@@ -30,7 +30,7 @@ type Drain struct {
 	Empty   bool     `json:"empty"`   // it has been verified that the directory has no replica
 	Remains *Remains `json:"remains"` // null if the broker does not tell
 	Notes   []string `json:"notes"`
-	Steps   []string `json:"next_steps"` // they take an empty directory out of log.dirs
+	Steps   []string `json:"next_steps"` // steps that take an empty directory out of log.dirs
 
 	Rate  int64 `json:"-"` // of the throttle, in bytes a second; 0 without one
 	Moved Load  `json:"-"`

@@ -283,7 +283,7 @@ func cancelAll(ctx context.Context, cl *client.Cluster, moves []Move, disks []di
 
 // await waits until the pending moves have ended.
 func (e *executor) await(ctx context.Context) error {
-	var unexpected, blocked time.Time // since when each condition holds
+	var unexpected, blocked time.Time // time at which each condition began to hold
 	watch := e.newWatch()
 	pause := clock.Backoff{First: 20 * time.Millisecond, Longest: 500 * time.Millisecond}
 	for len(e.pending) > 0 {

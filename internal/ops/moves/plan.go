@@ -61,7 +61,7 @@ type (
 		client.PartitionName
 		From []int32 `json:"from"`
 		To   []int32 `json:"to"`
-		Size int64   `json:"size_bytes"` // of one replica
+		Size int64   `json:"size_bytes"` // size of one replica
 	}
 )
 

@@ -37,7 +37,7 @@ func (s *schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 // the output also limits the time.
 type decoder struct {
 	in, out        []byte
-	start, maxSize int // of the JSON in out
+	start, maxSize int // start and largest size of the JSON in out
 }
 
 func (d *decoder) long() (int64, error) {

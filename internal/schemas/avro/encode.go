@@ -35,8 +35,8 @@ func (s *schema) AppendPayload(dst, json []byte, message string) ([]byte, error)
 // An encoder turns JSON into Avro's binary encoding.
 type encoder struct {
 	out        []byte
-	steps      int  // that are left
-	maxSize    int  // of out
+	steps      int  // number of steps that are left
+	maxSize    int  // largest size of out
 	inDefault  bool // a default has neither logical types nor names of branches
 	onlyChecks bool // accepts the defaults that Java accepts, also those that cannot be written
 }

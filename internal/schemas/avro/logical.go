@@ -18,8 +18,8 @@ import (
 type logical struct {
 	precision, scale int // precision is above 0 for a decimal
 	isUUID           bool
-	layout           string        // of package time; not empty for dates, times and timestamps
-	unit             time.Duration // of the stored number
+	layout           string        // layout of package time; not empty for dates, times and timestamps
+	unit             time.Duration // unit of the stored number
 }
 
 // maxDecimalDigits limits the conversion of a decimal, which takes quadratic time. It is the largest

@@ -20,7 +20,7 @@ type parser struct {
 	names          map[name]*node
 	file           int
 	strict         bool
-	records        []*node // whose defaults must be checked
+	records        []*node // records whose defaults must be checked
 	namespaceBytes int
 }
 

@@ -106,7 +106,7 @@ const ownFile = 0
 // A node is a type. All uses of a named type share one node.
 type node struct {
 	kind    kind
-	source  *jsontree.Value // has the doc and the properties
+	source  *jsontree.Value // the JSON of the type, with its doc and properties
 	name    name
 	aliases []name
 	file    int // the text that defines a named type
@@ -115,8 +115,8 @@ type node struct {
 	symbols  []string
 	branches []*node
 	index    map[string]int // position of a field, a symbol, or a branch by its label
-	item     *node          // of an array or a map
-	size     int            // of a fixed, in bytes
+	item     *node          // type of the elements of an array or a map
+	size     int            // size of a fixed, in bytes
 	logical  logical
 }
 

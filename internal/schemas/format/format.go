@@ -14,7 +14,7 @@ type Type interface {
 // An Import is a schema that another one refers to. The list of a schema has its direct and
 // indirect imports, each once, and each after its own imports.
 type Import struct {
-	Name string // of the reference: a full name, a file name or a URL
+	Name string // name of the reference: a full name, a file name or a URL
 	Text string
 	// Direct and Imports tell which schema gives the name its meaning. In JSON Schema a name is
 	// relative to the schema that has it, so several imports may have one name.

@@ -29,8 +29,8 @@ type verdict uint8
 
 const (
 	unknown  verdict = iota
-	accepted         // or assumed, while the pair is being compared; that ends recursion
-	refused          // in a trial
+	accepted         // the pair is accepted, or assumed to be during its comparison, which ends recursion
+	refused          // the pair was refused in a trial
 	reported
 )
 
@@ -42,7 +42,7 @@ type checker struct {
 	verdicts  map[pair]verdict
 	assumed   []pair // accepted pairs, which may depend on pairs that are being compared
 	failures  int
-	trials    int // above 0 while failures are only counted
+	trials    int // number of running trials; while there is one, failures are only counted
 	depth     int
 }
 

@@ -17,7 +17,7 @@ type compiler struct {
 	nodes    map[*jsontree.Value]*node
 	filled   map[*node]bool
 	order    []*node
-	targets  []target // of references; they wait here, so that a chain of them needs no recursion
+	targets  []target // targets of references; they wait here, so that a chain of them needs no recursion
 	patterns map[string]*pattern
 }
 

@@ -30,7 +30,7 @@ type rules struct {
 	pattern *pattern
 
 	tuple            []*node
-	items            *node // those behind the tuple
+	items            *node // schema of the items behind the tuple
 	unevaluatedItems *node
 	itemCount        count
 	uniqueItems      bool
@@ -38,7 +38,7 @@ type rules struct {
 	containsCount    count
 
 	properties            members
-	patterns              []*pattern // of patternProperties
+	patterns              []*pattern // patterns of patternProperties
 	patternProperties     members
 	additional            *node
 	unevaluatedProperties *node
@@ -50,7 +50,7 @@ type rules struct {
 
 	not, condition, then, otherwise *node
 
-	owner *node // for unevaluatedItems and unevaluatedProperties, which depend on all its parts
+	owner *node // the whole schema; unevaluatedItems and unevaluatedProperties depend on all its parts
 }
 
 // members are schemas by name, in the order of the text.

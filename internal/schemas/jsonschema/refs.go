@@ -31,7 +31,7 @@ type resource struct {
 // name for it.
 type resolver struct {
 	byURI map[string]*resource
-	homes map[*jsontree.Value]*resource // of each object with a reference
+	homes map[*jsontree.Value]*resource // resource of each object with a reference
 }
 
 // nowhere returns the base of a document without an $id.

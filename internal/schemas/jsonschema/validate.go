@@ -11,7 +11,7 @@ import (
 
 // A validator checks one record.
 type validator struct {
-	steps int // that are left
+	steps int // number of steps that are left
 	depth int
 	// fatal ends the validation without a verdict. It is kept here, because not, if and unions drop
 	// the errors of their parts.

@@ -10,7 +10,7 @@ import (
 // numbers have equal Decimals. No operation takes time in proportion to the exponent.
 type Decimal struct {
 	Negative bool
-	Digits   string // without zeros at either end; empty for 0
+	Digits   string // digits without zeros at either end; empty for 0
 	Exponent int
 }
 

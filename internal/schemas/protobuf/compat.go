@@ -34,7 +34,7 @@ func (s *schema) CanRead(writer format.Schema, _ bool) []string {
 
 type checker struct {
 	format.Check
-	pairs [][2]protoreflect.MessageDescriptor // of reader and writer
+	pairs [][2]protoreflect.MessageDescriptor // pairs of reader and writer
 	seen  map[protoreflect.FullName]bool      // the names in pairs
 }
 

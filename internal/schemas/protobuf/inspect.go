@@ -38,7 +38,7 @@ func (in *inspector) message(m protoreflect.MessageDescriptor, b []byte, depth i
 	if in.room < 0 {
 		return errors.New("the JSON exceeds the limit for a record of this size")
 	}
-	var url, packed []byte // of an Any
+	var url, packed []byte // fields of an Any
 	for len(b) > 0 {
 		number, typ, size := protowire.ConsumeTag(b)
 		if size < 0 {

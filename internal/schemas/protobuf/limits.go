@@ -13,10 +13,10 @@ import (
 // The libraries recurse without a limit, and some of their work is a product of sizes. These limits
 // are checked before they run.
 const (
-	maxNesting     = 100 // of brackets, of imports, and of the parts of a name
-	maxOptionDepth = 30  // of the messages in the value of an option
+	maxNesting     = 100 // depth of brackets, of imports, and of the parts of a name
+	maxOptionDepth = 30  // depth of the messages in the value of an option
 	maxNameLength  = 255
-	maxNameBytes   = 32 << 20 // of all full names
+	maxNameBytes   = 32 << 20 // total size of all full names
 	maxLookups     = 20_000_000
 )
 

@@ -29,7 +29,7 @@ type loader struct {
 	texts    map[string]string
 	files    map[string]linker.File // nil while the file is being loaded
 	loaded   []linker.File
-	registry protoregistry.Files // has the loaded files
+	registry protoregistry.Files // holds the loaded files
 	reach    map[string]int      // number of paths through public imports, which the linker follows
 	depth    int
 	work     work

@@ -29,7 +29,7 @@ type printer struct {
 	out              []byte
 	indent           int
 	hasCustomOptions bool
-	optionBytes      int // of the names in options, which are joined before line sees them
+	optionBytes      int // size of the names in options, which are joined before line sees them
 	err              error
 }
 

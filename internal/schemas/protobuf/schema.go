@@ -103,7 +103,7 @@ func recoverAs(err *error, subject string) {
 
 type schema struct {
 	file         linker.Result
-	types        *dynamicpb.Types // of the file and all its imports
+	types        *dynamicpb.Types // types of the file and all its imports
 	text         string
 	substitute   substitute
 	rootsOptions bool                   // see printer

@@ -23,7 +23,7 @@ func unmarshal(ber []byte, to any) error {
 
 const (
 	berConstructed = 0x20
-	berIndefinite  = 0x80 // in place of a length: the content ends with two zeros
+	berIndefinite  = 0x80 // stands in place of a length: the content ends with two zeros
 	maxNesting     = 16
 	// maxElements limits a list, because encoding/asn1 allocates all elements before it reads one.
 	maxElements = 1 << 17

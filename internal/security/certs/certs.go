@@ -52,7 +52,7 @@ type Material struct {
 	// Skipped has the errors of the certificates in the truststore that cannot be parsed. They are
 	// not trusted.
 	Skipped []error
-	Sum     [sha256.Size]byte // of everything that was read
+	Sum     [sha256.Size]byte // hash of everything that was read
 }
 
 // Load reads the stores.
@@ -175,7 +175,7 @@ const (
 	unknownFormat format = iota
 	pemFormat
 	derFormat // PKCS12, or one certificate
-	jksFormat // also JCEKS
+	jksFormat // JKS or JCEKS
 )
 
 func formatOf(b []byte) format {

@@ -15,8 +15,8 @@ import (
 const (
 	maxIterations = 10_000_000
 	partsOfStore  = 4         // all parts of a store together get so many times the iterations
-	maxMemory     = 256 << 20 // of scrypt, in bytes
-	maxParallel   = 16        // of scrypt
+	maxMemory     = 256 << 20 // memory of scrypt, in bytes
+	maxParallel   = 16        // parallelism of scrypt
 )
 
 var (

@@ -8,7 +8,7 @@ import (
 
 // WriteSecret writes a file as a whole. Nobody else can read it before it has its mode.
 func WriteSecret(path string, text []byte, mode os.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // has the mode 0600
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*") // the file has the mode 0600
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ import (
 type JKS struct {
 	Keys    []JKSKey // sorted by alias
 	Trusted []*x509.Certificate
-	skipped []error // of trusted certificates that cannot be parsed
+	skipped []error // errors of trusted certificates that cannot be parsed
 }
 
 // JKSKey is a private key, which is still encrypted, with its chain.
@@ -173,7 +173,7 @@ func (k *JKSKey) open(p *password) (any, error) {
 		return nil, errors.New("it is damaged")
 	}
 	if !info.Algorithm.Algorithm.Equal(jksCipher) {
-		return p.openKey(k.sealed) // in a JCEKS store
+		return p.openKey(k.sealed) // the key comes from a JCEKS store
 	}
 	if len(info.Data) < 2*sha1.Size {
 		return nil, errors.New("it is damaged")

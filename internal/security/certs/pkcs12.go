@@ -77,12 +77,12 @@ type pkcs12Store struct {
 	password     *password
 	keys         []typed
 	certificates []bagCertificate
-	skipped      []error // of certificates that cannot be parsed
+	skipped      []error // errors of certificates that cannot be parsed
 }
 
 type bagCertificate struct {
 	*x509.Certificate
-	subject string // as text, because the search for issuers compares it often
+	subject string // the subject as text, because the search for issuers compares it often
 	keyID   []byte // empty unless it is the certificate of a key
 	trusted bool
 }

@@ -37,7 +37,7 @@ func TestPrivateKeysAreReadFromEveryKindOfStore(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		s    Stores
-		want string // of the error
+		want string // text of the error
 	}{
 		{"PEM", Stores{KeyFile: write(t, key+chain)}, ""},
 		{"PEM with the certificates of the authority first", Stores{KeyFile: write(t, read(t, "ca.pem")+chain+key)}, ""},

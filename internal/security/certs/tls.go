@@ -118,7 +118,7 @@ func (o *Outgoing) verify(chain []*x509.Certificate, host string) error {
 // NameError is a certificate for another host than the one that was dialled.
 type NameError struct {
 	Host  string
-	Names string // of the certificate
+	Names string // names in the certificate
 }
 
 func (e *NameError) Error() string {

@@ -33,11 +33,11 @@ const (
 	clusterFile   = engine.SecurePrefix + "cluster"       // how other nodes reach the cluster (invite.go)
 	inviteFiles   = engine.SecurePrefix + "join-"         // begins the files about join tokens (package join)
 
-	PropertiesFile  = "client.properties" // for Java clients, Kafka's tools and the commands of millrace
-	librdkafkaFile  = "client.librdkafka" // for librdkafka, such as kcat -F
-	EnvironmentFile = "client.env"        // for a shell: variables for the commands and for programs
+	PropertiesFile  = "client.properties" // settings for Java clients, Kafka's tools and the commands of millrace
+	librdkafkaFile  = "client.librdkafka" // settings for librdkafka, such as kcat -F
+	EnvironmentFile = "client.env"        // variables for the commands and for programs, for a shell
 	FirstUser       = "admin"
-	nodeName        = "millrace-node" // in the certificates of all nodes
+	nodeName        = "millrace-node" // name in the certificates of all nodes
 )
 
 // RestoredUsers is the file of first users in the restored directory of a secure node. Without such a

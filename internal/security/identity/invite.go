@@ -30,7 +30,7 @@ func issuerOf(dir string) *join.Issuer {
 type ClusterSettings struct {
 	Node      int32    `json:"node"`
 	Addresses []string `json:"addresses"`          // controller listeners, one of which is this node's; none if it runs alone
-	Nodes     []string `json:"nodes"`              // of controller.quorum.voters or controller.quorum.bootstrap.servers
+	Nodes     []string `json:"nodes"`              // controller.quorum.voters or controller.quorum.bootstrap.servers
 	Separate  bool     `json:"separate,omitempty"` // this node has only the controller role
 }
 
@@ -126,7 +126,7 @@ func AdmitsNodes(dir string, cluster ClusterSettings, log *slog.Logger, fresh bo
 // Newcomer is a node that an Invitation admits.
 type Newcomer struct {
 	Node    int32  `json:"node"`
-	Address string `json:"address,omitempty"` // of its controller listener, if the settings name it
+	Address string `json:"address,omitempty"` // address of the node's controller listener, if the settings name it
 	Role    string `json:"role,omitempty"`    // broker or controller; empty for both
 	Command string `json:"command"`
 }

@@ -22,8 +22,8 @@ import (
 const (
 	SharedCertificates    = "ca.crt"           // certificates that the nodes trust
 	SharedKey             = "ca.key"           // private key for one of these certificates
-	SharedAdminPassword   = "admin-password"   // of the first user
-	sharedMetricsUser     = "metrics-user"     // for Prometheus; the server does not read it
+	SharedAdminPassword   = "admin-password"   // password of the first user
+	sharedMetricsUser     = "metrics-user"     // user name for Prometheus; the server does not read it
 	SharedMetricsPassword = "metrics-password" // may be missing
 )
 

@@ -22,7 +22,7 @@ const (
 	MaxRequest = 64 << 10
 
 	maxResponse = 1 << 20
-	askFor      = 10 * time.Second // for each address
+	askFor      = 10 * time.Second // time limit for each address
 )
 
 // Identity is what a new node gets.

@@ -31,10 +31,10 @@ type Initiator struct {
 	login krbconfig.Login
 	now   func() time.Time
 
-	asking chan struct{} // has an element while a login reads the files or asks the KDC
+	asking chan struct{} // the channel has an element while a login reads the files or asks the KDC
 	// The holder of asking owns these two.
 	kdc *transport  // nil until krb5.conf could be read
-	tgt *credential // from the keytab; may be nil
+	tgt *credential // ticket-granting ticket from the keytab; may be nil
 
 	mu    sync.Mutex
 	hosts map[string]hostTicket
@@ -46,12 +46,12 @@ type hostTicket struct {
 	// unconfirmed is the start of the first login since the last one that the broker has accepted,
 	// or zero. A broker that has lost its old key refuses the ticket, and the KDC has a better one.
 	unconfirmed time.Time
-	err         error     // of the last request to the KDC
-	retryAt     time.Time // no request is sent before
+	err         error     // error of the last request to the KDC
+	retryAt     time.Time // no request is sent before this time
 }
 
 const (
-	ticketTimeout = 10 * time.Second // for all requests that one ticket needs
+	ticketTimeout = 10 * time.Second // time limit for all requests that one ticket needs
 	// retryPause follows a failed request. It is also the time that a broker has to accept a ticket.
 	retryPause = 2 * time.Second
 	// A renewal delays a login that has a valid ticket, so it is short and rare while the KDC fails.

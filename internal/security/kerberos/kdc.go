@@ -24,10 +24,10 @@ import (
 // credential is a ticket with its session key. It is immutable.
 type credential struct {
 	client, server principal
-	ticket         []byte // encoded
+	ticket         []byte // the encoded ticket
 	key            types.EncryptionKey
 	end            time.Time
-	renewAt        time.Time // when four fifths of its life have passed
+	renewAt        time.Time // time at which four fifths of the ticket's life have passed
 }
 
 // ticketGranter returns the principal with which the KDC of a realm admits clients to a realm.

@@ -21,7 +21,7 @@ import (
 type krb5Conf struct {
 	// values has the values by their path, such as "realms EXAMPLE.COM kdc". The first one counts.
 	values       map[string][]string
-	files        []string // that were read
+	files        []string // files that were read
 	defaultRealm string   // may be empty
 	skew         time.Duration
 }

@@ -66,7 +66,7 @@ type apReply struct {
 }
 
 type apReplyPart struct {
-	Time         time.Time           `asn1:"generalized,explicit,tag:0"` // of the authenticator
+	Time         time.Time           `asn1:"generalized,explicit,tag:0"` // time of the authenticator
 	Microseconds int                 `asn1:"explicit,tag:1"`
 	Subkey       types.EncryptionKey `asn1:"optional,explicit,tag:2"`
 	Sequence     int64               `asn1:"optional,explicit,tag:3"`

@@ -18,17 +18,17 @@ import (
 // in very often does not lock out the others.
 type ReplayCache struct {
 	mu      sync.Mutex
-	clients map[string]*history // by principal
-	entries int                 // of all clients
+	clients map[string]*history // histories by principal
+	entries int                 // number of entries of all clients
 	swept   time.Time
-	limit   int // of entries; 0: maxReplayEntries
+	limit   int // largest number of entries; 0: maxReplayEntries
 }
 
 // history has the authenticators of one principal. Times are in microseconds since 1970.
 type history struct {
 	seen      map[[16]byte]int64 // the time of each authenticator
 	forgotten int64              // authenticators up to this time may have been seen
-	skew      time.Duration      // the largest one with which an authenticator was accepted
+	skew      time.Duration      // largest skew with which an authenticator was accepted
 }
 
 const (

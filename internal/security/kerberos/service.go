@@ -21,7 +21,7 @@ type Service struct {
 
 	mu      sync.Mutex // held while the files are read
 	conf    *krb5Conf  // nil until it could be read
-	content []byte     // of the keytab from which current was made
+	content []byte     // content of the keytab from which current was made
 	logged  string     // the last error of Refresh
 }
 

@@ -74,7 +74,7 @@ const (
 type securityContext struct {
 	key            types.EncryptionKey
 	acceptorSubkey bool   // the key comes from the AP-REP
-	sequence       uint32 // of the one token that this side sends
+	sequence       uint32 // sequence number of the one token that this side sends
 }
 
 func (c *securityContext) flagsAndUsage(fromAcceptor bool) (flags byte, usage uint32) {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	kdcTimeout     = 3 * time.Second // for one request to one KDC
+	kdcTimeout     = 3 * time.Second // time limit for one request to one KDC
 	maxKDCResponse = 1 << 20         // bytes
 )
 

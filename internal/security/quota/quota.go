@@ -17,7 +17,7 @@ import (
 // The whole state is one number: the time at which everything that was used so far is paid.
 type Bucket struct {
 	paid  atomic.Int64
-	rate  float64 // per second
+	rate  float64 // amount per second
 	burst int64   // µs
 }
 

@@ -32,7 +32,7 @@ func (t *Table) Removals() int64 { return t.removals.Load() }
 // account identifies a bucket. The quota of a user has one account for all clients of the user. The
 // default quota of users has an account for each user, and so on.
 type account struct {
-	key          string // of the quota, such as producer_byte_rate
+	key          string // name of the quota, such as producer_byte_rate
 	user, client string
 	byUser       bool
 	byClient     bool

@@ -15,7 +15,7 @@ import (
 // LoginError is the refusal of a login by a server.
 type LoginError struct {
 	Code    int16    // Kafka's error code
-	Message string   // of the server; may be empty
+	Message string   // message of the server; may be empty
 	Offered []string // mechanisms that the server offers, if it does not have the requested one
 }
 

@@ -73,7 +73,7 @@ func parseBearer(message []byte) (token Secret, authorize string, err error) {
 	for pair := range strings.SplitSeq(strings.TrimSuffix(pairs, separator), separator) {
 		key, value, found := strings.Cut(pair, "=")
 		switch {
-		case pair == "": // before the last separator
+		case pair == "": // the empty pair before the last separator
 		case !found || key == "" || !letters(key):
 			return "", "", refuse("the OAUTHBEARER message has an invalid extension")
 		case key == "auth":

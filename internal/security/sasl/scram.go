@@ -172,7 +172,7 @@ type ScramServer struct {
 	known      bool
 	credential Credential
 	header     string // GS2 header of the first message
-	bare       string // the first message without it
+	bare       string // the first message without the GS2 header
 	first      string // our first message
 	own        string // the client's nonce
 	nonce      string
@@ -281,9 +281,9 @@ func (s *ScramServer) finish(message string) ([]byte, error) {
 
 // clientFirst is the first message of a client.
 type clientFirst struct {
-	header     string // with both commas
+	header     string // GS2 header with both commas
 	authorize  string
-	bare       string // the rest
+	bare       string // the first message without the header
 	user       string
 	nonce      string
 	extensions map[string]string

@@ -44,12 +44,12 @@ type Ring struct {
 	written atomic.Int64
 	taken   atomic.Int64
 
-	mu     sync.Mutex // also guards File.pieces and File.err
+	mu     sync.Mutex // the mutex also guards File.pieces and File.err
 	memory []byte     // nil while the ring is not in use
-	pieces []piece    // by their first block
+	pieces []piece    // pieces by their first block
 	oldest int        // first block of the oldest piece
-	used   int        // blocks from there on that belong to pieces
-	young  int        // blocks at the end of those, whose pieces requestOld has not seen
+	used   int        // blocks from oldest on that belong to pieces
+	young  int        // blocks at the end of the used ones, whose pieces requestOld has not seen
 	active bool       // a piece was made since the last Trim
 }
 

@@ -22,7 +22,7 @@ import (
 // Checked is the result of Verify for a partition.
 type Checked struct {
 	Folder  engine.Folder
-	Damages []Damage      // by file and position; at most maxDamages
+	Damages []Damage      // damages in the order of file and position; at most maxDamages
 	Counts  map[Class]int // all damages, by class
 	Batches int64
 	Bytes   int64
@@ -47,7 +47,7 @@ type checkedSegment struct {
 	base    int64
 	pieces  []piece // the parts to keep, in order
 	rest    bool    // more than free space follows the last piece
-	size    int64   // up to the end of the last whole batch
+	size    int64   // size up to the end of the last whole batch
 	reindex bool
 }
 
@@ -219,9 +219,9 @@ type verifier struct {
 	incomplete bool
 
 	replay    engine.Replay
-	snapshots []named         // not compared yet, by offset
+	snapshots []named         // snapshots that are not compared yet, by offset
 	ends      []index.Aborted // the ends of aborted transactions in the transaction indexes
-	starts    []index.Aborted // the same by first offset, without those that began before next
+	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
 	txnIndexes map[int64][]index.Aborted
 	// wrongEnds has the last offsets of the ends that the batches contradict: another producer has
@@ -246,7 +246,7 @@ type verifier struct {
 	txns      *txnCursor
 	mapped    []*mapped // the indexes
 	pieces    []piece
-	patches   []patch // for the batch that is being read
+	patches   []patch // patches for the batch that is being read
 	aborted   []index.Aborted
 	reindex   bool
 	lastWhole int // the position behind the last good batch

@@ -111,7 +111,7 @@ func (l *loader) end() *Metadata {
 type loader struct {
 	m       Metadata
 	next    int64         // offset of the next record
-	records []meta.Record // not applied yet
+	records []meta.Record // records that are not applied yet
 	before  *Metadata     // state before the open transaction, if there is one
 }
 

@@ -19,7 +19,7 @@ type PastBatch struct {
 	LastSequence int32
 	OffsetDelta  int32 // last offset - base offset, which equals last sequence - first sequence
 	LastOffset   int64
-	Timestamp    int64 // the largest one in the batch
+	Timestamp    int64 // largest timestamp in the batch
 }
 
 // FirstSequence returns the sequence of the first record.
@@ -104,7 +104,7 @@ type Producers struct {
 
 	// The following fields limit the number of producers; see producer_limits.go.
 	max    int             // lower limit for this log; 0: no limit
-	shared *ProducerCounts // of all logs of the directory
+	shared *ProducerCounts // counts of all logs of the directory
 	bound  int64           // lower limit for the directory
 	// now is the time in ms of the last append or tick, and loadedAt that of the first one. They
 	// are 0 while the state is loaded and replayed.

@@ -21,7 +21,7 @@ func (e *Error) Error() string { return e.Problem + "; " + e.Remedy }
 // A SilenceError means that the context of a request has ended before the response.
 type SilenceError struct {
 	Subject string // the request and the server
-	Err     error  // of the context
+	Err     error  // error of the context
 }
 
 func (e *SilenceError) Error() string { return e.Subject + " has not responded: " + e.Err.Error() }

@@ -29,7 +29,7 @@ type Store interface {
 type Object struct {
 	Name     string
 	Size     int64
-	Modified time.Time // by the clock of the store
+	Modified time.Time // time of the last change, by the clock of the store
 }
 
 var (

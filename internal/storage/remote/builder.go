@@ -24,7 +24,7 @@ type Builder struct {
 	segment   meta.RemoteSegment
 	epochs    []meta.RemoteEpoch
 	producers logstate.Producers
-	part      Part // the one that gets the next batch; End 0: it has none yet
+	part      Part // the part that gets the next batch; End 0: it has none yet
 }
 
 // NewBuilder begins a segment. previous is the index that ends at base, or nil if the producers at
@@ -92,7 +92,7 @@ func (b *Builder) EndPart(data []byte) *Part {
 // An OpenTxn is a transaction that has a batch in the segment and its marker above it.
 type OpenTxn struct {
 	ProducerID int64
-	LastOffset int64 // of its last record in the segment
+	LastOffset int64 // offset of the transaction's last record in the segment
 }
 
 // Open returns the transactions whose outcome the batches of the segment do not show.

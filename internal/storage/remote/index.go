@@ -16,7 +16,7 @@ import (
 type Index struct {
 	Base, End int64
 	Name      uint64
-	Parts     []Part // at least one; the last one ends at End
+	Parts     []Part // at least one part; the last one ends at End
 	// Aborted has the aborted transactions that overlap the segment, ordered by marker. A marker
 	// above the segment has the offset End.
 	Aborted []index.Aborted

@@ -22,7 +22,7 @@ type segmentMaker struct {
 	t    *testing.T
 	b    *Builder
 	next int64
-	data []byte // of the present part
+	data []byte // bytes of the present part
 }
 
 func (m *segmentMaker) add(b record.Batch) {
@@ -117,7 +117,7 @@ func TestBuilderRefusesDamagedBatches(t *testing.T) {
 
 func TestEachOffsetIsFoundInAPart(t *testing.T) {
 	m := &segmentMaker{t: t, b: NewBuilder(0, 1, nil)}
-	var positions []int // by offset
+	var positions []int // positions by offset
 	for i := range 300 {
 		before := len(m.data)
 		if i%50 == 49 { // compaction has left a gap

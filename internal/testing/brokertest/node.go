@@ -34,7 +34,7 @@ type Node struct {
 	T       testing.TB
 	Dir     string        // the log directory; set by NewCluster
 	Started time.Time     // the latest call of Start
-	Startup time.Duration // from a start until the node was ready; set by AwaitReady
+	Startup time.Duration // time from a start until the node was ready; set by AwaitReady
 }
 
 // NewNode prepares the command `server` of a Millrace binary.

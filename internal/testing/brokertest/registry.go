@@ -19,7 +19,7 @@ type Registry struct {
 	T      testing.TB
 	URL    string
 	Client *http.Client // nil: the default one
-	Header http.Header  // of each request; may have Host
+	Header http.Header  // headers of each request; Host may be among them
 }
 
 // Call returns the body of the response, and its error_code, or else the status 200. An error that is

@@ -18,7 +18,7 @@ type Authority struct {
 	*certs.Authority
 	Dir   string         // directory of all its files
 	File  string         // path of its own certificate
-	Roots *x509.CertPool // has only that certificate
+	Roots *x509.CertPool // pool with only the authority's own certificate
 	t     testing.TB
 }
 

@@ -41,7 +41,7 @@ type Log struct {
 	// Readers may then get an error instead of some batches.
 	HasUnseenDamage bool
 
-	inherited []transaction // those that began before the first segment
+	inherited []transaction // transactions that began before the first segment
 }
 
 // recovery has the values of steps 3 to 6, with the names of the page.

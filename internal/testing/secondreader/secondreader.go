@@ -34,7 +34,7 @@ type Directory struct {
 	bootTag uint32
 	stop    previousStop
 	slots   map[uint64]slot
-	journal map[string][]journalEntry // by the name of the partition directory
+	journal map[string][]journalEntry // entries by the name of the partition directory
 }
 
 type previousStop int

@@ -19,7 +19,7 @@ import (
 const (
 	producers  = 3
 	valueBytes = 4096
-	txnRecords = 60 // spread over all partitions
+	txnRecords = 60 // records of one transaction, spread over all partitions
 	abortEvery = 5
 )
 
@@ -39,7 +39,7 @@ type load struct {
 	sent atomic.Int64 // bytes of values that were acknowledged
 
 	mu       sync.Mutex
-	outcomes []outcome // by transaction
+	outcomes []outcome // outcomes by transaction
 }
 
 // write sends transactions until so many bytes are acknowledged in all. It calls fault when half of

@@ -35,15 +35,16 @@ const Bucket = -1
 
 // Options describe a run.
 type Options struct {
-	URL string   // of the bucket
-	Env []string // of nodes and commands; nil: that of the test
+	URL string   // URL of the bucket
+	Env []string // environment of nodes and commands; nil: the environment of the test
 	// KillBucket ends the S3 server, and StartBucket starts it again.
 	KillBucket, StartBucket func()
-	// Faults has the indexes of the nodes that are killed under load, and Bucket, in their order.
+	// Faults lists the processes that are killed under load, one after the other. An element is
+	// the index of a node, or the constant Bucket for the S3 server.
 	Faults                          []int
-	Bytes, SegmentBytes, LocalBytes int64 // of all values; segment.bytes; local.retention.bytes
-	// Readers return the keys of the committed records from offset 0 on, of which there are count.
-	// franz-go reads in each run.
+	Bytes, SegmentBytes, LocalBytes int64 // size of all values together; segment.bytes; local.retention.bytes
+	// Readers has further clients by name, besides franz-go, which reads in each run. A reader
+	// starts at offset 0 and returns the keys of the committed records. It expects count records.
 	Readers map[string]func(addresses string, count int) []string
 }
 

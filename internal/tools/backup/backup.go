@@ -90,7 +90,7 @@ type saver struct {
 	options  Options
 	dir      *folder
 	source   *source
-	segments *requests // to the whole bucket of the backup; nil for a directory
+	segments *requests // requests to the whole bucket of the backup; nil for a directory
 	mark     string    // the mark of the cluster, if that bucket has it
 	previous *manifest // the last complete backup, which is empty in a new directory
 	replicas map[partitionID]*replica

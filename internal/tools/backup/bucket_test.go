@@ -33,7 +33,7 @@ import (
 type testBucket struct {
 	*storetest.Faulty
 	t       *testing.T
-	objects objstore.Store // without the faults
+	objects objstore.Store // the store without the faults
 	timeout time.Duration
 	notes   sync.Map
 }

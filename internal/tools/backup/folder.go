@@ -20,7 +20,7 @@ const (
 	manifestName  = "manifest.json" // the last complete backup
 	progressName  = "progress.json" // the partitions of an unfinished call; only Save reads it
 	authorityName = "authority.pem" // key and certificate of the certificate authority
-	recordsName   = "records"       // has TOPIC-PARTITION/BASE_OFFSET-RANDOM.log with the batches as fetched
+	recordsName   = "records"       // directory of TOPIC-PARTITION/BASE_OFFSET-RANDOM.log with the batches as fetched
 )
 
 // fileBytes is the size from which the batches of a partition go to a new file.
@@ -58,7 +58,7 @@ type medium interface {
 // folder is a backup on its medium. It knows the manifest, and checks the files against it.
 type folder struct {
 	medium
-	path string // of the directory, or the URL in the bucket
+	path string // path of the directory, or the URL in the bucket
 }
 
 // createFolder opens and locks the backup of a cluster for Save.

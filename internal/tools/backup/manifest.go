@@ -23,7 +23,7 @@ import (
 // partitions.
 type manifest struct {
 	ClusterID string    `json:"cluster_id"`
-	Moment    time.Time `json:"moment"` // the backup has everything that was acknowledged before
+	Moment    time.Time `json:"moment"` // the backup has everything that was acknowledged before this time
 	// Gaps has the exceptions to that, as texts for the user.
 	Gaps []string `json:"gaps,omitempty"`
 	// Undecided has transactional ids with a transaction that may be committed in only some partitions.
@@ -79,7 +79,7 @@ type partition struct {
 	LastSegment uint64 `json:"last_segment,omitempty,string"`
 	// List is a meta.RemoteListRecord with these segments, if the metadata does not have them.
 	List []byte           `json:"remote_list,omitempty"`
-	list *meta.RemoteList // from List or from the metadata; it may have further segments at both ends
+	list *meta.RemoteList // decoded from List or from the metadata; it may have further segments at both ends
 	// aborted is set in a salvaged manifest. The other transactions that are open at TieredTo were
 	// committed, because a segment is uploaded only after its transactions have ended.
 	aborted map[transaction]bool

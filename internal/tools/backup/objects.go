@@ -40,10 +40,10 @@ type objects struct {
 	reading
 
 	mu             sync.Mutex
-	sizes          map[string]int64  // of the objects with batches, by name; only a writer has them
+	sizes          map[string]int64  // sizes of the objects with batches, by name; only a writer has them
 	fresh          map[string]bool   // the objects that this call has written
 	unwritten      map[string][]byte // the last files of partitions, by name
-	unwrittenBytes int               // capacity of those
+	unwrittenBytes int               // capacity of the buffers in unwritten
 }
 
 func newObjects(r *requests) *objects {

@@ -29,7 +29,7 @@ const trustAfterDamage = time.Minute
 type reading struct {
 	expected  []*download // the next files, of which the first ones are started
 	downloads sync.WaitGroup
-	newest    *manifest // read after a file was missing
+	newest    *manifest // manifest that was read after a file was missing
 	damagedAt time.Time // the last time at which the newest manifest has named a missing file
 }
 

@@ -26,7 +26,7 @@ const maxRounds = 5
 
 // coordinatorLog is what the rounds have found in one partition of __transaction_state.
 type coordinatorLog struct {
-	ends    []int64 // by round
+	ends    []int64 // end offset after each round
 	commits []int64 // offsets of the batches with decisions to commit, from the first end on
 }
 

@@ -69,7 +69,7 @@ type restorer struct {
 	references  *references
 	shape       *shape
 	node        int32
-	image       *meta.Image // of the restored cluster
+	image       *meta.Image // image of the restored cluster
 	defaults    *config.Config
 	decisions   *decisions
 	ends        map[partitionID]int64

@@ -165,7 +165,7 @@ func (r *requests) readSegment(l *meta.RemoteList, s meta.RemoteSegment) error {
 
 // references is the result of checkSegments.
 type references struct {
-	*requests // to the bucket with the segments; nil if the backup has none
+	*requests // requests to the bucket with the segments; nil if the backup has none
 	checks    map[partitionID]*segmentCheck
 	gone      []string
 	damaged   []string

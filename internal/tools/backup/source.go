@@ -29,7 +29,7 @@ import (
 
 const (
 	responseBytes  = 32 << 20 // largest response to a fetch
-	partitionBytes = 4 << 20  // largest part of one partition in it
+	partitionBytes = 4 << 20  // largest part of one partition in a response
 	retryAfter     = 200 * time.Millisecond
 
 	// Timestamps of ListOffsets.
@@ -48,7 +48,7 @@ type source struct {
 	client  *kgo.Client
 	connect func(ctx context.Context, address string) (net.Conn, error)
 	timeout time.Duration
-	conns   map[string]net.Conn // for the export of the metadata, by address
+	conns   map[string]net.Conn // connections for the export of the metadata, by address
 
 	// These fields have the newest metadata that a broker has sent.
 	index    int64

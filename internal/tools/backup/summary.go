@@ -28,7 +28,7 @@ type Summary struct {
 	Topics      int       `json:"topics"`
 	Partitions  int       `json:"partitions"`
 	Bytes       int64     `json:"bytes"`
-	Copied      int64     `json:"copied_bytes"` // written by this call
+	Copied      int64     `json:"copied_bytes"` // bytes written by this call
 	Users       int       `json:"users"`
 	ACLs        int       `json:"acls"`
 	Quotas      int       `json:"quotas"`
@@ -49,8 +49,8 @@ type Summary struct {
 
 // The kinds of backups.
 const (
-	Full      = "full"      // it has all its records
-	Referring = "referring" // it needs the segments in the bucket of its cluster
+	Full      = "full"      // the backup has all its records
+	Referring = "referring" // the backup needs the segments in the bucket of its cluster
 )
 
 type accessCounts struct{ users, acls, quotas int }

@@ -20,7 +20,7 @@ const maxFolders = 1000
 // Folder is the folder of a cluster in the bucket. Its JSON fields are the output of a command.
 type Folder struct {
 	Cluster string `json:"cluster_id"`
-	Own     bool   `json:"own"` // of the cluster that was asked
+	Own     bool   `json:"own"` // the folder belongs to the cluster that was asked
 	// Segments and Bytes are those in the folder that the lists of that cluster have.
 	Segments int   `json:"segments"`
 	Bytes    int64 `json:"bytes"`
@@ -30,7 +30,7 @@ type Folder struct {
 	Used *bool `json:"used"`
 	// Backups has the ids of the other clusters whose backups have segments in the folder.
 	Backups []string   `json:"used_by_backups"`
-	Backup  *time.Time `json:"last_backup"`     // in this folder
+	Backup  *time.Time `json:"last_backup"`     // time of the backup in this folder
 	Problem string     `json:"error,omitempty"` // why its backup cannot be read
 }
 

@@ -29,13 +29,15 @@ const (
 
 // Verdict is the result of Verify. Its JSON fields are the output of a command.
 type Verdict struct {
-	Segments int     `json:"segments"`  // that were checked
+	Segments int     `json:"segments"`  // number of segments that were checked
 	ReadData bool    `json:"read_data"` // the checksums of their records were compared, too
-	Faults   []Fault `json:"faults"`    // by object
-	// Unused has the objects in the cluster's own folder that no list, upload or deletion knows.
+	Faults   []Fault `json:"faults"`    // faults, sorted by object
+	// Unused has the objects in the cluster's own folder that belong to no listed segment, to no
+	// running upload and to no planned deletion.
 	Unused []Unused `json:"unused"`
-	// Uploading is the size of the objects above the lists, and Dropped that of those which wait for
-	// their deletion.
+	// Uploading is the size of the segments that begin at or after the end of their partition's
+	// list of remote segments. Their upload may still be running. Dropped is the size of the
+	// segments that were removed from such a list and wait for their deletion.
 	Uploading int64 `json:"uploading_bytes"`
 	Dropped   int64 `json:"dropped_bytes"`
 }
@@ -46,8 +48,8 @@ type Fault struct {
 	Class     string `json:"class"`
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	From      int64  `json:"from_offset"` // of the records that it affects
-	To        int64  `json:"to_offset"`   // exclusive
+	From      int64  `json:"from_offset"` // first offset of the records that the fault affects
+	To        int64  `json:"to_offset"`   // end offset of the affected records, exclusive
 	Detail    string `json:"detail,omitempty"`
 }
 
@@ -228,7 +230,7 @@ func (v *Verdict) dropFaultsOutside(im *meta.Image) {
 // fate says what happens to the segments in the folder of a partition that are in no list.
 type fate struct {
 	droppedBefore int64 // lower base offsets wait for their deletion
-	uploadedFrom  int64 // from this base offset on, an upload may be running
+	uploadedFrom  int64 // lowest base offset at which an upload may be running
 }
 
 // fatesOf returns the fates by folder, for any moment between two images.

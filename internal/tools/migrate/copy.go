@@ -141,7 +141,7 @@ const block = 4 << 10
 // copySize returns the space that the copy needs in a directory. Files that the file system can
 // clone need none.
 func (p *Plan) copySize(dir string) (size int64) {
-	clones := map[uint64]bool{} // by device of the source
+	clones := map[uint64]bool{} // keyed by device of the source
 	for i := range p.partitionDirs {
 		f := &p.partitionDirs[i]
 		size += block

@@ -78,7 +78,7 @@ type copied struct {
 	dirty     int64 // bytes since the last flush
 	counted   int64 // records below this offset are copied again and do not count as progress
 
-	deleteRetentionMs int64 // of the topic in the source
+	deleteRetentionMs int64 // delete.retention.ms of the topic in the source
 	// currentAt is the last time at which the copy is known to have had no record that the source
 	// had removed, or to have had all records of the source. It is zero for an earlier call's copy.
 	currentAt time.Time

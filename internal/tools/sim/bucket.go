@@ -17,8 +17,8 @@ type bucket struct {
 	w         *world
 	objects   map[string][]byte
 	late      []object        // PUTs that nobody waits for
-	deleted   map[string]bool // by any broker, at any time
-	doomed    map[string]bool // must be gone at the end
+	deleted   map[string]bool // names that any broker has deleted at any time
+	doomed    map[string]bool // objects that must be gone at the end
 	downUntil int64           // ms
 }
 

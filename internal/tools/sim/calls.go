@@ -17,13 +17,13 @@ type call struct {
 	w        *world
 	from, to *node          // from is nil for a client
 	sender   *replica.Table // identifies the life of from
-	receiver *replica.Table // the same for to, when the request has arrived
+	receiver *replica.Table // identifies the life of to, once the request has arrived
 	work     func(c *call)  // runs on the broker, which calls respond once
 	done     func(ok bool)  // runs at the sender; without ok there is no response
 	late     bool           // the request may arrive after the sender has given up
 	phase    callPhase
-	until    int64 // the sender gives up then
-	arrives  int64 // the request or its response is delivered later than that
+	until    int64 // time at which the sender gives up
+	arrives  int64 // the request or its response is delivered after this time
 }
 
 type callPhase uint8

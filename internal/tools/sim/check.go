@@ -28,7 +28,7 @@ func placeOf(b record.Batch) place {
 type seen struct {
 	batches       []place
 	start, end    int64
-	written       int64 // the batches below it survive kill -9
+	written       int64 // the batches below this offset survive kill -9
 	flushed       int64
 	highWatermark int64
 	empty         bool // there was no batch in it
@@ -48,8 +48,8 @@ type checker struct {
 	w         *world
 	committed []place
 	logs      [Most + 1]seen
-	bytes     map[[2]int64]place // by leader epoch and base offset
-	leaders   map[int32]int32    // by leader epoch
+	bytes     map[[2]int64]place // batches by leader epoch and base offset
+	leaders   map[int32]int32    // leaders by leader epoch
 	sequences map[int64]int32    // next sequence of each producer after its committed batches
 	// unclean is set after an unclean election. Committed batches may then be gone.
 	unclean bool

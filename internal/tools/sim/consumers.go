@@ -20,7 +20,7 @@ import (
 //   - at the end each partition has an owner.
 type consumers struct {
 	w       *world
-	kind    group.Kind // its name is the id of the group
+	kind    group.Kind // the name of the kind is the id of the group
 	members [4]groupMember
 	joins   int
 	// The offsets of a partition count up. tried is the last one that a member has sent.
@@ -31,7 +31,7 @@ type groupMember struct {
 	id      string
 	epoch   int32
 	owned   []int32
-	fetched [dataPartitions]bool // it has read the offset of the partition since it got it
+	fetched [dataPartitions]bool // the member has read the offset of the partition since it got the partition
 	leaving bool
 	busy    bool
 	pause   int64 // no request before this time, in ms

@@ -18,17 +18,17 @@ type controller struct {
 	w         *world
 	images    []*meta.Image
 	rules     meta.Rules
-	sessions  *meta.Sessions // with separate controllers: those of the last leader
-	responses []*request     // on their way to the brokers
+	sessions  *meta.Sessions // sessions of the last leader; only with separate controllers
+	responses []*request     // responses on their way to the brokers
 }
 
 // request is a leader's change of the ISR, on its way to the controller or back.
 type request struct {
 	n      *node
-	table  *replica.Table // of the life that has sent it
-	epoch  int64          // of the broker
+	table  *replica.Table // table of the broker's life that has sent the request
+	epoch  int64          // epoch of the broker
 	change *replica.ISRChange
-	at     int64 // when it was sent, in ms
+	at     int64 // time in ms at which the request was sent
 	code   wire.Code
 	known  bool
 }

@@ -17,8 +17,8 @@ import (
 
 // Times of the coordinators in ms.
 const (
-	abortEveryMs = 200 // between two searches for transactions that have timed out
-	patienceMs   = 20  // for the end of a producer's last transaction; see broker.verifier
+	abortEveryMs = 200 // time between two searches for transactions that have timed out
+	patienceMs   = 20  // longest wait for the end of a producer's last transaction; see broker.verifier
 	withinMs     = 100
 )
 

@@ -19,11 +19,11 @@ import (
 //   - forgetting: at the end the cluster remembers no request.
 type forwarding struct {
 	w       *world
-	senders map[wire.UUID]*forward.Sender // by incarnation
+	senders map[wire.UUID]*forward.Sender // senders by incarnation
 	expiry  forward.Expiry
 	count   int
 	open    []*adminRequest
-	copies  []adminCopy // on their way to the controller
+	copies  []adminCopy // copies on their way to the controller
 }
 
 type adminRequest struct {
@@ -34,7 +34,7 @@ type adminRequest struct {
 	name        string
 	deletes     bool
 	attempt     int    // The broker waits only for the response to this copy.
-	response    string // of that copy, on its way back; "": none
+	response    string // response to the awaited copy, on its way back; "": none
 	effects     int
 	answered    bool
 }

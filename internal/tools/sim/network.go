@@ -14,7 +14,7 @@ type conn struct {
 	w                *world
 	follower, leader *node
 	receiver         *replica.Receiver
-	sender           *replica.Sender // after the Hello
+	sender           *replica.Sender // set after the Hello
 	up, down         [][]byte        // frames to the leader, and to the follower
 	upAwake          bool            // the receiver has frames to send
 	downAwake        bool            // the sender has frames to send

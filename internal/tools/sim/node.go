@@ -44,13 +44,13 @@ type node struct {
 
 	up        bool
 	at        int         // index in controller.images of the newest one in its metadata log
-	image     *meta.Image // that image
+	image     *meta.Image // the image with the index at
 	known     *meta.Image // the newest image in which this life is registered
 	dir       *engine.Dir
 	table     *replica.Table
 	jobs      []func() // background work, run in any order
 	receivers []*replica.Receiver
-	requests  []*request // on their way to the controller
+	requests  []*request // requests on their way to the controller
 
 	quorumLeader int32 // the separate controller that it takes for the leader
 

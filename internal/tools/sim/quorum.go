@@ -21,7 +21,7 @@ type QuorumResult struct {
 	Stale     int `json:"brokers_stale"`
 	Elections int `json:"elections"`
 	Crashes   int `json:"crashes"`
-	Pauses    int `json:"pauses"` // also of their disks
+	Pauses    int `json:"pauses"` // pauses of controllers and of their disks
 	Disks     int `json:"disks_lost"`
 	Copies    int `json:"disks_restored"`
 	Removed   int `json:"unregistered"`
@@ -71,10 +71,10 @@ type voter struct {
 	lives    int
 	disks    int   // empty disks that it has got
 	paused   int64 // end of a pause of the process or of its disk, in ms
-	copied   bool  // its disk is an older copy, and it has not heard all other voters yet
-	epoch    int64 // of its registration in this life; 0: none yet
+	copied   bool  // the voter's disk is an older copy, and it has not heard all other voters yet
+	epoch    int64 // epoch of the voter's registration in this life; 0: none yet
 	sessions *meta.Sessions
-	cut      [Most + 1]bool // by broker: no message passes
+	cut      [Most + 1]bool // brokers to and from which no message passes
 }
 
 func (v *voter) member() meta.Node {

@@ -64,7 +64,7 @@ const (
 // Result describes a run without a violation.
 type Result struct {
 	Nodes     int    `json:"nodes"`
-	Hash      uint64 `json:"-"` // of all events; the same seed gives the same hash
+	Hash      uint64 `json:"-"` // hash of all events; the same seed gives the same hash
 	Events    int    `json:"events"`
 	Simulated int64  `json:"simulated_ms"` // simulated time without leaps of the clocks
 	Committed int64  `json:"committed"`    // offsets
@@ -86,7 +86,7 @@ type Result struct {
 	BuffersLost int `json:"buffers_lost"`
 	// OnlyInJournal counts the crashes at which a segment file lacked durable batches.
 	OnlyInJournal int `json:"only_in_journal"`
-	ModeChanges   int `json:"mode_changes"` // of millrace.durability
+	ModeChanges   int `json:"mode_changes"` // changes of millrace.durability
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
@@ -111,7 +111,7 @@ var topicID = wire.UUID{1, 2, 3, 4, 5, 6, 0x47, 8, 0x89, 10, 11, 12, 13, 14, 15,
 type world struct {
 	o   Options
 	r   *rand.Rand
-	now int64 // in ms, monotonic
+	now int64 // monotonic time in ms
 	// clocksMisledAt is the last time at which a wall clock was set forward or differed from another.
 	clocksMisledAt int64
 	hash           interface {

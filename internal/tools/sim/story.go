@@ -9,10 +9,10 @@ import (
 type Violation struct {
 	Seed         uint64   `json:"seed"`
 	Nodes        int      `json:"nodes"`
-	Transactions bool     `json:"transactions,omitempty"` // of the options
+	Transactions bool     `json:"transactions,omitempty"` // value of Options.Transactions
 	Event        int      `json:"event"`
 	What         string   `json:"what"` // begins with the name of the invariant
-	Last         []string `json:"last"` // the events before it
+	Last         []string `json:"last"` // the events before the violation
 }
 
 func (v *Violation) Error() string {

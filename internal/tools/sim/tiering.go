@@ -32,9 +32,9 @@ func isTiered(seed uint64) bool { return seed%7 == 3 || seed%7 == 5 }
 
 // BucketResult counts the events of tiered storage.
 type BucketResult struct {
-	Segments    int `json:"segments"`     // added to a list
-	Read        int `json:"batches_read"` // through a cache
-	AbortedRead int `json:"aborted_read"` // those of them that a reader of committed records has dropped
+	Segments    int `json:"segments"`     // segments added to a list
+	Read        int `json:"batches_read"` // batches read through a cache
+	AbortedRead int `json:"aborted_read"` // batches of Read that a reader of committed records has dropped
 	// FollowerResets and LeaderResets count the replicas that began at the end of a remote segment.
 	FollowerResets int `json:"follower_resets"`
 	LeaderResets   int `json:"leader_resets"`
@@ -80,7 +80,7 @@ type tiering struct {
 	topicID    wire.UUID
 	partitions int32
 	bucket     bucket
-	settings   []string // of each broker
+	settings   []string // settings of each broker
 	// The limits of the topic while it is tiered. -1: none.
 	localBytes, localMs, totalBytes, totalMs int64
 

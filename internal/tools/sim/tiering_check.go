@@ -233,8 +233,8 @@ type historyReader struct {
 	t         *tiering
 	partition int32
 	position  int64
-	waitsFor  *tierNode // whose download wakes it; nil: it does not wait
-	finished  bool      // it has reached the end
+	waitsFor  *tierNode // node whose download wakes the reader; nil: the reader does not wait
+	finished  bool      // the reader has reached the end
 }
 
 func (r *historyReader) read(n *node) {

@@ -22,7 +22,7 @@ type reader struct {
 	aborted  []engine.AbortedTxn
 	last     map[producerEpoch]int32 // sequence of the last batch
 	history  []place                 // all batches below position
-	visible  map[int64]bool          // by base offset: the batch has committed records
+	visible  map[int64]bool          // base offsets of batches; true if the batch has committed records
 }
 
 func (r *reader) read(w *world, partition int32) {
@@ -73,7 +73,7 @@ func (r *reader) take(w *world, n *node, partition int32, b []byte) {
 // eachBatch calls f for the whole batches in b. visible is false for markers, and for the batches
 // that Kafka's clients drop as aborted.
 func eachBatch(b []byte, aborted []engine.AbortedTxn, f func(batch record.Batch, visible bool)) {
-	drops := map[int64]bool{} // by producer ID
+	drops := map[int64]bool{} // keyed by producer ID
 	for batch, rest, err := record.Next(b); err == nil; batch, rest, err = record.Next(rest) {
 		for len(aborted) > 0 && aborted[0].FirstOffset < batch.NextOffset() {
 			drops[aborted[0].ProducerID], aborted = true, aborted[1:]

@@ -19,7 +19,7 @@ const (
 	dataTopic       = "data"
 	dataPartitions  = 3
 	statePartitions = 2
-	offsets         = int32(-1) // in place of a partition: the offset of the group
+	offsets         = int32(-1) // stands in place of a partition, and means the offset of the group
 	maxTimeoutMs    = 1700
 )
 
@@ -52,8 +52,8 @@ type owner struct {
 	fencedBelow producerEpoch // earlier ones are fenced for certain
 	committed   int           // number of the last transaction with an offset whose commit was confirmed
 	offset      int           // the last offset that was read
-	looks       int           // how often it was read
-	over        bool          // while healing: the coordinator has no open transaction
+	looks       int           // number of times that the offset was read
+	over        bool          // the coordinator has no open transaction; set while the cluster heals
 	asking      bool
 }
 
@@ -74,18 +74,18 @@ type transaction struct {
 	began     int64
 	steps     []*step
 	adding    *step // the producer adds its partition, and does not know the result
-	sent      bool  // the producer has sent a request for it
-	asked     bool  // and has asked for the commit
-	committed bool  // and knows that it has happened
+	sent      bool  // the producer has sent a request for the transaction
+	asked     bool  // the producer has asked for the commit
+	committed bool  // the producer knows that the commit has happened
 	aborted   bool  // the producer knows that it was aborted
-	fenced    bool  // it was begun by a producer that was fenced already
+	fenced    bool  // a producer that was fenced already has begun the transaction
 	read      int   // batches that consumers have read
 }
 
 // step is one batch of a transaction, or the offset of its group.
 type step struct {
 	of         *transaction
-	partition  int32 // or offsets
+	partition  int32 // a partition, or the constant offsets
 	batch      record.Batch
 	count      int32
 	id         string
@@ -105,14 +105,14 @@ func (s *step) String() string { return fmt.Sprintf("transaction %d", s.of.numbe
 type transactor struct {
 	*owner
 	timeout    int32
-	modern     bool // it knows the newer protocol (KIP-890)
-	newer      bool // it uses that, because the cluster does
+	modern     bool // the producer knows the newer protocol (KIP-890)
+	newer      bool // the producer uses the newer protocol, because the cluster does
 	producerID int64
 	epoch      int16
 	next       map[int32]int32 // sequences by partition
 	phase      transactorPhase
 	current    *transaction
-	commits    bool // while ending
+	commits    bool // the transaction that is ending is committed, not aborted
 	doubt      bool // a batch may be in the log or not, so the sequences are unknown
 	busy       bool
 	pause      int64 // no request before this time, in ms

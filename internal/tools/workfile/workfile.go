@@ -28,7 +28,7 @@ const largestFile = 1 << 20
 // file holds the keys of a YAML file. Its methods keep the first error.
 type file struct {
 	path  string
-	nodes map[string]*yaml.Node // by the spelling of the known keys
+	nodes map[string]*yaml.Node // values by the spelling of the known keys
 	notes []string
 	err   error
 }

@@ -28,12 +28,12 @@ const (
 type call struct {
 	console *Console
 	session *session
-	cluster *client.Cluster // has the rights of the user
+	cluster *client.Cluster // client with the rights of the user
 	ctx     context.Context // ends when the browser cancels the request
 	w       http.ResponseWriter
 	r       *http.Request
 	links   *links        // set once a scan is long; fetches then use them
-	waited  time.Duration // for downloads from the bucket
+	waited  time.Duration // time spent waiting for downloads from the bucket
 }
 
 // asUser returns a route that needs a session.

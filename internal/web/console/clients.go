@@ -12,7 +12,7 @@ import (
 type clientsPage struct {
 	Subscribed bool                    `json:"subscribed"`
 	Restricted bool                    `json:"restricted"` // the user sees only its own clients
-	Verdicts   map[diagnosis.Cause]int `json:"verdicts"`   // the number of clients with each one
+	Verdicts   map[diagnosis.Cause]int `json:"verdicts"`   // the number of clients with each cause
 	Clients    list[diagnosis.Row]     `json:"clients"`
 }
 

@@ -26,7 +26,7 @@ type Console struct {
 	config  *config.Config
 	version string
 	hint    Hints
-	access  func() access // it follows the listeners
+	access  func() access // the result follows the listeners
 	handler func() http.Handler
 
 	sessions sessions

@@ -17,7 +17,7 @@ const (
 // blobSchema is the schema by which a blob was decoded.
 type blobSchema struct {
 	ID   int    `json:"id,omitempty"`
-	GUID string `json:"guid,omitempty"` // if the record names the schema by it
+	GUID string `json:"guid,omitempty"` // set if the record names the schema by its GUID
 	Type string `json:"type"`
 	// OtherMessage is set if the record has another message of Protobuf than the first.
 	OtherMessage bool `json:"other_message,omitempty"`

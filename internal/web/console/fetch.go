@@ -25,7 +25,7 @@ type fetched struct {
 
 const (
 	stateAborted      = "aborted"
-	stateUndecided    = "undecided" // at or after the first record of an open transaction
+	stateUndecided    = "undecided" // the record is at or after the first record of an open transaction
 	stateCommitMarker = "commit marker"
 	stateAbortMarker  = "abort marker"
 )

@@ -20,7 +20,7 @@ import (
 type groupRow struct {
 	groupinfo.Summary
 	Members  int       `json:"members"`
-	Topics   []string  `json:"topics"` // the first three
+	Topics   []string  `json:"topics"` // the first three topics
 	Progress *progress `json:"progress"`
 }
 
@@ -86,7 +86,7 @@ type lagHistory struct {
 type lagRow struct {
 	groupinfo.PartitionLag
 	Reader string        `json:"reader"`
-	Age    time.Duration `json:"age_ns"` // of the oldest unread record; -1: unknown
+	Age    time.Duration `json:"age_ns"` // age of the oldest unread record; -1: unknown
 }
 
 // chartedTopics is the number of lines in the chart of a group.

@@ -18,7 +18,7 @@ import (
 // The picture has a limited size. It sums up all that it leaves out.
 const (
 	picturedTopics     = 6
-	picturedPartitions = 24 // of one topic; a larger topic has only counts
+	picturedPartitions = 24 // partitions of one topic; a larger topic has only counts
 	picturedClients    = 8
 	picturedGroups     = 6
 	picturedMembers    = 6
@@ -33,7 +33,7 @@ type overview struct {
 	Findings   []ops.Finding `json:"findings"`
 	CheckedAt  time.Time     `json:"checked_at"` // the time of the oldest fact behind Health
 	Gaps       *problem      `json:"gaps"`       // set during an upgrade; Health names brokers that are missing
-	Rate       *observe.Rate `json:"rate"`       // of the topics that the user sees; null while it is unknown
+	Rate       *observe.Rate `json:"rate"`       // rate of the topics that the user sees; null while it is unknown
 	TopicCount int           `json:"topic_count"`
 	Partitions int           `json:"partitions"`
 
@@ -52,7 +52,7 @@ type overview struct {
 // The states of a broker.
 const (
 	brokerUp     = "up"
-	brokerSilent = "silent" // registered, and has not responded
+	brokerSilent = "silent" // the broker is registered, and has not responded
 	brokerDown   = "down"
 )
 
@@ -66,7 +66,7 @@ type brokerCard struct {
 	DiskFree   int64         `json:"disk_free"`
 	DiskSize   int64         `json:"disk_size"` // 0: unknown
 	Cordons    *cordons      `json:"cordons"`   // null without a cordon
-	Others     roles         `json:"others"`    // in the topics that the picture leaves out
+	Others     roles         `json:"others"`    // roles in the topics that the picture leaves out
 }
 
 // cordons has the log directories of a broker that get no new replicas.
@@ -79,7 +79,7 @@ type cordons struct {
 type roles struct {
 	Leaders   int `json:"leaders"`
 	Followers int `json:"followers"`
-	Behind    int `json:"behind"` // not in sync
+	Behind    int `json:"behind"` // replicas that are not in sync
 }
 
 func countRoles(into map[int32]roles, t *topicState) map[int32]roles {
@@ -109,7 +109,7 @@ type topicCard struct {
 type clientCard struct {
 	ID      string   `json:"id"`
 	Host    string   `json:"host"`
-	Bytes   float64  `json:"bytes"` // per second
+	Bytes   float64  `json:"bytes"` // bytes per second
 	Topics  []string `json:"topics"`
 	Brokers []int32  `json:"brokers"`
 }
@@ -125,7 +125,7 @@ type groupCard struct {
 type memberCard struct {
 	ID         string                   `json:"id"`
 	Name       string                   `json:"name"`
-	Count      int                      `json:"count"`      // of partitions
+	Count      int                      `json:"count"`      // number of partitions
 	Assignment []client.TopicPartitions `json:"assignment"` // null if there are too many
 }
 

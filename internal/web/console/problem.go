@@ -13,7 +13,7 @@ type problem struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`
-	status  int    // of HTTP
+	status  int    // HTTP status
 }
 
 func (p *problem) Error() string { return p.Message }

@@ -45,7 +45,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 // recordQuery asks for a page of records.
 type recordQuery struct {
 	Topic     string
-	TopicID   string `json:"topic_id"` // of the page that Cursor or Floor is from
+	TopicID   string `json:"topic_id"` // topic id of the page that Cursor or Floor is from
 	Partition *int32
 	// Key selects a key. Without Everywhere only the partition that Java's producer chooses is
 	// read.
@@ -53,7 +53,7 @@ type recordQuery struct {
 	Everywhere bool
 	Text       string
 	From       string           // a position from which to read forward; "": backward from the end
-	Cursor     map[int32]offset // of the previous page
+	Cursor     map[int32]offset // cursor of the previous page
 	Floor      map[int32]offset // Ends of an earlier page, to get only newer records
 }
 
@@ -63,11 +63,11 @@ type recordPage struct {
 	Cursor       map[int32]int64 `json:"cursor"`
 	Ends         map[int32]int64 `json:"ends"`
 	Remaining    int64           `json:"remaining"` // offsets behind the cursor; 0 on the last page
-	Bytes        int64           `json:"bytes"`     // that were read
+	Bytes        int64           `json:"bytes"`     // bytes that were read
 	Partitions   int             `json:"partitions"`
 	KeyPartition *int32          `json:"key_partition"`
-	Problems     []string        `json:"problems"` // of partitions that could not be read
-	Waiting      bool            `json:"waiting"`  // for the bucket; the next call goes on
+	Problems     []string        `json:"problems"` // problems of partitions that could not be read
+	Waiting      bool            `json:"waiting"`  // the scan waits for the bucket; the next call continues
 }
 
 // partitionOfKey returns the partition that the default partitioner of Java's producer chooses.
@@ -299,7 +299,7 @@ func (c *call) send() (any, error) {
 		// The schemas are latest, an id or a GUID. Without one the text is sent as it is.
 		KeySchema   string `json:"key_schema"`
 		ValueSchema string `json:"value_schema"`
-		Message     string // of Protobuf, for the value
+		Message     string // name of the Protobuf message for the value
 	}
 	if err := c.body(&given); err != nil {
 		return nil, err

@@ -11,9 +11,9 @@ import (
 
 // The page gets only the first bytes of a key or a value. The whole is a download.
 const (
-	previewBytes = 512       // in a list, and of a header
-	detailBytes  = 256 << 10 // of an opened record
-	binaryBytes  = 4 << 10   // of bytes that are not text
+	previewBytes = 512       // bytes of a record in a list, and of a header
+	detailBytes  = 256 << 10 // bytes of an opened record
+	binaryBytes  = 4 << 10   // bytes of content that is not text
 	shownHeaders = 100
 )
 
@@ -24,9 +24,9 @@ type row struct {
 	Timestamp   int64    `json:"timestamp"`
 	Key         *blob    `json:"key"`
 	Value       *blob    `json:"value"`
-	State       string   `json:"state,omitempty"` // of its transaction
+	State       string   `json:"state,omitempty"` // state of the record's transaction
 	HeaderCount int      `json:"header_count"`
-	Headers     []header `json:"headers,omitempty"` // of an opened record
+	Headers     []header `json:"headers,omitempty"` // only for an opened record
 }
 
 type header struct {

@@ -22,7 +22,7 @@ type scan struct {
 	decodes  bool // rows keep the bytes that name a schema
 	filter   filter
 	parts    []*part
-	bytes    int64 // of the batches that were looked at
+	bytes    int64 // size of the batches that were looked at
 	waiting  bool  // the next rows depend on a download from the bucket, so the page ends
 }
 

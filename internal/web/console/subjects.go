@@ -46,7 +46,7 @@ func (c *call) topicSubjects() (any, error) {
 
 // comparison has two versions of a subject, without their texts.
 type comparison struct {
-	Versions []int              `json:"versions"` // all that the subject has
+	Versions []int              `json:"versions"` // all versions of the subject
 	Level    string             `json:"level"`
 	Old      *schemareg.Version `json:"old"` // null if no version is before New
 	New      schemareg.Version  `json:"new"`

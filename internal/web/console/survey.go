@@ -48,7 +48,7 @@ func (c *call) withMoves(ctx context.Context, from kmsg.Requestor) func(topic st
 type topicState struct {
 	name       string
 	internal   bool
-	partitions []client.PartitionState // in order
+	partitions []client.PartitionState // partitions in order
 }
 
 // ownBroker returns this node. The console prefers it, because another one may be paused.

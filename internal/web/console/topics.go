@@ -30,7 +30,7 @@ type topicRow struct {
 	Size            int64        `json:"size"` // bytes of all replicas
 	Rate            observe.Rate `json:"rate"`
 	Groups          int          `json:"groups"`
-	Lag             int64        `json:"lag"` // of the group that is furthest behind
+	Lag             int64        `json:"lag"` // lag of the group that is furthest behind
 }
 
 func contains(name, part string) bool {

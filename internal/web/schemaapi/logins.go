@@ -40,7 +40,7 @@ type logins struct {
 	tokens, certificates, encryption string
 
 	mu         sync.Mutex
-	remembered map[[sha256.Size]byte]remembered // by the hash of the header Authorization
+	remembered map[[sha256.Size]byte]remembered // logins by the hash of the header Authorization
 }
 
 type remembered struct {

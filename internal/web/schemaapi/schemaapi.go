@@ -33,10 +33,10 @@ import (
 const (
 	maxConnections = 2048
 	maxHeaderBytes = 64 << 10         // a token may be long
-	headerTime     = 5 * time.Second  // for the headers of a request to arrive
-	writeTime      = 45 * time.Second // from the headers of a request to the end of its response
-	idleTime       = 30 * time.Second // between two requests
-	drainTime      = time.Second      // for the requests in progress when the node stops
+	headerTime     = 5 * time.Second  // time for the headers of a request to arrive
+	writeTime      = 45 * time.Second // time from the headers of a request to the end of its response
+	idleTime       = 30 * time.Second // longest time between two requests
+	drainTime      = time.Second      // time for the requests in progress when the node stops
 	listsAtOnce    = 4                // lists of all subjects or schemas that are being made
 )
 
@@ -57,13 +57,13 @@ type Options struct {
 // Server is the listener of the schema registry.
 type Server struct {
 	o        Options
-	logins   func() *logins // they follow the Kafka listeners
+	logins   func() *logins // the result follows the Kafka listeners
 	listener net.Listener
 	http     http.Server
 	ended    sync.WaitGroup
 
 	buffers                    buffers
-	lists                      chan struct{} // has an element for each long list in progress
+	lists                      chan struct{} // the channel has an element for each long list in progress
 	succeeded, refused, failed atomic.Int64
 }
 

@@ -44,13 +44,13 @@ type Flags struct {
 
 	file, driver string
 	DryRun       bool
-	flags        *pflag.FlagSet  // of the command
-	names        []string        // of the flags that a file may set
+	flags        *pflag.FlagSet  // flags of the command
+	names        []string        // names of the flags that a file may set
 	Fixed        map[string]bool // flags that the user has set, on the command line or in our section of the file
 	Translated   map[string]bool // flags that are set from the keys of other tools
 	batchBytes   int             // batch.size of a client's settings; 0: none
 	Shard        bench.Shard
-	FirstRate    float64 // of a sweep, unless --rate is on the command line
+	FirstRate    float64 // first rate of a sweep, unless --rate is on the command line
 	CanSearch    bool    // the command can search the highest rate
 	Notes        []string
 }

@@ -28,12 +28,12 @@ type (
 		Rack         *string  `json:"rack"`
 		Controller   bool     `json:"controller"`
 		Fenced       bool     `json:"fenced"`
-		Cordoned     bool     `json:"cordoned"` // it gets no new replicas
+		Cordoned     bool     `json:"cordoned"` // the broker gets no new replicas
 		CordonedDirs []string `json:"cordoned_dirs"`
 		Leads        int      `json:"leads"`    // number of partitions
 		Replicas     int      `json:"replicas"` // number of partitions with a replica here
 		Size         *int64   `json:"size_bytes"`
-		Reachable    bool     `json:"reachable"` // it has responded; fenced brokers are not asked
+		Reachable    bool     `json:"reachable"` // the broker has responded; fenced brokers are not asked
 		Speaks       *string  `json:"speaks"`    // the Kafka release with the same APIs, or null
 	}
 	clusterInfo struct {

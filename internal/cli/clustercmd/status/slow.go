@@ -20,10 +20,10 @@ import (
 
 type slowDocument struct {
 	Schema     string     `json:"schema"`
-	Requests   []slowRow  `json:"requests"` // the slowest first
+	Requests   []slowRow  `json:"requests"` // requests, the slowest first
 	Pauses     []pauseRow `json:"pauses"`
 	More       int        `json:"more"`           // requests and pauses beyond --limit
-	Silent     []int32    `json:"silent_brokers"` // their requests are missing
+	Silent     []int32    `json:"silent_brokers"` // nodes whose requests are missing
 	Restricted bool       `json:"restricted"`     // the list has only the requests of this user
 }
 

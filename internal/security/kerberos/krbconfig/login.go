@@ -15,10 +15,10 @@ import (
 // Environment has what variables and Java's system properties say about Kerberos.
 type Environment struct {
 	Files       string // paths of krb5.conf, separated by colons; one of them must exist
-	DefaultFile string // is read if Files is empty, and may be missing
+	DefaultFile string // path that is read if Files is empty; the file may be missing
 	Cache       string // KRB5CCNAME
 	Realm       string // replaces the default realm of krb5.conf
-	KDCs        string // of the default realm, in the syntax of java.security.krb5.kdc
+	KDCs        string // KDCs of the default realm, in the syntax of java.security.krb5.kdc
 }
 
 // Login says as which principal a node or a command authenticates, and with which files.

@@ -76,7 +76,7 @@ func parseRule(text string) (r rule, err error) {
 			return r, fmt.Errorf("the format has %s (allowed $0 to $%d)", parameter, r.names)
 		}
 	}
-	if m[3] != "" { // with its parentheses
+	if m[3] != "" { // the match includes its parentheses
 		if r.pattern, err = javaregexp.CompileWhole(m[3][1 : len(m[3])-1]); err != nil {
 			return r, err
 		}

@@ -24,7 +24,7 @@ type Options struct {
 	Credentials string
 	Checksum    string // "crc32c" or "md5"; "": the one that the server checks
 	Addressing  string // "path" or "virtual"; "": the one that the server accepts
-	Encryption  string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
+	Encryption  string // server-side encryption: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
 	// DefaultEndpoint takes the place of Amazon S3 if no setting names an endpoint.
 	DefaultEndpoint string
 }

@@ -38,7 +38,7 @@ type prober struct {
 	store    objstore.Store
 	patience time.Duration
 	folder   string
-	objects  map[string][]byte // by name
+	objects  map[string][]byte // contents by name
 }
 
 // Probe tries each kind of request that servers and commands send, in the folder "probes". A request

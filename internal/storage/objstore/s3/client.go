@@ -29,7 +29,7 @@ import (
 // Options say where a store is, and how to reach it.
 type Options struct {
 	Bucket   string
-	Prefix   string // without a slash at either end
+	Prefix   string // prefix without a slash at either end
 	Endpoint string // "": that of the AWS variables and files, or else Amazon S3
 	Region   string // "": that of the AWS variables and files, or else us-east-1 for an endpoint
 	// Instance allows credentials from the metadata address of the machine or of the container.
@@ -38,7 +38,7 @@ type Options struct {
 	MD5, CRC32C bool
 	// Addressing is "path" or "virtual". Without it, an endpoint gets the path until it refuses that.
 	Addressing string
-	Encryption string // at the server: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
+	Encryption string // server-side encryption: "", AES256, aws:kms[=KEY] or aws:kms:dsse[=KEY]
 	// DefaultEndpoint takes the place of Amazon S3 if no setting names an endpoint.
 	DefaultEndpoint string
 }

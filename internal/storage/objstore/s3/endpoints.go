@@ -25,7 +25,7 @@ import (
 type endpoints struct {
 	env     config.EnvConfig
 	profile config.SharedConfig
-	ignored bool // by AWS_IGNORE_CONFIGURED_ENDPOINT_URLS
+	ignored bool // AWS_IGNORE_CONFIGURED_ENDPOINT_URLS switches the endpoints off
 	private bool // the store is not Amazon's
 }
 

@@ -264,7 +264,7 @@ func mayPass(err error) bool {
 		return response.HTTPStatusCode() == http.StatusTooManyRequests || strings.Contains(errorText(err), "throttl") ||
 			errorCode(err) == "IDPCommunicationError"
 	}
-	return !errors.Is(err, fs.ErrNotExist) // of a token
+	return !errors.Is(err, fs.ErrNotExist) // the missing file is that of a token
 }
 
 func rootCause(err error) error {

@@ -22,7 +22,7 @@ import (
 type Store struct {
 	client      *sdk.Client
 	credentials aws.CredentialsProvider
-	options     Options // with the endpoint and the region that are in force
+	options     Options // options with the endpoint and the region that are in force
 	prefix      string  // "", or ends with a slash
 
 	virtual atomic.Bool                 // the bucket is in the host name, not in the path

@@ -54,10 +54,10 @@ var Profiles = map[string]Profile{
 // Proxy behaves like the store of a profile, on loopback. It checks signatures, and keeps the objects
 // in another S3 server that has the bucket and the keys of this package.
 type Proxy struct {
-	Endpoint string // with the host localhost, so that a bucket can be put in front of it
+	Endpoint string // URL with the host localhost, so that a bucket can be put in front of it
 
 	Damages     atomic.Int32 // a bit changes in the bodies of so many further PUTs of names with .log
-	Unavailable atomic.Int32 // so many further requests get the status 503
+	Unavailable atomic.Int32 // number of further requests that get the status 503
 	Rate        atomic.Int64 // bytes per second that all bodies share; 0: no limit
 	Downloads   atomic.Int32 // counts the GETs of objects
 

@@ -200,12 +200,12 @@ type Offsets map[int]int64
 
 // Reading counts the records that a member of a group has read, and decides when to commit.
 type Reading struct {
-	Pending Offsets // to commit: the next offset of each partition read since the last commit
+	Pending Offsets // offsets to commit: the next offset of each partition read since the last commit
 
-	count, every int // of the flags
+	count, every int // values of the flags
 	stay         bool
 	read         int     // records so far; one that comes again after a rebalance is the same one
-	next         Offsets // behind the last record of each partition so far
+	next         Offsets // offset behind the last record of each partition so far
 	since        int     // records since the last commit
 }
 
@@ -285,7 +285,7 @@ func Sent(args []string) (Place, error) {
 type Piping struct {
 	Every int // records of one transaction, at most
 
-	count, abort int // of the flags
+	count, abort int // values of the flags
 	done, ended  int // records committed; transactions ended
 }
 

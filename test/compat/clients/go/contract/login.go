@@ -11,7 +11,7 @@ import (
 type Login struct {
 	User, Password, Mechanism string
 	CA                        string // file with the certificate of the authority, PEM
-	Keytab                    string // for GSSAPI; KRB5_CONFIG names the file with the realm
+	Keytab                    string // keytab for GSSAPI; KRB5_CONFIG names the file with the realm
 }
 
 // Security returns the login of this process, or nil if it connects in plaintext.

@@ -14,7 +14,7 @@ type confluent struct {
 	registry schemaregistry.Client
 	producer *kafka.Producer
 	consumer *kafka.Consumer
-	records  map[string]*kafka.Message // by topic; nil before the first read
+	records  map[string]*kafka.Message // records by topic; nil before the first read
 }
 
 func newConfluent(bootstrap, url string) client {
