@@ -62,7 +62,7 @@ var bugs = []bug{
 	{"a journal write may be shorter than its header", "engine/journal_format.go",
 		`|| length < writeHeaderSize ||`, `||`, true},
 	{"the journal expects a segment in each folder", "engine/journal_replay.go",
-		`n > 0 && s.base <= ls.bases[n-1] ||`, `s.base <= ls.bases[n-1] ||`, true},
+		`(n > 0 && s.base <= ls.bases[n-1]) ||`, `s.base <= ls.bases[n-1] ||`, true},
 	{"a void entry leaves the earlier entries of its log valid", "engine/journal_replay.go",
 		`(e.kind == entryVoid || x.id != e.id)`, `x.id != e.id`, false},
 	{"a journal entry that begins at the durable mark is dropped", "engine/journal_replay.go",
