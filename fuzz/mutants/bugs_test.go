@@ -72,7 +72,7 @@ var bugs = []bug{
 	{"the older copy of a slot counts", "engine/table.go",
 		`int32(sequence[1]-sequence[0]) > 0`, `int32(sequence[1]-sequence[0]) < 0`, false},
 	{"segments stay behind one that has lost whole batches", "engine/recover.go",
-		`rec.Cut > 0 || s.NextOffset() < next`, `rec.Cut > 0 && s.NextOffset() < next`, false},
+		`rec.Cut > 0 || (s.NextOffset() < next`, `rec.Cut > 0 && (s.NextOffset() < next`, false},
 	{"recovery takes a committed transaction for aborted", "engine/opened.go",
 		`ended && done.Aborted {`, `ended {`, false},
 	{"a producer may have more batches than its window", "internal/storage/logstate/snapshot.go",
