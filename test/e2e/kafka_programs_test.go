@@ -65,6 +65,7 @@ func TestKafkaTopicsPrintsWhatKafkaPrints(t *testing.T) {
 		{"--list", "a\na_b\nc\n", 0, ""},
 		{"--list --topic c,a_.*", "a_b\nc\n", 0, ""},
 		{"--delete --topic a)|(c", failed + "a)|(c is an invalid regex.\n", 1, ""},
+		{"--list --topic (?!_).*", failed + "(?!_).* has a look-around, which Millrace does not support. Filter the output of --list instead.\n", 1, ""},
 		{"--describe --topic a", headOfA + "\tTopic: a\tPartition: 0" + state + "\tTopic: a\tPartition: 1" + state, 0, ""},
 		{"--describe --topics-with-overrides", headOfA, 0, ""},
 		{"--describe --at-min-isr-partitions --topic c", "\tTopic: c\tPartition: 0" + state, 0, ""},

@@ -82,6 +82,10 @@ func planTopics(a *arguments) (work, error) {
 	return a.listTopics, nil
 }
 
+func hasLookAround(pattern string) bool {
+	return slices.ContainsFunc([]string{"(?=", "(?!", "(?<=", "(?<!"}, func(start string) bool { return strings.Contains(pattern, start) })
+}
+
 // chosenTopics returns the topics that the flags choose. --topic is a pattern for the whole name, in
 // which a comma separates alternatives. Unless mayBeEmpty is set, it must match a topic.
 func (a *arguments) chosenTopics(ctx context.Context, cl *client.Cluster, mayBeEmpty bool) (kadm.TopicDetails, error) {
@@ -90,7 +94,9 @@ func (a *arguments) chosenTopics(ctx context.Context, cl *client.Cluster, mayBeE
 	if err == nil {
 		pattern, err = javaregexp.Compile("^(?:" + text + ")$")
 	}
-	if err != nil {
+	if err != nil && hasLookAround(text) {
+		return nil, kafkaError("%s has a look-around, which Millrace does not support. Filter the output of --list instead.", text)
+	} else if err != nil {
 		return nil, kafkaError("%s is an invalid regex.", text)
 	}
 	topics, err := cl.ListTopicsWithInternal(ctx)
