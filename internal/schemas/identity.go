@@ -115,7 +115,7 @@ func (d *decision) fitOf(s, stored *Schema) (format.Fit, error) {
 	if err != nil {
 		return 0, err
 	}
-	return own.Fit(other.Schema), nil
+	return own.Fit(other.Schema, d.Subject), nil
 }
 
 func errOtherPositions(v Version) error {

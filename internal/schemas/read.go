@@ -243,7 +243,7 @@ func (d *decision) lookUp() ([]byte, error) {
 	all := d.state.versions(d.Subject)
 	// A look-up cannot add a version with other positions, so it accepts those that seldom matter.
 	// The serializer for JavaScript reads with the positions that it writes.
-	least := format.OtherPositionsOfFieldTypes
+	least := format.OtherPositionsOfNonRecords
 	if d.Origin == format.FromJavaScript {
 		least = format.OtherPositions
 	}

@@ -114,6 +114,31 @@ func TestEachClientReadsTheNestedMessageThatWasWritten(t *testing.T) {
 	asJava(r).Want(200, "POST /subjects/class-value", schemaBody("PROTOBUF", eventsOfClass), `"version":1,`)
 }
 
+// A pipeline adds a file, and Java with normalize.schemas=true looks it up with other positions.
+func TestLookUpJudgesThePositionsOfTheRecordsOfItsSubject(t *testing.T) {
+	t.Parallel()
+	r := registryOf(startWithSchemas(t, t.TempDir()))
+	const start = `syntax = "proto3"; package shop; message Order { message First {} map<string, string> labels = 1; ` +
+		`message Created { message Line {} Line line = 1; } `
+	const asEvent, asField = start + "}", start + "Created created = 2; }"
+	for _, c := range []struct {
+		subject, text string
+		want          int
+	}{
+		{"orders-value", asEvent, schemas.SchemaNotFound},
+		{"orders-key", asField, 200},
+		{"shop%2Forder.proto", asEvent, 200},
+		{"shop.Order", asEvent, 200},
+		{"my-orders-shop.Order.First", asEvent, 200},
+		{"other.Order", asEvent, schemas.SchemaNotFound},
+		{"shop.Order.Created", asField, schemas.SchemaNotFound},
+		{"my-orders-shop.Order.Created.Line", asField, schemas.SchemaNotFound},
+	} {
+		r.Want(200, "POST /subjects/"+c.subject+"/versions", schemaBody("PROTOBUF", c.text))
+		asJava(r).Want(c.want, "POST /subjects/"+c.subject+"?normalize=true", schemaBody("PROTOBUF", c.text))
+	}
+}
+
 // Connect's converters look up the text of each id, to learn its version.
 func TestServedTextsAreFoundAfterJavaHasPrintedThem(t *testing.T) {
 	t.Parallel()

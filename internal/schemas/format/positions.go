@@ -27,9 +27,9 @@ type Fit uint8
 const (
 	// OtherPositions means that a reader would take some records for other messages.
 	OtherPositions Fit = iota
-	// OtherPositionsOfFieldTypes means the same, but only for messages that are the types of fields.
-	// Such messages are seldom records.
-	OtherPositionsOfFieldTypes
+	// OtherPositionsOfNonRecords means the same, but only for messages that are seldom or never the
+	// records of the subject, such as the types of fields.
+	OtherPositionsOfNonRecords
 	// UnknownPositions means that the sender may have moved the fields before the nested messages.
 	UnknownPositions
 	// AmbiguousPositions means that the stored text has several readings, and that one of them fits.
@@ -43,6 +43,7 @@ type Positioned interface {
 	// HasDisputedPositions reports whether the positions can depend on the Origin. If they cannot,
 	// all schemas with the same Key have the same positions.
 	HasDisputedPositions() bool
-	// Fit compares the positions with those of a stored schema with the same Key.
-	Fit(stored Schema) Fit
+	// Fit compares the positions with those of a stored schema with the same Key. The name of
+	// the subject may tell which messages are records.
+	Fit(stored Schema, subject string) Fit
 }

@@ -216,7 +216,7 @@ func samePositions(a, b []position) bool {
 func (s *schema) HasDisputedPositions() bool { return len(s.positions) > 0 }
 
 // Fit compares the positions of the declared messages.
-func (s *schema) Fit(other format.Schema) format.Fit {
+func (s *schema) Fit(other format.Schema, subject string) format.Fit {
 	stored, ok := other.(*schema)
 	if !ok || len(stored.positions) != len(s.positions) {
 		return format.OtherPositions
@@ -233,14 +233,54 @@ func (s *schema) Fit(other format.Schema) format.Fit {
 	if s.ambiguous && !slices.ContainsFunc(s.positions, func(p position) bool { return p.implicitBefore < p.implicitBeside }) {
 		return format.UnknownPositions
 	}
-	used := map[string]bool{}
-	addFieldTypes(used, s.file.FileDescriptorProto().MessageType)
+	matters := s.holdsRecordsOf(subject)
 	for i, p := range s.positions {
-		if p.index != stored.positions[i].index && !allUsed(used, p.message) {
+		if p.index != stored.positions[i].index && matters(p.message) {
 			return format.OtherPositions
 		}
 	}
-	return format.OtherPositionsOfFieldTypes
+	return format.OtherPositionsOfNonRecords
+}
+
+// holdsRecordsOf returns a function that reports whether a message, or a message in it, is likely to
+// be a record of the subject.
+func (s *schema) holdsRecordsOf(subject string) func(*messageProto) bool {
+	file := s.file.FileDescriptorProto()
+	if path := messagesNamedBy(subject, file); path != nil {
+		return func(m *messageProto) bool { return slices.Contains(path, m) }
+	}
+	// Serializers look up each imported file under its name. Their records have the importer's id.
+	if strings.HasSuffix(subject, ".proto") {
+		return func(*messageProto) bool { return false }
+	}
+	used := map[string]bool{}
+	addFieldTypes(used, file.MessageType)
+	return func(m *messageProto) bool { return !allUsed(used, m) }
+}
+
+// messagesNamedBy returns the message that a subject names, after its parents, or nil. The subjects
+// of RecordNameStrategy are full names, and TopicRecordNameStrategy puts "TOPIC-" before them.
+func messagesNamedBy(subject string, file *fileProto) (path []*messageProto) {
+	name := subject[strings.LastIndexByte(subject, '-')+1:]
+	if name == "key" || name == "value" {
+		return nil
+	}
+	if file.GetPackage() != "" {
+		var inPackage bool
+		if name, inPackage = strings.CutPrefix(name, file.GetPackage()+"."); !inPackage {
+			return nil
+		}
+	}
+	messages := file.MessageType
+	for part := range strings.SplitSeq(name, ".") {
+		i := slices.IndexFunc(messages, func(m *messageProto) bool { return m.GetName() == part })
+		if i < 0 {
+			return nil
+		}
+		path = append(path, messages[i])
+		messages = messages[i].NestedType
+	}
+	return path
 }
 
 func addFieldTypes(names map[string]bool, messages []*messageProto) {
