@@ -16,6 +16,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -203,7 +204,7 @@ func budget(t T, input, bytes int) (end func()) {
 		if invariant.Enabled {
 			most *= 10
 		}
-		if took > most && limitsTime(flag.CommandLine) {
+		if took > most && searches() {
 			t.Fatalf("%v of CPU for an input of %d bytes, the limit is %v", took, input, most)
 		}
 		if got > uint64(bytes+64*input) {
@@ -211,6 +212,8 @@ func budget(t T, input, bytes int) (end func()) {
 		}
 	}
 }
+
+var searches = sync.OnceValue(func() bool { return limitsTime(flag.CommandLine) })
 
 // limitsTime reports whether the process was started to search for inputs or to reproduce one. A
 // plain go test only counts work, because CPU time depends on the machine and on its other
@@ -240,9 +243,15 @@ func threadTime() time.Duration {
 	return time.Duration(now.Nano())
 }
 
-// allocations returns the number of bytes allocated so far. Up to some hundred KiB in the caches of
-// the processors are missing.
+// allocations returns the number of bytes allocated so far. During a search, small objects in the
+// caches of the processors are counted late.
 func allocations() uint64 {
+	// A plain test must not fail by chance, so it takes the exact number, which stops the world.
+	if !searches() {
+		var stats runtime.MemStats
+		runtime.ReadMemStats(&stats)
+		return stats.TotalAlloc
+	}
 	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)
 	return s[0].Value.Uint64()
