@@ -83,7 +83,7 @@ func (b bug) overlay(t *testing.T, root string) string {
 	text, err := os.ReadFile(original)
 	must(t, err)
 	if n := strings.Count(string(text), b.old); n != 1 {
-		t.Fatalf("%s: the old text occurs %d times in %s", b.name, n, b.file)
+		t.Errorf("%s: the old text occurs %d times in %s", b.name, n, b.file)
 	}
 	changed, overlay := filepath.Join(dir, "changed.go"), filepath.Join(dir, "overlay.json")
 	must(t, os.WriteFile(changed, []byte(strings.Replace(string(text), b.old, b.new, 1)), 0o644))
