@@ -164,6 +164,9 @@ func init() {
 		}
 		apiByKey[a.key] = a
 		for level := max(a.level, 1); int(level) < len(advertised); level++ {
+			if advertised[level] == nil {
+				advertised[level] = make([]wire.ApiVersionsResponseAPIKey, 0, len(apis))
+			}
 			advertised[level] = append(advertised[level], wire.ApiVersionsResponseAPIKey{Key: a.key, MinVersion: a.advertMin, MaxVersion: a.max})
 		}
 	}

@@ -108,6 +108,8 @@ var observedElsewhere = map[string]string{
 	"millrace.console":                                            "internal/web/console/TestConsoleIsOffBeyondLoopback",
 	"millrace.console.hosts":                                      "internal/web/console/TestOtherSitesReadAndChangeNothing",
 	"millrace.schemas.listener":                                   "internal/config/TestSchemasListener",
+	"millrace.schemas.old.clients":                                "test/e2e/TestOldJavaClientsGetOnlyTheFieldsThatTheyKnow",
+	"millrace.schemas.validate.new.schemas":                       "test/e2e/TestSchemasOfDebeziumNeedValidateNewSchemasFalse",
 	"millrace.schemas.hosts":                                      "broker/TestBrowsersCannotUseTheRegistry",
 	"millrace.schemas.compatibility":                              "broker/TestRegistryOnOneNode",
 	"millrace.unknown.config":                                     "internal/config/TestUnknownSettingsCanBeWarnedOf",
