@@ -150,7 +150,7 @@ func (v *voter) startRaft(committed uint64) error {
 	switch {
 	case v.sole && (!only || len(v.members) > 1):
 		return fmt.Errorf("this node is one of %d members, but the configuration names no others: "+
-			"set controller.quorum.bootstrap.servers or controller.quorum.voters", len(v.members))
+			"name the voters in controller.quorum.bootstrap.servers, in place of a controller.quorum.voters with only this node", len(v.members))
 	case v.sole:
 		// There is no other voter, so this one may be elected again in the last term of its log. A
 		// new term would have to be stored first, and would delay the start.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -304,6 +305,56 @@ func TestABrokerJoinsASingleVoter(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestANodeOfAnotherClusterLeavesASingleVoterAlone(t *testing.T) {
+	t.Parallel()
+	at := brokertest.Addresses(t, 2)
+	other := singleVoter(t, at.Clients[1], at.Controllers[1], "node.id=2", "controller.quorum.voters=2@"+at.Controllers[1]).StartAndAwait()
+	other.Stop()
+	first := singleVoter(t, at.Clients[0], at.Controllers[0]).StartAndAwait()
+	other.Set("controller.quorum.voters=1@" + at.Controllers[0]).Start()
+	awaitLogLine(t, other, "belongs to another cluster", at.Controllers[0])
+	first.Stop()
+	if strings.Contains(first.Log(), "wants to join") {
+		t.Error("a node that cannot join has made the voter start again")
+	}
+}
+
+func TestASingleVoterServesWhileItCannotMarkItsDirectory(t *testing.T) {
+	t.Parallel()
+	at, dir := brokertest.Addresses(t, 2), t.TempDir()
+	first := singleVoter(t, at.Clients[0], at.Controllers[0], "log.dirs="+dir).StartAndAwait()
+	mark := filepath.Join(dir, "millrace-grown")
+	if err := os.Symlink(filepath.Join(dir, "missing", "file"), mark); err != nil {
+		t.Fatal(err)
+	}
+	second := singleVoter(t, at.Clients[1], at.Controllers[0], "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://"+at.Clients[1])
+	second.Start()
+	awaitLogLine(t, first, "another node cannot join", mark)
+	brokertest.Produce(t, first.Client(kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "meanwhile"})
+	if err := os.Remove(mark); err != nil {
+		t.Fatal(err)
+	}
+	second.AwaitReady()
+}
+
+func TestANodeJoinsASecureSingleVoterWithAToken(t *testing.T) {
+	t.Parallel()
+	at := brokertest.Addresses(t, 2)
+	node := func(i int, flags ...string) *brokertest.Node {
+		return newBroker(t, flags...).Set(fmt.Sprintf("node.id=%d", i+1), "controller.quorum.voters=1@"+at.Controllers[0], "millrace.admin.listener=off",
+			"listeners=SASL_SSL://"+at.Clients[i]+",CONTROLLER://"+at.Controllers[i])
+	}
+	dir := filepath.Join(t.TempDir(), "data")
+	node(0, "--secure", "--data-dir", dir).StartAndAwait()
+	var token string
+	wait.ForNoError(t, "a token", func() error {
+		text, said, code := commands(t).Run("", "cluster", "join-token", "--data-dir", dir, "-o", "token")
+		token = strings.TrimSpace(text)
+		return errorUnless(code == 0 && said == "", "exit code %d, %s", code, said)
+	})
+	node(1, "--join", token, "--data-dir", filepath.Join(t.TempDir(), "data")).StartAndAwait()
 }
 
 func TestASingleVoterStartsWithoutItsControllerListener(t *testing.T) {

@@ -4,13 +4,17 @@ package servercmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/config"
@@ -89,7 +93,7 @@ func membersOf(ctx context.Context, dir string, addresses []string) (ids []int32
 	}
 	var who *quorum.Introduction
 	for _, address := range addresses {
-		if who, err = member.Introduce(ctx, &peer.Dialer{TLS: outgoing.To}, address, 2*time.Second); err == nil {
+		if who, err = introduce(ctx, &peer.Dialer{TLS: outgoing.To}, address); err == nil {
 			break
 		}
 	}
@@ -104,6 +108,23 @@ func membersOf(ctx context.Context, dir string, addresses []string) (ids []int32
 		ids = append(ids, n.ID)
 	}
 	return ids, nil
+}
+
+// introduce asks a node for its cluster. A single voter closes the connection instead, and starts
+// again as a cluster, so the question is then repeated.
+func introduce(ctx context.Context, d *peer.Dialer, address string) (*quorum.Introduction, error) {
+	const timeout, restart = 2 * time.Second, 30 * time.Second
+	who, err := member.Introduce(ctx, d, address, timeout)
+	if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+		return who, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, restart)
+	defer cancel()
+	pause := clock.Backoff{First: 50 * time.Millisecond, Longest: time.Second}
+	for err != nil && pause.Sleep(ctx) == nil {
+		who, err = member.Introduce(ctx, d, address, timeout)
+	}
+	return who, err
 }
 
 func (t *joinToken) print(output string) error {

@@ -71,7 +71,7 @@ func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg
 	if f.dataDir != "" {
 		dirs = []string{dir}
 	}
-	hosts := configuredHosts(cfg)
+	hosts := configuredHosts(asCluster(f, cfg, dir))
 	if f.secrets != "" {
 		return cfg, dir, identityFailure(cfg, identity.IssueFromSecrets(f.secrets, dir, dirs, append(hosts, f.certificateNames...), log))
 	}

@@ -3,7 +3,6 @@
 package servercmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -202,7 +201,7 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 			return startFailure(cfg, err)
 		}
 	}
-	admitNodes, err := identity.AdmitsNodes(secured, clusterSettingsOf(cfg), log, fresh)
+	admitNodes, err := identity.AdmitsNodes(secured, clusterSettingsOf(asCluster(f, cfg, secured)), log, fresh)
 	if err != nil {
 		return err
 	}
@@ -256,7 +255,7 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 	admin.findPortUser(log)
 	banner(stderr, cfg, node, admin, at, fresh, files)
 
-	second, grown := awaitSecondNode(f, cfg, portSet, secured, log), false
+	second, grown := awaitSecondNode(f, cfg, node.View().Node().ClusterID, portSet, secured, log), false
 	select {
 	case <-second.Asked():
 		log.Info("another node wants to join, so this node starts again as a cluster")
@@ -277,7 +276,7 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 	if err = errors.Join(err, shutdown(node, cfg)); err != nil || !grown {
 		return err
 	}
-	return cmp.Or(growth.Mark(cfg.DataDirs()), errGrown)
+	return errGrown
 }
 
 // isNew reports whether no broker has used one of the data directories.

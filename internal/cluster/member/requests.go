@@ -65,7 +65,7 @@ type details struct {
 	// From is the node that sends Found or Unreachable.
 	From int32 `json:",omitempty"`
 	// Incarnation and Cluster identify the sender of Admit, and Cluster also that of Heartbeat,
-	// Controller and Offer. Older releases leave them empty.
+	// Controller and Who. Older releases leave them empty.
 	Incarnation wire.UUID `json:",omitzero"`
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.

@@ -2,9 +2,9 @@
 //
 // Such a node runs alone: it has no heartbeats, keeps a low level, and starts even if its controller port
 // is taken. Beside it a Listener waits at the address of the controller listener, with the same TLS and
-// logins. It serves nothing. When another node asks there for the quorum, the program marks the log
-// directories, and starts the node again as a cluster of one. The other node repeats its question, and
-// joins. Each later start finds the mark.
+// logins. It serves nothing. When another node asks there for the quorum, the Listener marks the log
+// directories, and the program starts the node again as a cluster of one. The other node repeats its
+// question, and joins. Each later start finds the mark.
 package growth
 
 import (
@@ -41,8 +41,8 @@ func Marked(dirs []string) bool {
 	})
 }
 
-// Mark durably marks the log directories. It fails only if none can be marked.
-func Mark(dirs []string) error {
+// markAll durably marks the log directories. It fails only if none can be marked.
+func markAll(dirs []string) error {
 	var errs []error
 	for _, dir := range dirs {
 		if err := mark(dir); err != nil {
@@ -93,18 +93,32 @@ type Listener struct {
 	server  *netio.Server
 	logins  *login.Listeners
 	workers *work.Pools
+	self    introduction
+	wanted  chan struct{} // has an element after the question of a node that may join
 	asked   chan struct{}
-	once    sync.Once
 	stop    chan struct{}
-	ticking sync.WaitGroup
+	running sync.WaitGroup
+}
+
+// introduction has the fields of quorum.Introduction by which a node recognises another cluster.
+type introduction struct {
+	Node      int
+	ClusterID string
 }
 
 // maxFrame limits the frames of a login and of the first question, in bytes.
 const maxFrame = 1 << 20
 
-// Listen opens the controller listener of cfg, which was loaded with config.Grown.
-func Listen(cfg *config.Config, log *slog.Logger) (_ *Listener, err error) {
-	l := &Listener{workers: work.NewPools(), asked: make(chan struct{}), stop: make(chan struct{})}
+// Listen opens the controller listener of cfg, which was loaded with config.Grown. cluster is the id of
+// the running node's cluster.
+func Listen(cfg *config.Config, cluster string, log *slog.Logger) (_ *Listener, err error) {
+	l := &Listener{
+		workers: work.NewPools(),
+		self:    introduction{cfg.Int("node.id"), cluster},
+		wanted:  make(chan struct{}, 1),
+		asked:   make(chan struct{}),
+		stop:    make(chan struct{}),
+	}
 	if l.logins, err = login.Open(loginOptions(cfg, log, l.workers)); err != nil {
 		l.workers.Stop()
 		return nil, err
@@ -134,9 +148,30 @@ func Listen(cfg *config.Config, log *slog.Logger) (_ *Listener, err error) {
 		return nil, err
 	}
 	if at.Protocol != "PLAINTEXT" {
-		l.ticking.Go(l.renew)
+		l.running.Go(l.renew)
 	}
+	l.running.Go(func() { l.markWhenWanted(cfg.DataDirs(), log) })
 	return l, nil
+}
+
+// markWhenWanted marks the log directories at the first question of a node, and closes asked. After a
+// failure the node keeps serving alone, and the next question repeats the attempt.
+func (l *Listener) markWhenWanted(dirs []string, log *slog.Logger) {
+	for first := true; ; first = false {
+		select {
+		case <-l.stop:
+			return
+		case <-l.wanted:
+		}
+		err := markAll(dirs)
+		if err == nil {
+			close(l.asked)
+			return
+		}
+		if first {
+			log.Warn("another node cannot join until this one can create a file in a log directory", "err", err)
+		}
+	}
 }
 
 // loginOptions returns those of a node without metadata. Nodes log in without it, as at the creation of
@@ -182,8 +217,8 @@ func (l *Listener) renew() {
 	}
 }
 
-// Asked returns a channel that is closed when a node has asked for the quorum. It is nil for a nil
-// Listener.
+// Asked returns a channel that is closed when a node has asked for the quorum, and the log directories
+// are marked. It is nil for a nil Listener.
 func (l *Listener) Asked() <-chan struct{} {
 	if l == nil {
 		return nil
@@ -197,7 +232,7 @@ func (l *Listener) Close() {
 		return
 	}
 	close(l.stop)
-	l.ticking.Wait()
+	l.running.Wait()
 	_ = l.server.Close() // There is nothing to save.
 	l.logins.Close()
 	l.workers.Stop()
@@ -214,14 +249,30 @@ func (h handler) Opened(c *netio.Conn) {
 }
 
 // Frame closes the connection after its first request. Health checks and clients do not send the
-// question of a node.
+// question of a node. A node of another cluster cannot join, and gets the response that tells it so.
 func (h handler) Frame(c *netio.Conn, r *netio.Reply) {
 	if !h.logins.AdmitNode(c, c.Context.(*login.State), r) {
 		return
 	}
-	var question struct{ Who bool }
-	if nodecall.KeyOf(r.Frame) == nodecall.KeyController && json.Unmarshal(r.Frame[2:], &question) == nil && question.Who {
-		h.once.Do(func() { close(h.asked) })
+	var question struct {
+		Who         bool
+		Cluster     string
+		Offer       json.RawMessage
+		Unreachable string
+	}
+	decoded := nodecall.KeyOf(r.Frame) == nodecall.KeyController && json.Unmarshal(r.Frame[2:], &question) == nil
+	switch {
+	case !decoded || !question.Who || question.Offer != nil || question.Unreachable != "":
+	case question.Cluster != "" && question.Cluster != h.self.ClusterID:
+		response, _ := json.Marshal(struct{ Who introduction }{h.self}) // A number and a string cannot fail.
+		r.Buf = append(r.Buf, response...)
+		r.Send()
+		return
+	default:
+		select {
+		case h.wanted <- struct{}{}:
+		default:
+		}
 	}
 	r.Abort(errAlone)
 }
