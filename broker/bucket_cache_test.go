@@ -79,3 +79,23 @@ func TestPartsThatTheirReadersHaveLeftGiveWayToAParkedFetch(t *testing.T) {
 	b.skip.Add(11_000)
 	wantValues(t, onlyPartition(t, b.c.fetched(correlation)), wideValue(3*16))
 }
+
+// A fetch makes another pass over its partitions after a download, or for pages on the disk.
+func TestAFinishedPartStaysForTheNextPassOfItsFetch(t *testing.T) {
+	t.Parallel()
+	b := startOnS3(t, Options{partBytes: wideBatch}, "millrace.bucket.cache.bytes=16777216")
+	b.create("t", 17, onlyInBucket...)
+	for i := range int32(17) {
+		fill(b.c, "t", i, wideValue(0))
+	}
+	b.offload("t")
+	b.stoppedAt.Store(new(time.Now()))
+	for i := range int32(16) {
+		b.c.fetchSome(oneBatch("t", i, 0))
+	}
+	b.alter("", "remote.fetch.max.wait.ms=200")
+	wantValues(t, b.c.fetch(oneBatch("t", 16, 0)))
+	b.skip.Add(1000)
+	wantValues(t, b.c.fetchSome(oneBatch("t", 16, 0)), wideValue(0))
+	b.stoppedAt.Store(nil)
+}

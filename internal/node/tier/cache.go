@@ -302,7 +302,8 @@ func (c *cache) makeRoomLocked(pl *pool, size int64, wanted bool, askedAt, now i
 	}
 	evict(func(e *entry) bool {
 		idle := now - e.usedAt
-		left := e.finished || idle >= keptAtMost || askedAt-e.usedAt >= idleAfter
+		// A fetch may release its slices and read them again, also the last one of a part.
+		left := (e.finished && idle >= fetchTakes) || idle >= keptAtMost || askedAt-e.usedAt >= idleAfter
 		return !e.inUse() && (left || (idle >= idleAfter && (e.part < 0 || (!wanted && e.reads <= 1))))
 	})
 	if !wanted {
