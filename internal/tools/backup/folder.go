@@ -123,6 +123,11 @@ func (f *folder) read(name string) (*manifest, error) {
 		return nil, err
 	}
 	m, err := decodeManifest(text)
+	if o, isBucket := f.medium.(*objects); isBucket && name == manifestName && err != nil && !errors.Is(err, errNewer) {
+		if spare := o.readSpare(); spare != nil {
+			return spare, nil
+		}
+	}
 	return m, f.explain(name, err)
 }
 

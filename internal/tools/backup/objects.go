@@ -80,13 +80,10 @@ func (o *objects) replace(name string, text []byte) error {
 	if err := o.lease.confirm(); err != nil {
 		return err
 	}
-	err := o.put(name, text)
-	if err != nil && name == manifestName {
-		o.manifestInDoubt = true
-		o.cancel(err) // nothing may be deleted
-		o.bucket.Note(fmt.Sprintf("the new %s may still arrive, so the lock of this call stays for %v", manifestName, leaseTime))
+	if name == manifestName {
+		return o.replaceManifest(text)
 	}
-	return err
+	return o.put(name, text)
 }
 
 // fetchBytes lets one partition fill a response, so that a long copy makes large objects.
