@@ -135,6 +135,9 @@ func (m *manifest) addSalvaged(r *requests, topics []*foundTopic) (err error) {
 		m.Partitions = append(m.Partitions, added...)
 		records = append(records, meta.TopicRecord{Name: name, ID: t.id})
 		for _, p := range added {
+			if found := t.partitions[p.Number]; found != nil {
+				m.Gaps = append(m.Gaps, found.gaps...)
+			}
 			state := meta.Partition{Replicas: []int32{aloneID}, ISR: []int32{aloneID}, Leader: aloneID, LeaderEpoch: max(p.list.EpochAt(p.End-1), 0)}
 			records = append(records, meta.PartitionRecord{TopicID: t.id, Number: p.Number, Partition: state})
 		}
@@ -152,6 +155,7 @@ func (p *partition) referToFound(r *requests, cluster string, t *foundTopic) err
 		return nil
 	}
 	chain := found.chain()
+	defer func() { found.gaps = found.gapsOf(p.String(), chain) }() // It needs the result of lastEpoch.
 	if len(chain) == 0 {
 		return nil
 	}
@@ -195,6 +199,7 @@ func lastEpoch(r *requests, s *foundSegment) (epochs []meta.RemoteEpoch, err err
 		return data, err
 	})
 	if isLost(err) {
+		s.lastPartIsLost = true
 		return nil, nil
 	}
 	if err != nil {

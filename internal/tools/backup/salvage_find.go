@@ -26,16 +26,18 @@ type foundTopic struct {
 type foundPartition struct {
 	generation int32
 	segments   map[string]*foundSegment // by folder
+	gaps       []string                 // These texts describe the records that the restore leaves out.
 }
 
 // foundSegment is the folder of an upload. Its End is 0 unless it has a valid index.
 type foundSegment struct {
 	meta.RemoteSegment
-	folder       string
-	listedBytes  int64 // of its parts
-	indexedAt    time.Time
-	lastPart     remote.Part
-	abortedLater []transaction // their markers are above the segment
+	folder         string
+	listedBytes    int64 // of its parts
+	indexedAt      time.Time
+	lastPart       remote.Part
+	lastPartIsLost bool          // It is known only for the last segment of a chain.
+	abortedLater   []transaction // their markers are above the segment
 
 	// The best chain that ends with this segment begins at chainStart.
 	chainStart int64

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -38,5 +39,59 @@ func TestTheChainOfFoundSegments(t *testing.T) {
 		if strings.Join(got, " ") != want {
 			t.Errorf("%s gives %v, want %s", uploads, got, want)
 		}
+	}
+}
+
+func TestUploadsThatContradictTheChain(t *testing.T) {
+	// Each upload is BASE-END@FIRST-MAX, with its timestamps.
+	for uploads, want := range map[string]string{
+		"0-10@1-5 0-10@1-5 10-20@6-9":            "",
+		"0-10@1-5 0-15@1-7 10-20@6-9 5-18@3-8":   "",
+		"0-10@1-5 10-20@6-9 10-0@0-0":            "",
+		"0-10@1-5 10-20@6-9 10-20@16-19":         "mix both histories",
+		"0-10@1-5 10-20@6-9 0-15@1-17":           "mix both histories",
+		"0-10@1-15 0-12@1-6 10-20@16-19":         "mix both histories",
+		"0-15@1-5 10-20@4-9":                     "no later segment begins at its end",
+		"0-10@1-5 10-0@0-0 20-30@8-9 30-40@9-10": "",
+	} {
+		p := &foundPartition{segments: map[string]*foundSegment{}}
+		for i, upload := range strings.Fields(uploads) {
+			s := &foundSegment{folder: fmt.Sprint(i), RemoteSegment: meta.RemoteSegment{Name: uint64(i + 1)}}
+			_, err := fmt.Sscanf(upload, "%d-%d@%d-%d", &s.Base, &s.End, &s.FirstTimestamp, &s.MaxTimestamp)
+			must(t, err)
+			p.segments[s.folder] = s
+		}
+		got := strings.Join(p.gapsOf("t-0", p.chain()), "\n")
+		if !strings.Contains(got, want) || (want == "" && got != "") {
+			t.Errorf("%s gives %q, want %q", uploads, got, want)
+		}
+	}
+}
+
+func TestARestoreFromSegmentsNamesDamagedObjects(t *testing.T) {
+	t.Parallel()
+	b := newOwnBucket(t)
+	n := b.serve(t.TempDir())
+	n.createTiered("t")
+	n.fill("t", 4)
+	n.awaitTiered("t", 6)
+	n.broker.Kill()
+	for name, want := range map[string]string{
+		b.segment(0)[1]: "possibly records of t-0 from offset 0 on",
+		b.segment(2)[1]: "from offset 2 to 3: the index in",
+		b.segment(4)[1]: "possibly records of t-0 from offset 4 on",
+		b.segment(4)[0]: "from offset 4 to 5: the last part in",
+	} {
+		data, err := b.Get(t.Context(), name, nil, math.MaxInt)
+		must(t, err)
+		data[40] ^= 1
+		must(t, b.Put(t.Context(), name, data))
+		r, err := b.restoreWith(RestoreOptions{Bucket: b.of(""), FromSegments: true})
+		must(t, err)
+		if !strings.Contains(fmt.Sprint(r.Backup.Lacks), want) {
+			t.Errorf("with damage in %s the restore lacks %q", name, r.Backup.Lacks)
+		}
+		data[40] ^= 1
+		must(t, b.Put(t.Context(), name, data))
 	}
 }
