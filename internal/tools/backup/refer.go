@@ -179,7 +179,8 @@ func (s *saver) explainRemote(r *replica, offset int64, err error) error {
 		return errSlowBucket
 	case errors.Is(err, kerr.CorruptMessage):
 		return fmt.Errorf("an object in the folder %s of the cluster's bucket is missing or damaged; "+
-			"put it back, or give up the older records with millrace topic trim %s:%d --before %d", remote.Folder(l, l.At(i)), r.Topic, r.Number, l.At(i).End)
+			"put it back, or give up the older records with millrace topic trim %s:%d --before %d; "+
+			"check first with millrace cluster health that the leader has the right bucket", remote.Folder(l, l.At(i)), r.Topic, r.Number, l.At(i).End)
 	}
 	return err
 }
