@@ -34,6 +34,9 @@ func (v Voter) String() string {
 // grownKey is a default that no user can set. See Grown.
 const grownKey = "(grown)"
 
+// GrownFile is the empty file in the log directories of a single voter that must start with Grown.
+const GrownFile = "millrace-grown"
+
 // Grown returns the defaults for a load, with one more: a broker that names only itself in
 // controller.quorum.voters is a cluster of one, and does not run alone.
 func Grown(defaults map[string]string) map[string]string {

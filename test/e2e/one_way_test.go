@@ -307,6 +307,22 @@ func TestABrokerJoinsASingleVoter(t *testing.T) {
 	}
 }
 
+func TestARestoredSingleVoterLeadsBeforeItsBrokerStarts(t *testing.T) {
+	t.Parallel()
+	at, saved, restored := brokertest.Addresses(t, 2), filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "data")
+	first := singleVoter(t, at.Clients[0], at.Controllers[0]).StartAndAwait()
+	second := singleVoter(t, at.Clients[1], at.Controllers[0], "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://"+at.Clients[1]).StartAndAwait()
+	tool, brokers := commands(t), " -b "+at.Clients[0]
+	tool.Until(0, "cluster health"+brokers, "2 brokers")
+	tool.Must(0, "topic create orders -p 2 -r 2"+brokers)
+	tool.Must(0, "backup "+saved+brokers)
+	second.Kill()
+	first.Kill()
+	tool.Must(0, "restore "+saved+" --node 1 --data-dir "+restored)
+	first.Set("log.dirs=" + restored).StartAndAwait()
+	tool.Until(0, "cluster partitions"+brokers, "under-replicated")
+}
+
 func TestANodeOfAnotherClusterLeavesASingleVoterAlone(t *testing.T) {
 	t.Parallel()
 	at := brokertest.Addresses(t, 2)

@@ -30,13 +30,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// markName is the empty file in the log directories of a node that no longer runs alone.
-const markName = "millrace-grown"
-
 // Marked reports whether another node has asked to join the node with these log directories.
 func Marked(dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool {
-		_, err := os.Stat(filepath.Join(dir, markName))
+		_, err := os.Stat(filepath.Join(dir, config.GrownFile))
 		return err == nil
 	})
 }
@@ -59,7 +56,7 @@ func mark(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "meta.properties")); err != nil {
 		return err // The disk is not mounted, and a file would keep it from becoming a log directory.
 	}
-	if err := os.WriteFile(filepath.Join(dir, markName), nil, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, config.GrownFile), nil, 0o644); err != nil {
 		return err
 	}
 	d, err := os.Open(dir)

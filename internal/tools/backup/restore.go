@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -210,6 +211,12 @@ func (r *restorer) readDecisions() error {
 func (r *restorer) fill(ctx context.Context, path string, own []*partition, log *slog.Logger) (err error) {
 	if err := migrate.Identify(path, r.image.ClusterID(), r.node, r.shape.directory(r.node), true); err != nil {
 		return err
+	}
+	if len(r.shape.nodes) > 1 && slices.Equal(r.shape.voters, []int32{r.node}) {
+		// The only voter must not run alone: it would take the partitions of the other brokers offline.
+		if err := os.WriteFile(filepath.Join(path, config.GrownFile), nil, 0o644); err != nil {
+			return err
+		}
 	}
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
