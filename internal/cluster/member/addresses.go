@@ -99,16 +99,13 @@ func (l *locator) addLocations(im *meta.Image, all map[int32]config.Voter) {
 
 // probe returns the introduction of the node at an address, or nil.
 func (l *locator) probe(address string) *quorum.Introduction {
-	who, _ := Introduce(l.ctx, &l.o.Dialer, address, probeWithin) // no node is there after an error
+	who, _ := introduceTo(l.ctx, l.ownCluster(), &l.o.Dialer, address, probeWithin) // no node is there after an error
 	return who
 }
 
 // sameCluster reports whether a node may belong to the cluster of this one.
 func (l *locator) sameCluster(who *quorum.Introduction) bool {
-	if l.quorum == nil {
-		return true
-	}
-	own := l.image().ClusterID()
+	own := l.ownCluster()
 	return own == "" || who.ClusterID == "" || who.ClusterID == own
 }
 

@@ -19,6 +19,18 @@ const maxIntroduction = 64 << 20
 // Introduce asks the node at the address of its controller listener for its cluster. It is for other
 // programs than the nodes, which keep their connections.
 func Introduce(ctx context.Context, d *peer.Dialer, address string, timeout time.Duration) (*quorum.Introduction, error) {
+	return introduceTo(ctx, "", d, address, timeout)
+}
+
+// whoQuestion returns the request for an introduction. It names the cluster of the sender, if there is
+// one, so that a single voter of another cluster does not grow for it.
+func whoQuestion(cluster string) []byte {
+	request := &controllerRequest{Who: true, details: details{Cluster: cluster}}
+	return request.encode()
+}
+
+// introduceTo is Introduce for a node of that cluster.
+func introduceTo(ctx context.Context, cluster string, d *peer.Dialer, address string, timeout time.Duration) (*quorum.Introduction, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := d.Dial(ctx, address, timeout, nil)
@@ -28,7 +40,7 @@ func Introduce(ctx context.Context, d *peer.Dialer, address string, timeout time
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
 	defer stop()
-	response, err := nodecall.Exchange(conn, nodecall.Controller, []byte(`{"Who":true}`), maxIntroduction)
+	response, err := nodecall.Exchange(conn, nodecall.Controller, whoQuestion(cluster), maxIntroduction)
 	if err != nil {
 		return nil, err
 	}

@@ -114,6 +114,14 @@ type local struct {
 // image returns the newest cluster image of this node. Options.OnImage may still be running for it.
 func (n *local) image() *meta.Image { return n.quorum.Image() }
 
+// ownCluster returns the id of this node's cluster, or "" until its metadata log is open and has one.
+func (n *local) ownCluster() string {
+	if n.quorum == nil {
+		return ""
+	}
+	return n.image().ClusterID()
+}
+
 // holdsPartitions reports whether a log directory has the directory of a partition.
 func (n *local) holdsPartitions() bool { return len(n.o.Dirs.Partitions()) > 0 }
 

@@ -59,12 +59,8 @@ func (s *search) close() {
 
 // ask asks the nodes at all addresses for their introduction.
 func (s *search) ask() {
-	question := &controllerRequest{Who: true}
-	if s.quorumOpen.Load() { // A single voter of another cluster must not grow for this node.
-		question.Cluster = s.image().ClusterID()
-	}
 	for i, l := range s.links {
-		askOver(l, question.encode(), func(a *controllerResponse) {
+		askOver(l, whoQuestion(s.ownCluster()), func(a *controllerResponse) {
 			if a.Who == nil {
 				return
 			}
