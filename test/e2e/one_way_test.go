@@ -309,7 +309,8 @@ func TestABrokerJoinsASingleVoter(t *testing.T) {
 
 func TestARestoredSingleVoterLeadsBeforeItsBrokerStarts(t *testing.T) {
 	t.Parallel()
-	at, saved, restored := brokertest.Addresses(t, 2), filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "data")
+	at := brokertest.Addresses(t, 2)
+	saved, restored := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "data")
 	first := singleVoter(t, at.Clients[0], at.Controllers[0]).StartAndAwait()
 	second := singleVoter(t, at.Clients[1], at.Controllers[0], "node.id=2", "process.roles=broker", "listeners=PLAINTEXT://"+at.Clients[1]).StartAndAwait()
 	tool, brokers := commands(t), " -b "+at.Clients[0]
