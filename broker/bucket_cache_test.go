@@ -14,7 +14,7 @@ func TestASlowConsumerOfManyPartitionsDownloadsLittleTwice(t *testing.T) {
 	const batchesEach = 4
 	for name, c := range map[string]struct {
 		partitions, parts int
-		pause             time.Duration // after each batch of all partitions that have records
+		pause             time.Duration // pause after each batch of all partitions that have records
 		// apart means that the consumer goes on to ask for the other partitions during its pause.
 		apart bool
 	}{"together": {40, 2, 25 * time.Second, false}, "apart": {40, 2, 5 * time.Second, true}, "with downloads ahead": {12, 6, 25 * time.Second, false}} {

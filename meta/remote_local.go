@@ -24,20 +24,20 @@ const AllReplicas = -1
 type LocalStartRecord struct {
 	TopicID   wire.UUID
 	Partition int32
-	Broker    int32 // or AllReplicas
+	Broker    int32 // a broker id, or AllReplicas
 	Start     int64
 }
 
 // LocalStartChange is the request of a replica. Only the leader names AllReplicas.
 type LocalStartChange struct {
 	LocalStartRecord
-	Generation int32 // of the list
+	Generation int32 // generation of the list
 }
 
 // localStarts is the immutable part of a list that LocalStartRecord sets.
 type localStarts struct {
 	all  int64
-	late []replicaStart // by broker; each is above all
+	late []replicaStart // starts by broker; each is above the field all
 }
 
 type replicaStart struct {

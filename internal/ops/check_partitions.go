@@ -69,7 +69,7 @@ func checkMinISR(s *Snapshot) Result {
 		Text:     partitionsThatAre("under min ISR", found.UnderMinISR),
 		Headline: "fewer replicas than min.insync.replicas are in sync in " + countWithInternal(found.UnderMinISR),
 	}
-	var curable []client.PartitionName // they have enough replicas, but too few are in sync
+	var curable []client.PartitionName // partitions that have enough replicas, but too few in sync
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		if least := s.MinISR[p.Topic]; !p.Offline() && p.UnderMinISR(least) && least <= p.ReplicationFactor() {

@@ -15,7 +15,7 @@ import (
 
 // LogDirs describes the log directories of a broker.
 type LogDirs struct {
-	Described bool     // the broker has listed them
+	Described bool     // the broker has listed its directories
 	All       []LogDir // sorted by path
 	// HasCordons reports that the broker has the version of the API that shows cordons.
 	HasCordons bool
@@ -35,7 +35,7 @@ type LogDir struct {
 	Path             string
 	Cordoned, Failed bool
 	Total, Free      int64 // bytes of its volume; -1 if unknown
-	Err              error // why it has failed
+	Err              error // reason why the directory has failed
 }
 
 // ReplicaCopy is the directory of a replica, and its size in bytes.

@@ -22,7 +22,7 @@ import (
 
 // Snapshot is the state of a cluster. Its metadata is current unless Gaps.Metadata is set.
 type Snapshot struct {
-	At        time.Time // when the reading of its oldest part began
+	At        time.Time // time at which the reading of the oldest part began
 	ClusterID string
 	Features  map[string]int16 // finalized features with their levels
 
@@ -40,7 +40,7 @@ type Snapshot struct {
 	ControllerIDs    []int32
 	ConfiguredVoters map[int32][]int32 // the ids in controller.quorum.voters, by broker
 
-	Partitions []client.PartitionState // in order
+	Partitions []client.PartitionState // partitions in order
 	MinISR     map[string]int          // min.insync.replicas by topic
 	// Moving has the reassignments in progress. Only a survey has them.
 	Moving map[client.PartitionName]Reassignment
@@ -69,7 +69,7 @@ type Node struct {
 
 	Fenced       bool
 	Unregistered bool  // only replicas name the node
-	Up           bool  // it is not fenced, and has responded
+	Up           bool  // the node is not fenced, and has responded
 	Unreachable  error // why a broker that is not fenced has not responded
 
 	Release *string // the Kafka release with the same APIs, or nil

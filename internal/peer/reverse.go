@@ -42,8 +42,8 @@ const (
 // Reverse has the offers between this node and one other node. Any goroutine may call its methods.
 type Reverse struct {
 	onBlocked func(silent bool)
-	offer     chan net.Conn // has the offer of the other node, unless it is in use
-	turn      chan struct{} // has an element while a goroutine talks over the offer
+	offer     chan net.Conn // holds the offer of the other node, unless it is in use
+	turn      chan struct{} // the channel has an element while a goroutine talks over the offer
 	takenAt   time.Time     // time of the last successful take; guarded by turn
 
 	blocked atomic.Bool // offers are preferred to direct connections

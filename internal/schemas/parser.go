@@ -21,7 +21,7 @@ type Parser struct {
 	maxBytes int
 
 	mu     sync.Mutex
-	cached map[digest]*parsed // by type, origin, text and imports
+	cached map[digest]*parsed // schemas by type, origin, text and imports
 	recent list.List[parsed]  // the least recently used comes first
 	bytes  int
 }

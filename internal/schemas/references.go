@@ -12,13 +12,13 @@ type resolver struct {
 	of      *Schema
 	imports []format.Import
 	bytes   int
-	visited map[Reference]visited // by identity
+	visited map[Reference]visited // resolved references by identity
 	open    map[Reference]bool    // the identities that are being resolved, without their versions
 }
 
 // visited is a reference that has been resolved.
 type visited struct {
-	place int // in imports
+	place int // index in imports
 	below int // the longest chain of references below it
 }
 

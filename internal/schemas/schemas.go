@@ -39,7 +39,7 @@ const (
 
 // Types of schemas.
 const (
-	avro       = "AVRO" // of a schema that names none
+	avro       = "AVRO" // type of a schema that names none
 	protobuf   = "PROTOBUF"
 	jsonSchema = "JSON"
 )

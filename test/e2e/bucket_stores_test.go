@@ -106,7 +106,7 @@ func TestBucketStatusUsesTheEndpointOfTheNodes(t *testing.T) {
 func TestUploadsAndBackupsOverASlowLink(t *testing.T) {
 	effort.OnlyFull(t, "it sends 32 MiB twice at 5 Mbit/s")
 	t.Parallel()
-	const records = 56 // of 600 kB
+	const records = 56 // each record has 600 kB
 	t.Run("upload", func(t *testing.T) {
 		t.Parallel()
 		n := startBehindProxy(t, storetest.Profile{})

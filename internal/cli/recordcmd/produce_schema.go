@@ -38,8 +38,8 @@ type partEncoder struct {
 	choice  string // the value of the flag; "": the bytes stay as they are
 	message string
 	file    *schemafile.File // the file that choice names, if any
-	subject string           // if choice names one
-	version int              // of that subject
+	subject string           // the subject that choice names, if any
+	version int              // version of the subject that choice names
 	schema  *schemareg.Schema
 }
 

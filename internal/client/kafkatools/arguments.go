@@ -13,7 +13,7 @@ func (e usageError) Error() string { return string(e) }
 
 // arguments is a parsed command line.
 type arguments struct {
-	values map[string][]string // by the name of the flag; "" for each use of a flag without a value
+	values map[string][]string // values by the name of the flag; "" for each use of a flag without a value
 	words  []string            // arguments that belong to no flag
 }
 

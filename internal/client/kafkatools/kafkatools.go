@@ -21,20 +21,20 @@ import (
 // Connection says to which cluster a program connects.
 type Connection struct {
 	Brokers []string
-	File    string // of --command-config; may be empty
+	File    string // value of --command-config; may be empty
 	Waits   bool   // the program waits for a broker that does not listen yet
 }
 
 // Options connect a program to its process.
 type Options struct {
 	Dial           func(context.Context, Connection) (*client.Cluster, error)
-	Version        string // of Millrace
+	Version        string // version of Millrace
 	Stdout, Stderr io.Writer
 }
 
 // program is one of Kafka's programs.
 type program struct {
-	command string // of millrace, for all that the program lacks
+	command string // the command of millrace that has all that the program lacks
 	usage   string
 	flags   map[string]bool   // true if the flag takes a value
 	hints   map[string]string // remedies for flags that only Kafka's program has

@@ -25,16 +25,16 @@ type Linker struct {
 	Added func(path string, v schemareg.Version)
 
 	root   File
-	given  map[string]sr.SchemaReference // by name, with the numbers of their versions
+	given  map[string]sr.SchemaReference // references by name, with the numbers of their versions
 	linked map[target]schemareg.Version  // the version is 0 while its own imports are linked
-	paths  map[string]string             // of the imports of Protobuf, by name
+	paths  map[string]string             // paths of the imports of Protobuf, by name
 	// namesAreSubjects makes the name of each $ref its subject, as release 0.4.0 did.
 	namesAreSubjects bool
 }
 
 // A target is an imported file with its subject.
 type target struct {
-	name    string // as the importer has it
+	name    string // the name as the importer has it
 	path    string // "" if there is no such file
 	subject string
 }

@@ -128,7 +128,7 @@ func (c *Client) load(ctx context.Context, id ID) entry {
 type resolver struct {
 	client  *Client
 	root    ID
-	places  map[sr.SchemaReference]int // in imports; -1 while the imports of the reference are read
+	places  map[sr.SchemaReference]int // index in imports; -1 while the imports of the reference are read
 	names   map[string]int             // the place of the first import with each name
 	imports []format.Import
 	bytes   int

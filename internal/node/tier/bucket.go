@@ -45,7 +45,7 @@ type bucket struct {
 	opening  sync.Mutex
 	store    objstore.Store
 	openedAt int64        // ms
-	endpoint atomic.Value // string; of the last store in S3
+	endpoint atomic.Value // endpoint of the last store in S3, as a string
 
 	uploaded, downloaded, deleted, requests, errors atomic.Int64
 

@@ -64,7 +64,7 @@ type cache struct {
 	pace     pace
 	retrying bool // a job will call startLocked
 	sweptAt  int64
-	wokenAt  int64 // of the readers that wait for room
+	wokenAt  int64 // time at which the readers that wait for room were last woken
 	debt     int64 // bytes that readers must download before the next download ahead
 	lastLost struct {
 		text string

@@ -35,7 +35,7 @@ type losses struct {
 type loss struct {
 	p       *replica.Partition
 	problem string
-	size    int   // of a refused part; 0 for an index
+	size    int   // size of a refused part; 0 for an index
 	triedAt int64 // ms
 }
 

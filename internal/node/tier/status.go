@@ -7,7 +7,7 @@ import (
 
 // Status describes the tiered storage of one node. Counters begin with its start.
 type Status struct {
-	Endpoint                        string // of the S3 server, from any source; "": Amazon S3, or a directory
+	Endpoint                        string // address of the S3 server, from any source; "": Amazon S3, or a directory
 	UploadedBytes, UploadedSegments int64
 	DownloadedBytes, DeletedObjects int64
 	Requests, FailedRequests        int64

@@ -32,7 +32,7 @@ type Drain struct {
 	Notes   []string `json:"notes"`
 	Steps   []string `json:"next_steps"` // steps that take an empty directory out of log.dirs
 
-	Rate  int64 `json:"-"` // of the throttle, in bytes a second; 0 without one
+	Rate  int64 `json:"-"` // rate of the throttle, in bytes a second; 0 without one
 	Moved Load  `json:"-"`
 
 	node  *Node
@@ -52,7 +52,7 @@ func (d *Drain) MakePlan(ctx context.Context, asked throttle.Request) (err error
 	}
 	d.Rate = asked.Rate
 	if !asked.Given {
-		d.Rate = d.limit.Rate // that of a killed command
+		d.Rate = d.limit.Rate // the rate of a killed command
 	} else if asked.Rate > 0 {
 		if err := d.limit.CheckFree(); err != nil {
 			return err

@@ -37,7 +37,7 @@ type (
 		Copies    int             `json:"replicas_to_copy"`
 		Bytes     int64           `json:"bytes_to_copy"`
 		Notes     []string        `json:"notes"`
-		Rate      int64           `json:"-"` // of the throttle, in bytes a second; 0 without one
+		Rate      int64           `json:"-"` // rate of the throttle, in bytes a second; 0 without one
 
 		preferred []client.PartitionName // partitions that the first replica leads in the end
 		NoRoom    error                  `json:"-"` // set if a rebalance leaves out moves, because no disk can take them

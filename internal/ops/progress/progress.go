@@ -40,7 +40,7 @@ const stalledAfter = time.Minute
 // Counter counts the copies of one plan.
 type Counter struct {
 	report Func
-	totals Totals // of the copies that have ended
+	totals Totals // totals of the copies that have ended
 	begin  time.Time
 
 	most     int64 // largest number of copied bytes so far

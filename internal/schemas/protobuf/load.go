@@ -130,7 +130,7 @@ func (l *loader) typesWith(file protoreflect.FileDescriptor) (*dynamicpb.Types, 
 type source struct {
 	path, text  string
 	origin      format.Origin
-	extraImport string // or ""
+	extraImport string // an additional import, or ""
 	rooted      string // the beginning of the names that are full ones without a dot, or ""
 }
 

@@ -135,8 +135,8 @@ func (f siblings) replacePlaceholders() (found bool) {
 type notation uint8
 
 const (
-	asText         notation = iota // with map<K, V>
-	asExplicitText                 // with entries that have the option map_entry
+	asText         notation = iota // text with map<K, V>
+	asExplicitText                 // text with entries that have the option map_entry
 	asDescriptor
 )
 

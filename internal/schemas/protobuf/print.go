@@ -159,7 +159,7 @@ func (p *printer) newScope(owner parent, fields []protoreflect.FieldDescriptor) 
 	isImplicit := func(m protoreflect.MessageDescriptor) bool { return s.implicit[m.FullName()] }
 	if p.layout == withPlaceholders {
 		taken := namesIn(owner, fields)
-		followed := false // by a declared message
+		followed := false // a declared message follows
 		for i, m := range slices.Backward(slices.Clone(s.messages)) {
 			followed = followed || !isImplicit(m)
 			if followed && isImplicit(m) {

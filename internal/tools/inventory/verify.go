@@ -24,13 +24,13 @@ const parallelRequests = 16
 const (
 	Missing   = "missing"
 	WrongSize = "wrong_size"
-	Damaged   = "damaged" // an index; a part only with ReadData
+	Damaged   = "damaged" // an index can have this class; a part only with ReadData
 )
 
 // Verdict is the result of Verify. Its JSON fields are the output of a command.
 type Verdict struct {
 	Segments int     `json:"segments"`  // number of segments that were checked
-	ReadData bool    `json:"read_data"` // the checksums of their records were compared, too
+	ReadData bool    `json:"read_data"` // the checksums of the records were compared, too
 	Faults   []Fault `json:"faults"`    // faults, sorted by object
 	// Unused has the objects in the cluster's own folder that belong to no listed segment, to no
 	// running upload and to no planned deletion.

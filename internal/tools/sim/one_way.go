@@ -15,8 +15,8 @@ type oneWay struct {
 	// These fields are for the invariant, and do not depend on the watch.
 	index  int64 // image of the broker at its last heartbeat
 	since  int64 // time of the first heartbeat that found this image outdated, in ms
-	beats  int   // such heartbeats
-	fenced bool  // one of them has fenced the broker
+	beats  int   // number of heartbeats that found this image outdated
+	fenced bool  // one of these heartbeats has fenced the broker
 }
 
 func (l *oneWay) isCut(now int64) bool { return now < l.until }

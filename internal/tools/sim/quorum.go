@@ -61,7 +61,7 @@ type quorum struct {
 	w      *world
 	voters []*voter
 	leader *voter           // nil: none
-	links  [Most + 1]oneWay // by broker
+	links  [Most + 1]oneWay // links by broker
 }
 
 // voter is one controller through all its lives.

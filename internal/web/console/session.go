@@ -50,7 +50,7 @@ type session struct {
 	earlier *observe.Report
 	rates   observe.Rates
 
-	detailed *ops.Snapshot // the last one whose details were read, or nil; it never changes
+	detailed *ops.Snapshot // the last snapshot whose details were read, or nil; it never changes
 }
 
 // acquire returns the client of the session. The caller must call release, unless there is an

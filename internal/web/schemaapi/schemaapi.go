@@ -48,8 +48,8 @@ type Options struct {
 	Node      web.Node
 	Listeners *login.Listeners
 	Log       *slog.Logger
-	Version   string        // of the binary, such as 0.5.0+1a2b3c4
-	ClusterID func() string // it is not called before Accept
+	Version   string        // version of the binary, such as 0.5.0+1a2b3c4
+	ClusterID func() string // not called before Accept
 	// Do returns the response to a request. It is not called before Accept.
 	Do func(ctx context.Context, who acl.Caller, q *schemas.Request) schemas.Response
 }

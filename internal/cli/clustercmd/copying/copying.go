@@ -20,7 +20,7 @@ const linesEvery = 10 * time.Second
 // terminal, and lines elsewhere.
 func Display() progress.Func {
 	var line cli.ProgressLine
-	var shownAfter time.Duration // of the present copies
+	var shownAfter time.Duration // running time of the present copies when they were last shown
 	return func(e progress.Event) {
 		switch {
 		case e.Message != "":
