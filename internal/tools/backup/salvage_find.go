@@ -18,14 +18,14 @@ import (
 type foundTopic struct {
 	name       string
 	id         wire.UUID
-	modified   time.Time // of its newest object
+	modified   time.Time // time of the topic's newest object
 	partitions map[int32]*foundPartition
 }
 
 // foundPartition has the segments of the last generation. Earlier ones were deleted on purpose.
 type foundPartition struct {
 	generation int32
-	segments   map[string]*foundSegment // by folder
+	segments   map[string]*foundSegment // segments by folder
 	gaps       []string                 // These texts describe the records that the restore leaves out.
 }
 
@@ -33,11 +33,11 @@ type foundPartition struct {
 type foundSegment struct {
 	meta.RemoteSegment
 	folder         string
-	listedBytes    int64 // of its parts
+	listedBytes    int64 // size of the segment's parts
 	indexedAt      time.Time
 	lastPart       remote.Part
 	lastPartIsLost bool          // It is known only for the last segment of a chain.
-	abortedLater   []transaction // their markers are above the segment
+	abortedLater   []transaction // aborted transactions whose markers are above the segment
 
 	// The best chain that ends with this segment begins at chainStart.
 	chainStart int64
@@ -161,7 +161,7 @@ func (p *foundPartition) chain() (chain []*foundSegment) {
 		return nil
 	}
 	slices.SortFunc(finished, func(a, b *foundSegment) int { return cmp.Compare(a.End, b.End) })
-	best := map[int64]*foundSegment{} // by end
+	best := map[int64]*foundSegment{} // best segment for each end offset
 	var ends []int64
 	for _, s := range finished {
 		s.chainStart = s.Base
