@@ -165,9 +165,13 @@ func report(s *backup.Summary, output, headline string) error {
 		}
 		return cli.NewFailure(cli.ExitDamaged, "damaged", "the backup has "+cli.Counted(len(s.Damaged), "damaged file"), hint)
 	case len(s.Lost) > 0:
+		hint := "restore the backup to another directory, or copy it with cp -al; then call millrace backup with --accept-loss"
+		if s.Kind == backup.Referring {
+			hint = "copy the whole folder of the cluster out of the bucket now, because retention and topic trim also delete the segments of " +
+				"the lost records; then call millrace backup with --accept-loss"
+		}
 		return cli.NewFailure(cli.ExitUnhealthy,
-			"incomplete", "the cluster has lost records of "+cli.Counted(len(s.Lost), "partition")+"; the backup may have their last copy",
-			"restore the backup to another directory, or copy it with cp -al; then call millrace backup with --accept-loss")
+			"incomplete", "the cluster has lost records of "+cli.Counted(len(s.Lost), "partition")+"; the backup may have their last copy", hint)
 	case !s.Complete:
 		return cli.NewFailure(cli.ExitUnhealthy, "incomplete", "the backup is not complete; it can be restored with the records that it has",
 			"call millrace backup again when the cause is gone; millrace cluster health shows partitions without a leader or with too few replicas in sync")

@@ -51,6 +51,11 @@ func (f *folder) readAuthority(m *manifest) ([]byte, error) {
 		return nil, err
 	}
 	if err := checkAuthority(text, m.Certificate); err != nil {
+		if o, isBucket := f.medium.(*objects); isBucket {
+			if spare := o.readSpareAuthority(m.Certificate); spare != nil {
+				return spare, nil
+			}
+		}
 		return nil, problem("damaged", "delete it, or name the right file with --authority", "%s: %v", f.locate(authorityName), err)
 	}
 	return text, nil

@@ -141,6 +141,10 @@ func Save(ctx context.Context, o Options) (*Summary, error) {
 			if s.mark != "" && m.Mark != "" {
 				summary.Bucket = o.Bucket.Store.String()
 			}
+			if lost := s.lostSegments(ctx, m); len(lost) > 0 {
+				summary.Complete = false
+				summary.Lacks = append(summary.Lacks, lost...)
+			}
 			return summary, nil
 		}
 	}

@@ -80,8 +80,11 @@ func (o *objects) replace(name string, text []byte) error {
 	if err := o.lease.confirm(); err != nil {
 		return err
 	}
-	if name == manifestName {
+	switch name {
+	case manifestName:
 		return o.replaceManifest(text)
+	case authorityName:
+		return o.replaceAuthority(text)
 	}
 	return o.put(name, text)
 }

@@ -2,11 +2,15 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/storage/remote"
 	"github.com/millrace/millrace/meta"
 )
@@ -154,6 +158,51 @@ func (s *saver) keepLists(m *manifest) {
 	if s.mark != "" && len(tieredTopics(m.image)) > 0 {
 		m.Mark = s.mark
 	}
+}
+
+// lostSegments describes the segments to which a new backup refers, and whose objects are missing
+// or too short. The manifest does not name them, because the user may put the objects back. The
+// segments of deleted topics are left out, because they expire as planned.
+func (s *saver) lostSegments(ctx context.Context, m *manifest) (lost []string) {
+	if s.mark == "" {
+		return nil
+	}
+	referring := slices.DeleteFunc(slices.Clone(m.Partitions), func(p *partition) bool {
+		return p.TieredTo == 0 || s.source.image.TopicByID(p.TopicID) == nil
+	})
+	var mu sync.Mutex // guards broken
+	broken := map[*partition][]int{}
+	err := inParallel(referring, func(p *partition) error {
+		found, err := s.segments.brokenSegments(p.list, p.list.Find(p.Start), p.list.Find(p.TieredTo))
+		mu.Lock()
+		defer mu.Unlock()
+		if len(found) > 0 {
+			broken[p] = found
+		}
+		return err
+	})
+	if err != nil {
+		return []string{fmt.Sprintf("possibly segments of tiered topics: their objects cannot be listed: %v", err)}
+	}
+	if len(broken) > 0 {
+		_ = s.source.refreshPatiently(ctx) // with the older image, a segment that retention has just deleted counts as lost
+	}
+	for _, p := range referring {
+		found := slices.DeleteFunc(broken[p], func(i int) bool { return p.Lost == "" && !hasSegment(s.listOf(p), p.list.At(i)) })
+		if len(found) == 0 {
+			continue
+		}
+		first, last := p.list.At(found[0]), p.list.At(found[len(found)-1])
+		lost = append(lost, fmt.Sprintf("records of %s between the offsets %d and %d: objects of %s are missing or too short, first in %s; "+
+			"put them back, or make a backup in a directory while the disks have these records",
+			p, first.Base, last.End-1, text.Counted(len(found), "segment"), s.segments.locate(p.list, found[0])))
+	}
+	return lost
+}
+
+func hasSegment(l *meta.RemoteList, s meta.RemoteSegment) bool {
+	i := l.Find(s.Base)
+	return i < l.Len() && l.At(i) == s
 }
 
 // tieredTopics returns the names of the tiered topics.

@@ -400,6 +400,31 @@ func TestSegmentsThatTheBucketHasLost(t *testing.T) {
 	b.restored(cluster, n.read())
 }
 
+func TestABackupNamesAnObjectThatHasVanishedSinceTheLastOne(t *testing.T) {
+	t.Parallel()
+	b := newOwnBucket(t)
+	n := b.serve(t.TempDir())
+	n.createTiered("t", "local.retention.bytes=-2")
+	n.fill("t", 4)
+	n.awaitTiered("t", 6)
+	b.mustSave(n)
+	name := b.segment(2)[0]
+	data := testfile.Read(t, b.dir, name)
+	must(t, b.objects.Delete(t.Context(), name))
+	s, _, err := n.save(t.Context(), "", func(o *Options) { o.Bucket = b.of("") })
+	must(t, err)
+	if s.Complete || !strings.Contains(fmt.Sprint(s.Lacks), "t-0 between the offsets 2 and 3") {
+		t.Errorf("the backup: %+v", s)
+	}
+	dir := t.TempDir()
+	n.mustSave(dir)
+	restored(t, dir, n.read())
+	must(t, b.objects.Put(t.Context(), name, []byte(data)))
+	if s := b.mustSave(n); !s.Complete {
+		t.Errorf("with the object, the backup lacks %q", s.Lacks)
+	}
+}
+
 func TestFilesStayIfTheirSegmentIsNotWhole(t *testing.T) {
 	t.Parallel()
 	b := newOwnBucket(t)

@@ -2,11 +2,15 @@ package backup
 
 import (
 	"context"
+	"crypto/x509/pkix"
+	"encoding/pem"
 	"errors"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/millrace/millrace/internal/security/certs"
 	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
@@ -26,6 +30,7 @@ func (s uncheckedStore) Put(ctx context.Context, name string, data []byte) error
 	}
 	data = slices.Clone(data)
 	data[len(data)/2] ^= 1
+	data[len(data)/8] ^= 0x80 // in the PEM text of a key, this is no valid character
 	return errors.Join(errArrivedDamaged, s.Store.Put(ctx, name, data))
 }
 
@@ -59,6 +64,34 @@ func TestADamagedUploadOfTheManifestLeavesABackup(t *testing.T) {
 	must(t, save("no name"))
 	b.restored("", noProgress, n.read())
 	if left := b.names(spareFolder); len(left) > 0 {
+		t.Errorf("the bucket keeps %v", left)
+	}
+}
+
+func TestADamagedUploadOfTheAuthorityLeavesItsKey(t *testing.T) {
+	t.Parallel()
+	a, err := certs.NewAuthority(authorityCommonName, time.Now())
+	must(t, err)
+	key, err := a.Secret()
+	must(t, err)
+	issued, err := a.Issue(pkix.Name{CommonName: "node"}, []string{"localhost"}, time.Now())
+	must(t, err)
+	block, _ := pem.Decode(issued[strings.Index(string(issued), "-----BEGIN CERTIFICATE"):])
+	b := newBucket(t)
+	for _, damages := range []string{"no name", authoritySpareFolder, authorityName, authoritySpareFolder, "no name"} {
+		bucket := b.of("")
+		bucket.Store = uncheckedStore{b.objects, damages}
+		f, err := createObjects(t.Context(), bucket, "cluster")
+		must(t, err)
+		if err := f.replace(authorityName, key); errors.Is(err, errArrivedDamaged) == (damages == "no name") {
+			t.Errorf("damage in %s gives %v", damages, err)
+		}
+		if got, err := f.readAuthority(&manifest{Certificate: block.Bytes}); !slices.Equal(got, key) {
+			t.Errorf("after damage in %s the key is lost: %v", damages, err)
+		}
+		f.close()
+	}
+	if left := b.names(authoritySpareFolder); len(left) > 0 {
 		t.Errorf("the bucket keeps %v", left)
 	}
 }
