@@ -81,7 +81,7 @@ func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, va
 			}
 			for i := range results {
 				if r := &results[i]; r.Code == wire.None {
-					r.Code, r.Message = member.Code(err), err.Error()
+					r.Code, r.Message = member.Refusal(err)
 				}
 			}
 		}

@@ -3,6 +3,8 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/tier"
@@ -76,4 +78,37 @@ func (h *brokerHalf) moveRemoteStart(p *replica.Partition, leaderEpoch int32, st
 	default:
 		return err
 	}
+}
+
+// checkEndOfTiering refuses a whole request that turns tiering off, if this release would refuse
+// that change. During an upgrade the controller may run a release that accepts it and loses records.
+func (h *controllerHalf) checkEndOfTiering(c *call) error {
+	im := h.image()
+	altersSettings := c.header.Key == wire.KeyAlterConfigs || c.header.Key == wire.KeyIncrementalAlterConfigs
+	if !altersSettings || im.Level() >= meta.LocalStartLevel || im.RemoteSegments() == 0 {
+		return nil
+	}
+	changes := slices.DeleteFunc(requestedChanges(c), func(one meta.ResourceChange) bool { return !endsTiering(im, &one) })
+	changes, _ = c.configurable(changes) // the controller denies the others
+	_, results := meta.AlterConfigs(im, changes, h.id, h.member.Controller.Rules())
+	for _, r := range results {
+		if r.Code == wire.InvalidConfig {
+			return &meta.Refusal{Code: r.Code, Message: fmt.Sprintf("The request is refused because of the topic %s. %s", r.Resource.Name, r.Message)}
+		}
+	}
+	return nil
+}
+
+// endsTiering reports whether a change turns the tiering of a topic off.
+func endsTiering(im *meta.Image, change *meta.ResourceChange) bool {
+	t := im.TopicByName(change.Resource.Name)
+	if change.Resource.Type != meta.TopicResource || t == nil || !t.Tiered() {
+		return false
+	}
+	for _, one := range change.Changes {
+		if one.Name == "remote.storage.enable" {
+			return one.Op == meta.DeleteConfig || !strings.EqualFold(strings.TrimSpace(one.Value), "true")
+		}
+	}
+	return change.Replace
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
 )
 
 // startTiered starts all nodes, and creates the tiered topic t with one partition on these brokers.
@@ -303,4 +304,36 @@ func TestAnUncleanLeaderEndsTheTransactionsAsTheBucketShows(t *testing.T) {
 	if list, err := p.Aborted(nil, end, end+2); err != nil || len(list) != 1 || list[0].ProducerID != aborted {
 		t.Errorf("the aborted transactions are %+v: %v", list, err)
 	}
+}
+
+// Release 0.4.0 has left the replicas with different starts when it turned tiering off.
+func TestNoConsumerSkipsRecordsThatOnlyAnotherReplicaHas(t *testing.T) {
+	t.Parallel()
+	c := newTieredThree(t, []int32{1, 2})
+	if got := c.turnOff(); got != "" {
+		t.Fatal(got)
+	}
+	c.addSegment(1, 10, 1)
+	c.addSegment(1, 20, 2)
+	c.addSegment(1, 30, 2)
+	if err := c.replicaOn(2).Log().DeleteBefore(20); err != nil {
+		t.Fatal(err)
+	}
+	set(t, c.nodes[0], kmsg.ConfigResourceTypeTopic, "t", "remote.storage.enable", new("true"))
+	c.untilTiered("the upload", func() bool { return c.replicaOn(2).RemoteList().End() == 10 })
+	for _, leader := range []int32{1, 2} {
+		c.moveLeader(leader)
+		err := c.replicaOn(2).Read(&replica.ReadOptions{Offset: 10, LeaderEpoch: -1, LastFetchedEpoch: -1, Followers: true, MinOne: true}, new(replica.ReadResult))
+		if err != wire.ReplicaNotAvailable {
+			t.Fatalf("with the leader %d, broker 2 responds with %v", leader, err)
+		}
+	}
+	c.untilTiered("the report", func() bool {
+		return strings.Contains(fmt.Sprint(c.nodes[1].broker.tier.Status().Backlogs), "the leader lacks the offsets 10 to 19")
+	})
+	c.moveLeader(1)
+	c.addSegment(1, 35, 1)
+	c.untilTiered("the upload of the missing records", func() bool { return c.replicaOn(2).RemoteList().End() == 35 })
+	c.moveLeader(2)
+	dial(t, c.nodes[1]).wantWide("t", 0, 35)
 }

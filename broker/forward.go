@@ -46,6 +46,11 @@ func (h *controllerHalf) forwardWith(c *call, send func(*member.Forwarding, func
 		c.fail(errOldController)
 		return
 	}
+	if err := h.checkEndOfTiering(c); err != nil {
+		c.refusal = err
+		apiFor(c.header.Key).control(h, c)
+		return
+	}
 	f := h.forwardingOf(c)
 	f.Timeout = time.Duration(c.timeoutMs()) * time.Millisecond
 	f.ReadOnly = c.header.Key == wire.KeyDescribeQuorum

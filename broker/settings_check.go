@@ -95,7 +95,12 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 
 // brokerChanges returns the changes of brokers in a request that the controller may accept. The
 // handler reports a request that cannot be decoded.
-func brokerChanges(c *call) (changes []meta.ResourceChange) {
+func brokerChanges(c *call) []meta.ResourceChange {
+	return slices.DeleteFunc(requestedChanges(c), func(one meta.ResourceChange) bool { return one.Resource.Type != meta.BrokerResource })
+}
+
+// requestedChanges returns the changes in AlterConfigs or IncrementalAlterConfigs.
+func requestedChanges(c *call) (changes []meta.ResourceChange) {
 	if c.header.Key == wire.KeyAlterConfigs {
 		if req := new(wire.AlterConfigsRequest); req.Decode(c.header.Version, c.body) == nil {
 			changes = replacementsOf(req)
@@ -105,7 +110,7 @@ func brokerChanges(c *call) (changes []meta.ResourceChange) {
 			changes = append(changes, changeOf(&req.Resources[i]))
 		}
 	}
-	return slices.DeleteFunc(changes, func(one meta.ResourceChange) bool { return one.Resource.Type != meta.BrokerResource })
+	return changes
 }
 
 // settingsChecker checks changes of settings against the state of one broker.

@@ -3,7 +3,6 @@ package meta
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -122,8 +121,8 @@ func checkReplicasAreWhole(im *Image, t *Topic) (refusal string) {
 	for i := range int32(len(t.Partitions)) {
 		l, replicas := im.RemoteList(t.ID, i), t.Partition(i).Replicas
 		all, known := l.LocalStart(AllReplicas)
-		if !known && l.Len() > 0 && len(replicas) > 1 && !hasLocalRetention(t) {
-			return "Tiering of a topic that keeps all records on the disks can be turned off when all nodes of the cluster are upgraded, " +
+		if !known && l.Len() > 0 && len(replicas) > 1 {
+			return "Tiering of a topic with replicas can be turned off when all nodes of the cluster are upgraded, " +
 				"because a replica may lack the older records until then. To stop the uploads now, set remote.log.copy.disable=true."
 		}
 		broker, latest := int32(AllReplicas), all
@@ -147,12 +146,4 @@ func checkReplicasAreWhole(im *Image, t *Topic) (refusal string) {
 		refusal += fmt.Sprintf(" Partitions with such a replica: %d.", lacking)
 	}
 	return refusal
-}
-
-// hasLocalRetention reports whether a topic has its own limit for the disks.
-func hasLocalRetention(t *Topic) bool {
-	return slices.ContainsFunc([]string{"local.retention.ms", "local.retention.bytes"}, func(name string) bool {
-		value, isSet := t.Config[name]
-		return isSet && !strings.HasPrefix(strings.TrimSpace(value), "-")
-	})
 }

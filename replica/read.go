@@ -90,6 +90,8 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 	var err error
 	if o.Offset < min(local, list.End()) {
 		err = p.readRemote(list, o, r)
+	} else if o.Offset < local && p.lacksRecordsAbove(list, local) {
+		err = wire.ReplicaNotAvailable // the client keeps its offset, and looks for another leader
 	} else { // offsets between the list and the local start were deleted before the topic was tiered
 		r.Slice, err = p.Log().Read(max(o.Offset, local), r.Bound, o.MaxBytes, o.MinOne, o.Block)
 		if err == wire.OffsetOutOfRange && p.Log().LogStart() != local && p.RemoteList() != nil {

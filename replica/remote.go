@@ -100,6 +100,17 @@ func logStartOf(l *meta.RemoteList, local int64) int64 {
 	return max(l.End(), local)
 }
 
+// lacksRecordsAbove reports whether another replica may have records between the end of a list and
+// the local start. Release 0.4.0 has left the replicas with different starts when tiering ended.
+func (p *Partition) lacksRecordsAbove(l *meta.RemoteList, local int64) bool {
+	if l.Len() == 0 || l.Generation == 0 || local <= l.End() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.mu.state.Replicas) > 1
+}
+
 // readRemote is the part of Read for an offset below the local start.
 func (p *Partition) readRemote(l *meta.RemoteList, o *ReadOptions, r *ReadResult) error {
 	if p.table.o.Remote == nil {
@@ -211,6 +222,9 @@ func (p *Partition) findTime(timestamp int64, block bool) (at Located, err error
 		}
 	} else if at, err = p.findRemoteTime(l, remote, timestamp, block); err == nil && at.Offset < 0 {
 		at.Offset, at.Timestamp, at.LeaderEpoch, err = p.Log().OffsetForTime(timestamp, block)
+		if err == nil && at.Offset == local && p.lacksRecordsAbove(l, local) {
+			return nowhere, wire.ReplicaNotAvailable // one of the missing records may be the first match
+		}
 	}
 	if err == nil && p.RemoteList() != nil && p.Log().LogStart() != local {
 		return nowhere, ErrWait // records have left the disk before they were searched

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/node/observe"
@@ -83,4 +86,37 @@ func (cl *Cluster) Buckets(ctx context.Context) (nodes []observe.Bucket, gap err
 		}
 	}
 	return report.Buckets, gap
+}
+
+// AlterChecked sends a change of one resource to a broker. All brokers first validate a change that
+// turns tiering off, and the first refusal is the response. During an upgrade only the upgraded
+// brokers know that this change may lose records.
+func (cl *Cluster) AlterChecked(
+	ctx context.Context, broker kmsg.Requestor, request *kmsg.IncrementalAlterConfigsRequest,
+) (*kmsg.IncrementalAlterConfigsResponse, error) {
+	if !slices.ContainsFunc(request.Resources, endsTiering) {
+		return request.RequestWith(ctx, broker)
+	}
+	m, err := cl.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range m.Brokers.NodeIDs() {
+		trial := *request
+		trial.ValidateOnly = true
+		response, err := trial.RequestWith(ctx, Retrying(cl.Raw.Broker(int(id))))
+		if err != nil {
+			return nil, fmt.Errorf("broker %d has not checked whether tiering can be turned off: %w", id, err)
+		}
+		if len(response.Resources) != 1 || response.Resources[0].ErrorCode != 0 {
+			return response, nil
+		}
+	}
+	return request.RequestWith(ctx, broker)
+}
+
+func endsTiering(r kmsg.IncrementalAlterConfigsRequestResource) bool {
+	return slices.ContainsFunc(r.Configs, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
+		return c.Name == "remote.storage.enable" && (c.Value == nil || !strings.EqualFold(strings.TrimSpace(*c.Value), "true"))
+	})
 }

@@ -11,8 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	admin "github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -184,5 +187,41 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 			u.nodes[0].Command[0] = binary.Release(t, "0.4.0")
 			wantValues(t, u.nodes[0].StartAndAwait().Kafka, "t", "d e")
 		})
+	}
+}
+
+// The controller is one of the two nodes of 0.4.0, which would accept the change.
+func TestTieringStaysOnWhileNodesOfRelease0_4_0Run(t *testing.T) {
+	t.Parallel()
+	u := newBucketUser(t, binary.Release(t, "0.4.0"), t.TempDir(), 3).create()
+	upgraded := u.nodes[2]
+	brokertest.StopAll(upgraded)
+	u.tool().Until(0, "topic create other -p 1 -r 1") // the other nodes have a controller
+	upgraded.Command[0] = binary.Path(t)
+	brokertest.StartAll(upgraded)
+	client := upgraded.Client()
+	for id := 1; id <= 3; id++ {
+		wait.For(t, "the upgraded broker", func() bool {
+			m, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.Broker(id))
+			return err == nil && len(m.Brokers) == 3
+		})
+	}
+	const refusal = "can be turned off when all nodes of the cluster are upgraded"
+	off := map[string]*string{"remote.storage.enable": new("false"), "remote.log.delete.on.disable": new("true")}
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = append(request.Resources, admin.SettingsChange(admin.TopicResource("t"), off))
+	response, err := request.RequestWith(t.Context(), client.Broker(3))
+	noError(t, err)
+	if r := response.Resources[0]; r.ErrorCode != kerr.InvalidConfig.Code || !strings.Contains(*r.ErrorMessage, refusal) {
+		t.Fatalf("the upgraded broker responds with %+v", r)
+	}
+	for _, line := range []string{
+		"topic alter t -c remote.storage.enable=false -c remote.log.delete.on.disable=true",
+		"config set topic/t remote.log.delete.on.disable=true --delete remote.storage.enable",
+	} {
+		out, errs, exit := brokertest.Tool{T: t, Program: binary.Path(t)}.With("-b", u.nodes[0].Kafka).Run("", strings.Fields(line)...)
+		if exit == 0 || !strings.Contains(errs, refusal) {
+			t.Errorf("%s exits with %d: %s%s", line, exit, out, errs)
+		}
 	}
 }

@@ -223,7 +223,7 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 		one.Configs = append(one.Configs, c)
 	}
 	request.Resources = append(request.Resources, one)
-	response, err := request.RequestWith(ctx, broker)
+	response, err := cl.AlterChecked(ctx, broker, request)
 	if err != nil {
 		return done, err
 	}

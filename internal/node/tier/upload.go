@@ -120,8 +120,15 @@ func (u *upload) plan() (o outcome, ok bool) {
 	if !u.isCurrent() {
 		return outcome{}, false
 	}
-	if m := u.s.image.Load().TopicByID(u.p.Topic.ID); log.Damaged() && start > u.base && m != nil && len(m.Partition(u.p.Index).ISR) > 1 {
+	m := u.s.image.Load().TopicByID(u.p.Topic.ID)
+	if log.Damaged() && start > u.base && m != nil && len(m.Partition(u.p.Index).ISR) > 1 {
 		return outcome{}, false // the next leader has the records that are missing here
+	}
+	// Release 0.4.0 has left the replicas with different starts when tiering ended. The list must
+	// not get that gap, because the other replicas would then delete their copies.
+	if start > u.base && u.list.Generation > 0 && m != nil && len(m.Partition(u.p.Index).Replicas) > 1 {
+		return outcome{problem: fmt.Sprintf("the leader lacks the offsets %d to %d, so their consumers wait; let a replica that has them lead, "+
+			"or give up the older records with millrace topic trim %s:%d --before %d", u.base, start-1, m.Name, u.p.Index, start)}, false
 	}
 	var after int64
 	var err error

@@ -165,7 +165,7 @@ func (t *tiering) turn(on bool) {
 		{Name: "retention.bytes", Value: fmt.Sprint(totalBytes)}, {Name: "retention.ms", Value: fmt.Sprint(totalMs)},
 	}}
 	rs, results := meta.AlterConfigs(c.newest(), []meta.ResourceChange{change}, 1, &c.rules)
-	if !on && strings.Contains(fmt.Sprint(results[0]), "lacks the offsets") {
+	if !on && (strings.Contains(results[0].Message, "lacks the offsets") || strings.Contains(results[0].Message, "may lack the older records")) {
 		t.w.tell("tiering stays on: %+v", results[0])
 		return
 	}
