@@ -106,6 +106,9 @@ func TestAPortPassesToAnotherListenerOrStays(t *testing.T) {
 	}
 	defer taken.Close()
 	address, before := s.Addr("test"), dial(t, s)
+	// The response shows that the connection has left the kernel's queue, which ends with its socket.
+	before.send([]byte("a"))
+	before.expect([]byte("a"))
 	heir := Listener{Name: "heir", Host: "127.0.0.1", Port: int(address.Port())}
 	for _, add := range [][]Listener{
 		{heir, {Name: "blocked", Host: "127.0.0.1", Port: taken.Addr().(*net.TCPAddr).Port}},
