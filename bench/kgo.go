@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -100,4 +101,15 @@ func (m *meter) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e kgo.BrokerE2E) {
 func (m *meter) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, _ int32, b kgo.ProduceBatchMetrics) {
 	m.raw.Add(int64(b.UncompressedBytes))
 	m.sent.Add(int64(b.CompressedBytes))
+}
+
+// workAll calls work for all workers at the same time, and returns their errors.
+func workAll[W any](workers []W, work func(W) error) error {
+	errs := make([]error, len(workers))
+	var running sync.WaitGroup
+	for i, w := range workers {
+		running.Go(func() { errs[i] = work(w) })
+	}
+	running.Wait()
+	return errors.Join(errs...)
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -163,17 +162,6 @@ func (d *rawDriver) send(ctx context.Context, sp span) error {
 
 func (d *rawDriver) consume(ctx context.Context) error {
 	return workAll(d.readers, func(l *readLoop) error { return l.work(ctx, d.span) })
-}
-
-// workAll calls work for all workers at the same time, and returns their errors.
-func workAll[W any](workers []W, work func(W) error) error {
-	errs := make([]error, len(workers))
-	var running sync.WaitGroup
-	for i, w := range workers {
-		running.Go(func() { errs[i] = work(w) })
-	}
-	running.Wait()
-	return errors.Join(errs...)
 }
 
 func (d *rawDriver) close() {

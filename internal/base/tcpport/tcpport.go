@@ -10,7 +10,6 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
-	"syscall"
 )
 
 // Listener is a net.TCPListener with another Close.
@@ -55,7 +54,7 @@ func (l *Listener) Close() error {
 	l.closing.Store(true)
 	if raw, err := l.SyscallConn(); err == nil {
 		// Both calls fail only for a listener that was closed before, which Close reports.
-		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) })
+		_ = raw.Control(shutDown)
 	}
 	return l.TCPListener.Close()
 }
