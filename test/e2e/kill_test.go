@@ -153,10 +153,14 @@ func killUnderLoad(t *testing.T, dir string, n int, batch int32, settings ...str
 // in order. With once, records may not be repeated.
 func verify(t *testing.T, b *broker, topic string, sent []uint64, once bool, opts ...kgo.Opt) {
 	t.Helper()
-	ends, err := kadm.NewClient(b.Client(opts...)).ListEndOffsets(bounded(t), topic)
-	if err != nil {
-		t.Fatal(err)
-	}
+	admin := kadm.NewClient(b.Client(opts...))
+	var ends kadm.ListedOffsets
+	wait.ForNoError(t, "the ends of "+topic, func() (err error) { // a partition has an error while its leader changes
+		if ends, err = admin.ListEndOffsets(bounded(t), topic); err != nil {
+			return err
+		}
+		return ends.Error()
+	})
 	cl := b.Client(append(opts, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxBytes(16<<20),
 		kgo.FetchMaxPartitionBytes(4<<20))...)
 	next, offset := make([]uint64, len(sent)), make([]int64, len(sent))
@@ -164,7 +168,7 @@ func verify(t *testing.T, b *broker, topic string, sent []uint64, once bool, opt
 	for left := len(sent); left > 0; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			t.Fatalf("%s: consume: %v (read up to %v of %v)", topic, err, offset, sent)
+			t.Fatalf("%s: consume: %v (read up to %v of %v; the ends are %v)", topic, err, offset, sent, ends)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := r.Partition
