@@ -4,6 +4,7 @@ import (
 	"errors"
 	"syscall"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -175,7 +176,7 @@ func (l *Log) stampAndAppendLocked(o *opened, b record.Batch, base int64, leader
 	l.files.dir.appended.Add(int64(len(b)))
 	o.unnoted += int64(len(b))
 	o.producerFiles.unsaved += int64(len(b))
-	if o.unnoted >= noteBytes && l.mu.jobs&jobUpdateTable == 0 {
+	if o.unnoted >= threshold.Bytes(noteBytes) && l.mu.jobs&jobUpdateTable == 0 {
 		want |= jobUpdateTable
 	}
 	if l.mu.jobs&jobSpare == 0 && o.roller.needsSpareLocked(s, config, now) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -130,7 +131,7 @@ const keptOut = 1 << 20
 
 func (c *Cleaner) release() {
 	c.keys.release()
-	if cap(c.out) > keptOut {
+	if cap(c.out) > threshold.Count(keptOut) {
 		c.out = nil
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -177,7 +178,7 @@ func (d *Dir) Tick(now int64) error {
 	closing, open := 0, d.openLogs()
 	d.checkVolumes(open)
 	for _, l := range open {
-		if l.tick(now, closing < idlePerTick) {
+		if l.tick(now, closing < threshold.Count(idlePerTick)) {
 			closing++
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // Close closes all logs. A clean close flushes and trims them, and the next start scans nothing.
@@ -21,7 +23,7 @@ func (d *Dir) Close(clean bool) error {
 	how := closeAway
 	if clean = clean && d.Err() == nil; clean {
 		how = closeClean
-		if len(d.openLogs()) > syncEach {
+		if len(d.openLogs()) > threshold.Count(syncEach) {
 			how = closeLater
 		}
 	}

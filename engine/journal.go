@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -133,7 +134,7 @@ func (j *journal) tick(now int64) {
 		j.startSettling()
 	}
 	if len(j.owed) > 0 && !j.d.space.low.Load() {
-		for _, dirName := range slices.Sorted(maps.Keys(j.owed))[:min(len(j.owed), journalStep)] {
+		for _, dirName := range slices.Sorted(maps.Keys(j.owed))[:min(len(j.owed), threshold.Count(journalStep))] {
 			if j.voidOwedLocked(dirName) != nil {
 				break // the disk is full, or Tick returns the error
 			}

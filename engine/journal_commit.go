@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -37,7 +38,7 @@ func (p *journalPosition) advance(end position) (due bool) {
 	if p.written.segment != end.segment {
 		p.written = position{segment: end.segment}
 	}
-	if due = end.at-p.written.at >= journalEarly; due {
+	if due = end.at-p.written.at >= threshold.Bytes(journalEarly); due {
 		p.written = end
 	}
 	return due
@@ -76,6 +77,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 	clear(committed)
 	j.writing.Lock()
 	defer j.writing.Unlock()
+	limit := max(threshold.Count(journalWriteLimit), 1<<10) // it must hold the budget of one log
 	for next, need := 0, 0; next < len(logs); {
 		if err := d.Err(); err != nil {
 			return err
@@ -86,7 +88,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		}
 		j.begin()
 		for ; next < len(logs); next++ {
-			if need, committed[next] = j.take(logs[next], next, min(room, journalWriteLimit), len(logs) == 1); need > 0 {
+			if need, committed[next] = j.take(logs[next], next, min(room, limit), len(logs) == 1); need > 0 {
 				break // this log begins the next write
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -29,7 +30,7 @@ func (j *journal) room(need int) int {
 		f := j.current
 		if f != nil {
 			// The end of each file is kept for void entries.
-			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= journalLeastRoom && (room >= int64(need) || f.end == 0) {
+			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= threshold.Bytes(journalLeastRoom) && (room >= int64(need) || f.end == 0) {
 				if len(j.free) == 0 && f.end > f.size/2 {
 					j.want()
 				}
@@ -164,7 +165,7 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 		}
 		j.d.budget.Release(size)
 	}()
-	direct, step := vfs.Direct, 64<<10
+	direct, step := vfs.Direct, max(threshold.Count(64<<10), 2*journalBlock)
 	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
 	if errors.Is(err, vfs.ErrNotSupported) {
 		// Each sync writes whole folios, so a file in the page cache must consist of small ones.

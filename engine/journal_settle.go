@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves
@@ -20,7 +22,7 @@ func (j *journal) settlingIsDue() bool {
 	}
 	// The free files take the writes that come during the syncs.
 	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
-	return last || full >= max(journalMost, int64(logs)*journalPerLog)
+	return last || full >= max(threshold.Bytes(journalMost), int64(logs)*threshold.Bytes(journalPerLog))
 }
 
 // startSettling requests a job that syncs the logs of the full files. The caller holds writing.
@@ -52,7 +54,7 @@ func (j *journal) settle() {
 	}
 	var step func()
 	step = func() {
-		n := min(len(logs), journalStep)
+		n := min(len(logs), threshold.Count(journalStep))
 		err := j.syncLogs(logs[:n])
 		if logs = logs[n:]; err == nil && len(logs) > 0 {
 			j.d.o.Rest(step)

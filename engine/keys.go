@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"math/bits"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // keyTable maps the keys in the dirty part of a log to their last offsets. Its memory is limited,
@@ -46,7 +48,7 @@ func (t *keyTable) reset(memory int64, load float64) {
 	t.latest, t.used = -1, 0
 	t.seed |= 1
 	t.slots = nil
-	t.allocate(min(firstSlots, t.most))
+	t.allocate(min(threshold.Count(firstSlots), t.most))
 }
 
 func (t *keyTable) allocate(slots int) {

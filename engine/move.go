@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/diskspace"
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -160,7 +161,7 @@ func (m *Move) Switch(replace func(handOver func() *Log)) (gone *Departure, copi
 	if err := m.follow(); err != nil {
 		return nil, 0, err
 	}
-	if m.view.size()-m.size.Load() > switchMost {
+	if m.view.size()-m.size.Load() > threshold.Bytes(switchMost) {
 		return nil, 0, ErrWait
 	}
 	next, err := m.reserve()

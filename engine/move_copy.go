@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -79,7 +80,7 @@ func (m *Move) Copy(most int64) (copied int64, caughtUp bool, err error) {
 	c, last := m.current, m.first == len(m.view.segments)-1
 	end := c.segment.Size()
 	if err = c.segment.WriteOut(); err == nil {
-		err = m.copyCurrent(min(end, c.size+min(most, copyChunk)))
+		err = m.copyCurrent(min(end, c.size+min(most, threshold.Bytes(copyChunk))))
 	}
 	if err == nil && c.size == end && !last {
 		err = m.completeSealed()
@@ -203,7 +204,7 @@ func (m *Move) syncCurrent() error {
 func (m *Move) copyCurrent(end int64) error {
 	c := m.current
 	for c.size < end {
-		to := min(end, c.size+copyChunk)
+		to := min(end, c.size+threshold.Bytes(copyChunk))
 		if err := m.copyRange(m.dst, m.src, c.size, to); err != nil {
 			return err
 		}
@@ -215,7 +216,7 @@ func (m *Move) copyCurrent(end int64) error {
 			return err
 		}
 	}
-	if m.unsynced >= copySyncEach {
+	if m.unsynced >= threshold.Bytes(copySyncEach) {
 		return m.syncCurrent()
 	}
 	return nil
@@ -229,11 +230,11 @@ func (m *Move) copyRange(dst, src vfs.File, at, end int64) error {
 	if err := checkRoom(m.future.dir, end-at); err != nil {
 		return err
 	}
-	if size := min(end-at, copyChunk); int64(len(m.buf)) < size {
+	if size := min(end-at, threshold.Bytes(copyChunk)); int64(len(m.buf)) < size {
 		m.buf = make([]byte, size)
 	}
 	for at < end {
-		p := m.buf[:min(end-at, copyChunk)]
+		p := m.buf[:min(end-at, threshold.Bytes(copyChunk))]
 		if n, err := src.ReadAt(p, at); n < len(p) {
 			return fmt.Errorf("read %s at position %d: %w", src.Name(), at, err)
 		}

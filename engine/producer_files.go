@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // producerFiles writes the producers of an open log to files, and knows which batches are newer
@@ -130,7 +131,7 @@ func (f *producerFiles) noteProducer(offset int64) {
 // are newer than the file. So it is due when there are many of them, or when retention has deleted
 // the segment in which they begin. first is the base offset of the first segment.
 func (f *producerFiles) isDueLocked(first int64) bool {
-	return f.producersNew < first || (f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(noteBytes, 8*f.snapshotSize)))
+	return f.producersNew < first || (f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(threshold.Count(noteBytes), 8*f.snapshotSize)))
 }
 
 // captureLocked copies the producers at the end of the log, to write them to a file.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -86,12 +87,12 @@ const checkAhead = 8 << 20
 // this index nor a later one. So a reader of old records does not wait for a check of the whole log.
 func (sl *segmentList) wantChecksLocked(i, j int, from, to int64) bool {
 	end, bytes := j, int64(0)
-	for ; end < len(sl.txns) && bytes <= checkAhead; end++ {
+	for ; end < len(sl.txns) && bytes <= threshold.Bytes(checkAhead); end++ {
 		if t := &sl.txns[end]; t.unchecked && (t.mismatch || t.sum.to == t.sum.from) {
 			bytes += sl.segments[end].Size()
 		}
 	}
-	if bytes > checkAhead {
+	if bytes > threshold.Bytes(checkAhead) {
 		end = max(j+1, end-1)
 		reach := to
 		for k := i; sl.segments[j].Base() >= to && sl.segments[k].Base() < to; k++ {
@@ -220,7 +221,7 @@ func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
 // those from wantFrom on. The caller holds c.checker.
 func (c *txnCheck) run(entries []index.Aborted) (right []index.Aborted, onlyEnd bool, err error) {
 	right = entries
-	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && c.segments[c.at].Size() >= smallLog {
+	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && c.segments[c.at].Size() >= threshold.Bytes(smallLog) {
 		var found comparison
 		found, err = c.compare(entries, c.t.wantFrom)
 		onlyEnd = !found.wrong && !found.missing && !c.damaged

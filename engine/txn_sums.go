@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -129,7 +130,7 @@ type savedSums struct {
 // isDueLocked reports whether millrace-aborts is so old that Tick writes it again. A check after
 // a crash then reads little more than noteBytes.
 func (s *savedSums) isDueLocked(active *segment.Segment) bool {
-	return s.changed || active.Base() != s.activeBase || active.Size()-s.activeSize >= noteBytes
+	return s.changed || active.Base() != s.activeBase || active.Size()-s.activeSize >= threshold.Bytes(noteBytes)
 }
 
 // tickSums writes millrace-aborts for an open log.
@@ -158,7 +159,7 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	o.sums.activeSize = o.list.active().Size()
 	o.sums.changed = false
 	o.mu.Unlock()
-	if o.files.topic == metadataTopic || (len(segments) == 1 && segments[0].Size() < smallLog) {
+	if o.files.topic == metadataTopic || (len(segments) == 1 && segments[0].Size() < threshold.Bytes(smallLog)) {
 		return nil
 	}
 	var list abortSums

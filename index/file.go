@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"unsafe"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -135,7 +136,8 @@ func (f *file) Grow(entries int) error {
 }
 
 func (f *file) grow(h vfs.File, entries int) error {
-	bytes := (int64(entries)*int64(f.entrySize) + allocStep - 1) / allocStep * allocStep
+	step := threshold.Bytes(allocStep)
+	bytes := (int64(entries)*int64(f.entrySize) + step - 1) / step * step
 	bytes = min(bytes, int64(f.limit)*int64(f.entrySize))
 	err := h.Allocate(0, bytes)
 	if errors.Is(err, vfs.ErrNotSupported) {
@@ -218,7 +220,7 @@ func (f *file) CanRead(addr uintptr) (ok bool) {
 // for the disk.
 func (f *file) Warm() error {
 	err := f.with(os.O_RDONLY, func(h vfs.File) error {
-		buf := make([]byte, 128<<10)
+		buf := make([]byte, threshold.Count(128<<10))
 		for off, end := 0, f.Len()*f.entrySize; off < end; off += len(buf) {
 			if _, err := h.ReadAt(buf, int64(off)); err != nil && err != io.EOF {
 				return err

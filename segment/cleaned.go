@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -101,7 +102,7 @@ func (c *Cleaned) write(p []byte) error {
 		return err
 	}
 	c.written += int64(len(p))
-	if c.written-c.started >= cleanedWriteback {
+	if c.written-c.started >= threshold.Bytes(cleanedWriteback) {
 		c.h.StartWriteback(c.started, c.written-c.started)
 		c.started = c.written
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -214,7 +215,7 @@ func (s *Segment) mapLog(f *files, write bool, size int64) error {
 		s.withoutFallocate(f)
 	}
 	if !s.o.Durable {
-		f.writebackAt.Store(size + writebackStep)
+		f.writebackAt.Store(size + threshold.Bytes(writebackStep))
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -125,7 +126,7 @@ func (s *Segment) readEnd() (next int64, err error) {
 			if t := stampOf(b); t > s.stamps.max {
 				s.stamps.max, s.stamps.offset = t, b.LastOffset()
 			}
-			if size := b.Size(); at+int64(size) == r.limit && size <= checkedLast {
+			if size := b.Size(); at+int64(size) == r.limit && size <= threshold.Count(checkedLast) {
 				return r.checkWhole(at, size)
 			}
 			return nil

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -236,7 +237,7 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 		if err == nil && !c.follows(b, next) {
 			err = r.corrupt(position, fmt.Errorf("offset %d where %d was expected", b.BaseOffset(), max(next, c.s.base)))
 		}
-		if err == nil && b.NextOffset() == c.ro.From && b.Size() <= checkedLast {
+		if err == nil && b.NextOffset() == c.ro.From && b.Size() <= threshold.Count(checkedLast) {
 			err = r.checkWhole(position, b.Size())
 		}
 		if err == nil && indexed && first {

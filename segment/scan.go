@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -95,7 +96,7 @@ func (sc *scanner) fill(n int) error {
 	have := len(sc.buf) - sc.from
 	chunk := sc.chunk
 	if chunk <= 0 {
-		chunk = scanBuffer
+		chunk = threshold.Count(scanBuffer)
 	}
 	want := int(min(int64(max(n, chunk)), sc.size-sc.position))
 	if cap(sc.buf) < want {
@@ -151,7 +152,7 @@ func (sn *Scanner) Scan(s *Segment, offset int64, fn func(b record.Batch, positi
 	}()
 	for {
 		at := sc.position
-		if at-counted >= scanStep {
+		if at-counted >= threshold.Bytes(scanStep) {
 			s.CountScanned(counted, at)
 			counted = at
 		}

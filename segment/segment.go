@@ -31,6 +31,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -116,7 +117,7 @@ func Create(dir string, base int64, o Options) (*Segment, error) {
 	s := newSegment(dir, base, o)
 	s.files.Lock()
 	defer s.files.Unlock()
-	if err := s.createLocked(minStep); err != nil {
+	if err := s.createLocked(threshold.Bytes(minStep)); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 const spareSuffix = ".spare"
@@ -25,7 +27,7 @@ func Prepare(dir string, o Options) (*Spare, error) {
 	if err := s.unlinkLocked(); err != nil {
 		return nil, fmt.Errorf("prepare spare: %w", err)
 	}
-	if err := s.createLocked(maxStep); err != nil {
+	if err := s.createLocked(threshold.Bytes(maxStep)); err != nil {
 		return nil, fmt.Errorf("prepare spare: %w", err)
 	}
 	return &Spare{s}, nil

@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -60,11 +61,12 @@ func (s *Segment) write(f *files, b record.Batch, position int64) error {
 		return ErrWait
 	}
 	end := position + int64(len(b))
-	if s.o.Durable || !f.allocates || end <= f.aheadTo || end-f.wroteFrom < folioSize {
+	if s.o.Durable || !f.allocates || end <= f.aheadTo || end-f.wroteFrom < threshold.Bytes(folioSize) {
 		_, err := f.log.WriteAt(b, position)
 		return err
 	}
-	to := min((end+folioSize-1)/folioSize*folioSize, f.room.Load())
+	folio := threshold.Bytes(folioSize)
+	to := min((end+folio-1)/folio*folio, f.room.Load())
 	if err := f.log.WriteAhead(b, position, to); err != nil {
 		return err
 	}

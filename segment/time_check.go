@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -25,7 +26,7 @@ func (r *reader) checkLastTime(offsets index.Offsets, timestamp, offset, end int
 	at := int64(0)
 	for i := offsets.Len() - 1; i >= 0; i-- {
 		last, position := offsets.At(i)
-		if last <= offset || end-position >= checkedTimeBytes || offsets.Len()-i >= checkedTimeEntries {
+		if last <= offset || end-position >= threshold.Bytes(checkedTimeBytes) || offsets.Len()-i >= threshold.Count(checkedTimeEntries) {
 			at = position
 			break
 		}
@@ -60,7 +61,7 @@ func (s *Segment) checkTimeFile(n int, position, timestamp, offset int64) error 
 		return err
 	}
 	defer h.Close()
-	first := max(0, n-checkedTimeEntries)
+	first := max(0, n-threshold.Count(checkedTimeEntries))
 	offsets := index.Offsets{Base: s.base, Entries: make([]byte, (n-first)*index.OffsetEntrySize)}
 	if _, err := h.ReadAt(offsets.Entries, int64(first)*index.OffsetEntrySize); err != nil && err != io.EOF {
 		return err

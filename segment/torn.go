@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -63,7 +64,7 @@ func (c *recovery) cut(reason string) error {
 // lastByte returns the position behind the last byte that is not zero. The result is at least from.
 func lastByte(h vfs.File, from, end int64) (int64, error) {
 	end = vfs.DataEnd(h, from, end) // up to 96 MiB were allocated ahead
-	buf := make([]byte, min(end-from, tornChunk))
+	buf := make([]byte, min(end-from, threshold.Bytes(tornChunk)))
 	for end > from {
 		p := buf[:min(end-from, int64(len(buf)))]
 		if _, err := h.ReadAt(p, end-int64(len(p))); err != nil && err != io.EOF {
@@ -108,7 +109,7 @@ func (c *recovery) keptAs(path string, end int64) (bool, error) {
 	if err != nil || size != c.size-c.out.Position {
 		return false, err
 	}
-	theirs := make([]byte, min(size, tornChunk))
+	theirs := make([]byte, min(size, threshold.Bytes(tornChunk)))
 	same := true
 	err = c.chunks(end, func(p []byte, at int64) error {
 		if _, err := h.ReadAt(theirs[:len(p)], at); err != nil && err != io.EOF {
@@ -152,7 +153,7 @@ func (c *recovery) writeAside(path string, end int64) error {
 // distance of a piece from the last valid batch.
 func (c *recovery) chunks(end int64, fn func(p []byte, at int64) error) error {
 	size := end - c.out.Position
-	buf := make([]byte, min(size, tornChunk))
+	buf := make([]byte, min(size, threshold.Bytes(tornChunk)))
 	for at := int64(0); at < size; at += int64(len(buf)) {
 		p := buf[:min(int64(len(buf)), size-at)]
 		if _, err := c.log.ReadAt(p, c.out.Position+at); err != nil && err != io.EOF {

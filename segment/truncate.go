@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // Suffixes of the files of a truncation. A start removes files with these suffixes.
@@ -99,7 +100,7 @@ func (s *Segment) copyPrefix(f *files, size int64) (err error) {
 	if passage != nil {
 		defer passage.drop(window)
 	}
-	buf := make([]byte, min(size, 1<<20))
+	buf := make([]byte, min(size, threshold.Bytes(1<<20)))
 	for at := int64(0); at < size; at += int64(len(buf)) {
 		buf = buf[:min(int64(len(buf)), size-at)]
 		if n, err := f.log.ReadAt(buf, at); n < len(buf) {

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -157,7 +158,7 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr,
 		f, stepErr = s.reopenForAppending(f)
 	}
 	if f != nil && steps {
-		err := s.step(f, need, minStep)
+		err := s.step(f, need, threshold.Bytes(minStep))
 		if err != nil && !f.stepFailed { // each refused append tries again
 			s.o.Log.Warn("allocating ahead failed", "path", s.name(), "room", f.room.Load(), "need", need, "err", err)
 		}
@@ -240,17 +241,17 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 		f.held -= used
 	}
 	least := max(0, need-room)
-	want := min(max(room, smallest), maxStep) // doubles the file
+	want := min(max(room, smallest), threshold.Bytes(maxStep)) // doubles the file
 	small, synced := s.syncsSmall(f, size)
 	if small {
-		want = min(want, zeroStep)
+		want = min(want, threshold.Bytes(zeroStep))
 	}
 	want = min(max(want, least), int64(s.o.MaxBytes)-room)
 	var grant int64
 	if f.allocates && want > 0 {
 		var err error
-		grant, err = s.allocate(f, room, want, max(least, min(minStep, want)))
-		for _, less := range [...]int64{max(least, minStep), least} {
+		grant, err = s.allocate(f, room, want, max(least, min(threshold.Bytes(minStep), want)))
+		for _, less := range [...]int64{max(least, threshold.Bytes(minStep)), least} {
 			if errors.Is(err, vfs.ErrNoSpace) && 0 < less && less < want {
 				grant, err = s.allocate(f, room, less, less)
 			}
@@ -272,7 +273,7 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 	}
 	ahead := room - size
 	if !f.allocates {
-		ahead = min(ahead, maxStep)
+		ahead = min(ahead, threshold.Bytes(maxStep))
 	}
 	entries := s.indexEntries(ahead)
 	if err := f.offsets.Grow(f.offsets.Len() + entries); err != nil {
@@ -320,12 +321,13 @@ func (s *Segment) wantWriteback(f *files) {
 // writeback asks the kernel to write the appended bytes now. Otherwise a later sync would have to
 // write them all at once.
 func (s *Segment) writeback(f *files) {
-	boundary := s.size.Load() / writebackStep * writebackStep
+	step := threshold.Bytes(writebackStep)
+	boundary := s.size.Load() / step * step
 	if boundary > f.wrote {
 		f.log.StartWriteback(f.wrote, boundary-f.wrote)
 		f.wrote = boundary
 	}
-	f.writebackAt.Store(boundary + writebackStep)
+	f.writebackAt.Store(boundary + step)
 }
 
 // trimLocked cuts the log and the indexes to their contents. It first adds the last entry of the

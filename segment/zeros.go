@@ -3,6 +3,8 @@ package segment
 import (
 	"errors"
 	"os"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
 // In fsync mode with small appends, the space ahead of the last batch is filled with zeros in
@@ -49,7 +51,7 @@ func (s *Segment) writeZeros(from, to int64) error {
 			break // as above
 		}
 		from += n
-		if from%zeroSync == 0 || from == to {
+		if from%threshold.Bytes(zeroSync) == 0 || from == to {
 			err = log.Sync()
 		}
 	}

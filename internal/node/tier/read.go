@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/storage/remote"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -241,7 +242,7 @@ func (h *held) findTime(timestamp, from int64) (found remote.Found, ok bool, err
 	const step = 256 << 10
 	var buf []byte
 	for start := 0; start < h.whole.Length && !ok && err == nil; start += len(buf) {
-		length := h.part.outline.BatchAfter(start+step) - start
+		length := h.part.outline.BatchAfter(start+threshold.Count(step)) - start
 		if cap(buf) < length {
 			buf = make([]byte, length)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/storage/remote"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/segment"
@@ -223,7 +224,7 @@ func (u *upload) fill(buf []byte) {
 // read appends batches to buf. more is true if the segment has further ones.
 func (u *upload) read(buf []byte, pause func(bytes int)) (part []byte, more bool, err error) {
 	log, pausedAt := u.p.Log(), 0
-	u.scanner.Chunk = readStep
+	u.scanner.Chunk = threshold.Count(readStep)
 	var invalid error
 	err = engine.SegmentsOf(log).Scan(&u.scanner, u.next, func(h record.Batch, raw []byte) bool {
 		if more = len(buf) > 0 && len(buf)+len(raw) > u.s.uploader.partBytes; more {
@@ -232,7 +233,7 @@ func (u *upload) read(buf []byte, pause func(bytes int)) (part []byte, more bool
 		if invalid = u.builder.Add(h, raw); invalid == nil {
 			buf = append(buf, raw...)
 		}
-		if len(buf)-pausedAt >= readStep {
+		if len(buf)-pausedAt >= threshold.Count(readStep) {
 			pause(len(buf) - pausedAt)
 			pausedAt = len(buf)
 		}

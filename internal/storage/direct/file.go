@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -254,7 +255,7 @@ func (f *File) collect() (from, to int64, err error) {
 		return 0, 0, f.err
 	}
 	waiting := f.afterLocked(f.written.Load())
-	waiting = waiting[:min(len(waiting), maxVector)]
+	waiting = waiting[:min(len(waiting), threshold.Count(maxVector))]
 	f.vector = f.vector[:0]
 	for i, p := range waiting {
 		blocks := f.ring.blocksOf(p)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -43,7 +44,7 @@ func NewBuilder(base int64, name uint64, previous *Index) *Builder {
 func (b *Builder) End() int64 { return b.segment.End }
 
 // Full reports whether the segment must end after the present part.
-func (b *Builder) Full() bool { return len(b.index.Aborted) >= maxAborted }
+func (b *Builder) Full() bool { return len(b.index.Aborted) >= threshold.Count(maxAborted) }
 
 // Add checks the next batch and adds it to the present part. h is the header, and raw the batch as
 // it is stored. They differ only for formats 0 and 1.

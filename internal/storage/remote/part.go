@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sort"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -57,7 +58,7 @@ func (p *Part) Check(data []byte) (Outline, error) {
 			return Outline{}, damaged("it has no valid batch at position %d", position)
 		}
 		if position >= due {
-			o.marks, due = append(o.marks, mark{o.end, position}), position+markEvery
+			o.marks, due = append(o.marks, mark{o.end, position}), position+threshold.Count(markEvery)
 		}
 		position, o.end = position+h.Size(), h.NextOffset()
 	}
@@ -87,7 +88,7 @@ func (p *Part) CheckDownload(download func() ([]byte, error)) (err error) {
 func (o *Outline) Window(offset int64) (position, length int) {
 	i := sort.Search(len(o.marks), func(i int) bool { return o.marks[i].offset > offset })
 	position = o.marks[max(0, i-1)].position
-	return position, min(WindowBytes, o.size-position)
+	return position, min(threshold.Count(markEvery)+record.HeaderSize, o.size-position)
 }
 
 // EndAt returns an offset above those of all batches that begin below a position.

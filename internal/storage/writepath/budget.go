@@ -1,6 +1,10 @@
 package writepath
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
+)
 
 // The budget is the largest number of new bytes of one log that a write of the journal takes.
 const (
@@ -46,9 +50,9 @@ type Budget struct {
 // Bytes returns the budget.
 func (b *Budget) Bytes() int64 {
 	if b.shrunk.Load() {
-		return LeastBudget
+		return threshold.Bytes(LeastBudget)
 	}
-	return FullBudget
+	return threshold.Bytes(FullBudget)
 }
 
 // Wrote notes the duration of a write of the journal in ns.

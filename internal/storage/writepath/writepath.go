@@ -5,6 +5,8 @@
 // is a write of the journal, which many logs share, or a sync of the log's own file (Budget, Commits).
 package writepath
 
+import "github.com/millrace/millrace/internal/storage/threshold"
+
 // OwnAfterLarge is the number of small commits of a single log that sync its files after a large one.
 // Under such a load the next large commit would soon write their bytes again.
 const OwnAfterLarge = 4
@@ -25,7 +27,7 @@ func (c *Commits) NoteLarge() { c.own = OwnAfterLarge }
 // other log would share the write.
 func (c *Commits) Journal(bytes int64, alone bool) bool {
 	switch {
-	case alone && bytes > largestAlone:
+	case alone && bytes > threshold.Bytes(largestAlone):
 		return false
 	case alone && c.own > 0:
 		c.own--
