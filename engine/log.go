@@ -217,7 +217,9 @@ func (l *Log) Failed() bool { return l.files.offline() != nil }
 
 // Damaged reports whether durable records are missing from the files of the log, or were changed
 // there. The log is then offline, or refuses only reads of the damaged part.
-func (l *Log) Damaged() bool { return l.files.damaged.Load() && l.files.dir.Err() == nil }
+func (l *Log) Damaged() bool {
+	return (l.files.damaged.Load() || len(l.damagedRanges()) > 0) && l.files.dir.Err() == nil
+}
 
 // exact reports whether the record in the table describes the log completely.
 func (l *Log) exact() bool {

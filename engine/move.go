@@ -378,6 +378,10 @@ func (m *Move) handOver(next *Log) *Log {
 	if l.mu.keepsFiles() {
 		next.KeepFiles()
 	}
+	for _, r := range l.damagedRanges() {
+		next.files.noteDamage(r, errDamagedRange)
+	}
+	l.files.damage.Store(nil)
 	if l.files.damaged.Swap(false) {
 		next.files.damaged.Store(true)
 	}

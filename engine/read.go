@@ -33,6 +33,12 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 			return vfs.Slice{}, wire.OffsetOutOfRange
 		}
 		l.files.noteUse()
+		if l.files.damage.Load() != nil {
+			var err error
+			if bound, err = l.boundBeforeDamage(offset, min(bound, end)); err != nil {
+				return vfs.Slice{}, err
+			}
+		}
 		s, err := l.readView(v, offset, min(bound, end), maxBytes, minOne, block)
 		switch {
 		case err == nil || errors.Is(err, ErrWait) || errors.Is(err, segment.ErrCold):

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"io/fs"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/segment"
@@ -198,6 +199,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		n.list.unflushed = append(n.list.unflushed, cut)
 	}
 	l.mu.o = n
+	l.files.forgetDamage(offset, math.MaxInt64, missing)
 	l.offsets.logEnd.Store(offset)
 	l.offsets.logStart.Store(min(l.offsets.logStart.Load(), offset))
 	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), offset))

@@ -1,0 +1,272 @@
+package engine
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire"
+)
+
+// Damage gives access to the damaged and missing ranges of a log whose other records are good. The
+// list is only in memory: after a start, the open, a read or Check finds the damage again.
+type Damage struct{ l *Log }
+
+// DamageOf returns the damage of a log.
+func DamageOf(l *Log) Damage { return Damage{l} }
+
+// damagedRange is an entry of partitionFiles.damage.
+type damagedRange struct {
+	batchcheck.Range
+	kind damageKind
+}
+
+type damageKind uint8
+
+const (
+	// suspected means that the segment with these offsets has damage somewhere. Reads go on.
+	suspected damageKind = iota
+	changed              // a walk has found no good batch for these offsets
+	missing              // the offsets had records, although a gap in their place may look right
+)
+
+// maxDamagedRanges limits the list of a log. Further damage is found again after a repair.
+const maxDamagedRanges = 1024
+
+var errDamagedRange = errors.New("the records are damaged or missing")
+
+// noteMissing records that the files lack the records from one offset up to another, exclusive. The
+// range may lie below the first segment, but only its part from LogStart on counts. Reads of it fail
+// until a repair has brought the records back. The caller may hold any lock.
+func (pf *partitionFiles) noteMissing(from, to int64, cause error) {
+	pf.noteDamage(damagedRange{batchcheck.Range{From: from, To: to}, missing}, cause)
+}
+
+func (pf *partitionFiles) noteDamage(r damagedRange, cause error) {
+	isNew := false
+	pf.changeDamage(func(list []damagedRange) []damagedRange {
+		isNew = r.From < r.To && len(list) < maxDamagedRanges && !slices.ContainsFunc(list, func(old damagedRange) bool {
+			return old.kind >= r.kind && old.From <= r.From && r.To <= old.To
+		})
+		if !isNew {
+			return list
+		}
+		return append(slices.DeleteFunc(list, func(old damagedRange) bool {
+			return old.kind <= r.kind && r.From <= old.From && old.To <= r.To
+		}), r)
+	})
+	if !isNew {
+		return
+	}
+	pf.dir.hasNewDamage.Store(true)
+	if r.kind != suspected {
+		pf.logError("damaged records in the log", "from", r.From, "to", r.To-1, "err", cause, "remedy", pf.remedyForDamage())
+	}
+}
+
+// suspect records the segment that a CorruptError names. It returns false if the error names none.
+func (pf *partitionFiles) suspect(err error) bool {
+	corrupt, ok := errors.AsType[*segment.CorruptError](err)
+	if !ok {
+		return false
+	}
+	base, ok := parseOffsetName(filepath.Base(corrupt.Path), logSuffix)
+	if ok {
+		pf.suspectAt(base, err)
+	}
+	return ok
+}
+
+// suspectAt records that the segment with an offset has damage.
+func (pf *partitionFiles) suspectAt(offset int64, cause error) {
+	if pf.damage.Load() == nil {
+		pf.logWarn("a read has met damage", "offset", offset, "err", cause)
+	}
+	pf.noteDamage(damagedRange{batchcheck.Range{From: offset, To: offset + 1}, suspected}, cause)
+}
+
+// changeDamage replaces the list by the result of change, which gets a copy and may run again.
+func (pf *partitionFiles) changeDamage(change func([]damagedRange) []damagedRange) {
+	for {
+		old := pf.damage.Load()
+		var list []damagedRange
+		if old != nil {
+			list = slices.Clone(*old)
+		}
+		var next *[]damagedRange
+		if list = change(list); len(list) > 0 {
+			slices.SortStableFunc(list, func(a, b damagedRange) int { return cmp.Compare(a.From, b.From) })
+			next = &list
+		}
+		if pf.damage.CompareAndSwap(old, next) {
+			return
+		}
+	}
+}
+
+// forgetDamage removes a range of offsets from the entries of a kind and of the kinds below it.
+func (pf *partitionFiles) forgetDamage(from, to int64, upTo damageKind) {
+	if pf.damage.Load() == nil {
+		return
+	}
+	pf.changeDamage(func(list []damagedRange) (rest []damagedRange) {
+		for _, r := range list {
+			if r.kind > upTo || r.To <= from || r.From >= to {
+				rest = append(rest, r)
+				continue
+			}
+			if r.From < from {
+				rest = append(rest, damagedRange{batchcheck.Range{From: r.From, To: from}, r.kind})
+			}
+			if r.To > to {
+				rest = append(rest, damagedRange{batchcheck.Range{From: to, To: r.To}, r.kind})
+			}
+		}
+		return rest
+	})
+}
+
+// damagedRanges returns the entries whose records were not deleted since, in ascending order.
+func (l *Log) damagedRanges() (list []damagedRange) {
+	all := l.files.damage.Load()
+	if all == nil {
+		return nil
+	}
+	start := l.LogStart()
+	for _, r := range *all {
+		// An error that names only a file has the base offset of its segment.
+		if r.kind == suspected && r.From < start && l.SegmentEnd(r.From) > start && start < l.LogEnd() {
+			r.From, r.To = start, start+1
+		}
+		if r.From = max(r.From, start); r.From < r.To {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// Ranges returns the damaged and missing offsets that are known, in ascending order. Until a repair
+// has examined a segment, a single offset may stand for its damage. It does not block.
+func (d Damage) Ranges() (ranges []batchcheck.Range) {
+	for _, r := range d.l.damagedRanges() {
+		if last := len(ranges) - 1; last >= 0 && r.From <= ranges[last].To {
+			ranges[last].To = max(ranges[last].To, r.To)
+		} else {
+			ranges = append(ranges, r.Range)
+		}
+	}
+	return ranges
+}
+
+// Whole reports whether the log has damage that only a copy of the whole log heals.
+func (d Damage) Whole() bool { return d.l.files.damaged.Load() && d.l.files.dir.Err() == nil }
+
+// boundBeforeDamage lowers the bound of a read to the next damaged range. It returns an error if
+// the offset itself is damaged.
+func (l *Log) boundBeforeDamage(offset, bound int64) (int64, error) {
+	for _, r := range l.damagedRanges() {
+		switch {
+		case r.kind == suspected || r.To <= offset || offset >= bound:
+		case r.From <= offset:
+			return 0, l.files.damageError(r.Range)
+		default:
+			bound = min(bound, r.From)
+		}
+	}
+	return bound, nil
+}
+
+func (pf *partitionFiles) damageError(r batchcheck.Range) error {
+	return &segment.CorruptError{Path: pf.path(""), Err: fmt.Errorf("%w: %s", errDamagedRange, r)}
+}
+
+// openEpochs are the leader epochs of a log, for callers that do not hold its lock.
+type openEpochs logState
+
+func (e *openEpochs) At(offset int64) int32 {
+	e.Lock()
+	defer e.Unlock()
+	if e.o == nil {
+		return -1
+	}
+	return e.o.epochs.At(offset)
+}
+
+// Check reads about maxBytes of batches from the file, from an offset on, and records the damage
+// that it finds. It returns the offset at which to go on, which may lie behind damage, and the
+// number of bytes read. At the end of the log it returns offset. An offset below LogStart counts as
+// LogStart. Damage is no error. After ErrWait the caller calls Log.Await and tries again. It blocks.
+func (d Damage) Check(offset int64, maxBytes int) (next, bytes int64, err error) {
+	next, err = d.walk(max(offset, d.l.LogStart()), func(s batchcheck.Step) bool {
+		bytes += s.DamagedBytes + int64(len(s.Raw))
+		return bytes < int64(maxBytes)
+	})
+	if err != nil {
+		return offset, bytes, err
+	}
+	return next, bytes, nil
+}
+
+// walk calls fn for steps of the segment with an offset, and records their damage. It returns the
+// offset behind the last step.
+func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, err error) {
+	l := d.l
+	if err := l.files.offline(); err != nil {
+		return offset, err
+	}
+	v, i, err := SegmentsOf(l).find(offset)
+	if errors.Is(err, wire.OffsetOutOfRange) {
+		if v = l.view.Load(); v != nil {
+			return max(offset, v.segments[0].Base()), nil
+		}
+		return offset, nil
+	} else if err != nil {
+		return offset, err
+	}
+	s, end := v.segments[i], int64(-1)
+	if i+1 < len(v.segments) {
+		end = v.segments[i+1].Base()
+	}
+	next = offset
+	err = s.Walk(offset, end, (*openEpochs)(&l.mu), func(step batchcheck.Step) bool {
+		if now := l.view.Load(); now != v && (now == nil || !slices.Contains(now.segments, s)) {
+			return false // the file and the leader epochs may have changed
+		}
+		if l.isDamage(step, end >= 0) {
+			l.files.noteDamage(damagedRange{step.Skipped, changed}, cmp.Or(step.Cause, errGone))
+		}
+		if step.Header.Known {
+			next = step.Header.Next
+		} else if end >= 0 || step.DamagedBytes > 0 {
+			next = max(next, step.Skipped.To)
+		}
+		return fn(step)
+	})
+	if err != nil {
+		return offset, l.readError(v, s, err)
+	}
+	if next == offset && l.view.Load() != v {
+		return offset, ErrWait
+	}
+	return next, nil
+}
+
+// isDamage reports whether the offsets that a step has skipped had records.
+func (l *Log) isDamage(s batchcheck.Step, sealed bool) bool {
+	endsEarly := sealed && !s.Header.Known && !l.mayHaveGaps()
+	return s.Skipped.From < s.Skipped.To && (s.DamagedBytes > 0 || endsEarly)
+}
+
+func (l *Log) mayHaveGaps() bool { return l.hasOffsetGaps.Load() || l.files.config.Load().Compacted }
+
+// TakeNewDamage reports whether a log has got a damaged range since the last call.
+func (ds Dirs) TakeNewDamage() (found bool) {
+	for _, d := range ds {
+		found = d.hasNewDamage.Swap(false) || found
+	}
+	return found
+}
