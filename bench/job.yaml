@@ -1,6 +1,6 @@
-# Three load generators that run one workload together. docs/bench.md has the commands. They replace
-# START_AT and BROKERS, and make the ConfigMap from a workload file. The workload needs at least one
-# producer for each shard.
+# Three load generators that run one workload together. The manual has the commands, in
+# docs/how-to/benchmark-from-several-machines.md. They replace START_AT and BROKERS, and make the
+# ConfigMap from a workload file. The workload needs at least one producer for each shard.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -4,7 +4,7 @@
 #   docker compose -f deploy/compose.yaml up -d
 #   echo hello | docker compose -f deploy/compose.yaml exec -T millrace-1 /millrace produce greetings
 #
-# docs/containers.md says how other clients connect.
+# docs/how-to/run-with-compose.md says how other clients connect.
 name: millrace
 
 x-node: &node

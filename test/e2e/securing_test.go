@@ -24,17 +24,12 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// documentedSteps returns the settings and commands of a section of docs/security.md, which tells
-// users how to secure a running cluster.
-func documentedSteps(t *testing.T, title string) (steps []string) {
+// documentedSteps returns the settings and commands of the page that tells users how to secure a
+// running cluster.
+func documentedSteps(t *testing.T) (steps []string) {
 	t.Helper()
-	page := testfile.Read(t, "../../docs/security.md")
-	_, section, found := strings.Cut(page, "\n## "+title+"\n")
-	if !found {
-		t.Fatalf("the page has no section %q", title)
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	for i, part := range strings.Split(section, "```\n") {
+	page := testfile.Read(t, "../../docs/how-to/secure-a-running-cluster.md")
+	for i, part := range strings.Split(page, "```\n") {
 		if i%2 == 1 {
 			steps = append(steps, part)
 		}
@@ -123,7 +118,7 @@ func (f *follower) end(sent []uint64) {
 func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 	t.Parallel()
 	old := releaseBinary(t, effort.Pick("0.2.0", "0.1.0"))
-	steps := documentedSteps(t, "Securing a running cluster")
+	steps := documentedSteps(t)
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))
 	}

@@ -38,8 +38,8 @@ type Profile struct {
 	MaxBodyBytes   int64 // 0: no limit
 }
 
-// Profiles has the stores that docs/bucket.md names. The profiles of clouds follow their manuals and
-// public reports.
+// Profiles has the stores that docs/how-to/connect-a-store.md names. The profiles of clouds follow
+// their manuals and public reports.
 var Profiles = map[string]Profile{
 	"Amazon S3":                  {},
 	"Amazon S3 with a policy":    {Encryption: "aws:kms", OpaqueETags: true},
