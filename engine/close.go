@@ -339,6 +339,7 @@ func (l *Log) KeepFiles() {
 // Remove ends the log and renames its partition directory, which is deleted later. Slices that
 // readers hold stay valid. It blocks.
 func (l *Log) Remove() error {
+	defer l.files.forgetAllDamage()
 	l.work.Lock()
 	defer l.work.Unlock()
 	if l.mu.isGone() {

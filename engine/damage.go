@@ -4,8 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/segment"
@@ -19,7 +22,16 @@ type Damage struct{ l *Log }
 // DamageOf returns the damage of a log.
 func DamageOf(l *Log) Damage { return Damage{l} }
 
-// damagedRange is an entry of partitionFiles.damage.
+// damageTable has the damaged ranges of the logs of a directory, so that a healthy log needs no
+// memory for them. No other lock is taken while its lock is held.
+type damageTable struct {
+	hasAny atomic.Bool // logs is not empty
+	hasNew atomic.Bool // a log has got a range since the last Dirs.TakeNewDamage
+	mu     sync.Mutex
+	logs   map[*partitionFiles][]damagedRange
+}
+
+// damagedRange is an entry in the list of a log.
 type damagedRange struct {
 	batchcheck.Range
 	kind damageKind
@@ -62,7 +74,7 @@ func (pf *partitionFiles) noteDamage(r damagedRange, cause error) {
 	if !isNew {
 		return
 	}
-	pf.dir.hasNewDamage.Store(true)
+	pf.dir.damage.hasNew.Store(true)
 	if r.kind != suspected {
 		pf.logError("damaged records in the log", "from", r.From, "to", r.To-1, "err", cause, "remedy", pf.remedyForDamage())
 	}
@@ -83,34 +95,46 @@ func (pf *partitionFiles) suspect(err error) bool {
 
 // suspectAt records that the segment with an offset has damage.
 func (pf *partitionFiles) suspectAt(offset int64, cause error) {
-	if pf.damage.Load() == nil {
+	if pf.damage() == nil {
 		pf.logWarn("a read has met damage", "offset", offset, "err", cause)
 	}
 	pf.noteDamage(damagedRange{batchcheck.Range{From: offset, To: offset + 1}, suspected}, cause)
 }
 
-// changeDamage replaces the list by the result of change, which gets a copy and may run again.
+// changeDamage replaces the list by the result of change, which gets a copy.
 func (pf *partitionFiles) changeDamage(change func([]damagedRange) []damagedRange) {
-	for {
-		old := pf.damage.Load()
-		var list []damagedRange
-		if old != nil {
-			list = slices.Clone(*old)
-		}
-		var next *[]damagedRange
-		if list = change(list); len(list) > 0 {
-			slices.SortStableFunc(list, func(a, b damagedRange) int { return cmp.Compare(a.From, b.From) })
-			next = &list
-		}
-		if pf.damage.CompareAndSwap(old, next) {
-			return
-		}
+	t := &pf.dir.damage
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	list := change(slices.Clone(t.logs[pf]))
+	slices.SortStableFunc(list, func(a, b damagedRange) int { return cmp.Compare(a.From, b.From) })
+	if t.logs == nil {
+		t.logs = map[*partitionFiles][]damagedRange{}
 	}
+	t.logs[pf] = list
+	if len(list) == 0 {
+		delete(t.logs, pf)
+	}
+	t.hasAny.Store(len(t.logs) > 0)
 }
+
+// damage returns the list, which the caller must not change.
+func (pf *partitionFiles) damage() []damagedRange {
+	t := &pf.dir.damage
+	if !t.hasAny.Load() {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.logs[pf]
+}
+
+// forgetAllDamage empties the list, because the log has lost its files.
+func (pf *partitionFiles) forgetAllDamage() { pf.forgetDamage(0, math.MaxInt64, missing) }
 
 // forgetDamage removes a range of offsets from the entries of a kind and of the kinds below it.
 func (pf *partitionFiles) forgetDamage(from, to int64, upTo damageKind) {
-	if pf.damage.Load() == nil {
+	if pf.damage() == nil {
 		return
 	}
 	pf.changeDamage(func(list []damagedRange) (rest []damagedRange) {
@@ -132,12 +156,12 @@ func (pf *partitionFiles) forgetDamage(from, to int64, upTo damageKind) {
 
 // damagedRanges returns the entries whose records were not deleted since, in ascending order.
 func (l *Log) damagedRanges() (list []damagedRange) {
-	all := l.files.damage.Load()
+	all := l.files.damage()
 	if all == nil {
 		return nil
 	}
 	start := l.LogStart()
-	for _, r := range *all {
+	for _, r := range all {
 		// An error that names only a file has the base offset of its segment.
 		if r.kind == suspected && r.From < start && l.SegmentEnd(r.From) > start && start < l.LogEnd() {
 			r.From, r.To = start, start+1
@@ -266,7 +290,7 @@ func (l *Log) mayHaveGaps() bool { return l.hasOffsetGaps.Load() || l.files.conf
 // TakeNewDamage reports whether a log has got a damaged range since the last call.
 func (ds Dirs) TakeNewDamage() (found bool) {
 	for _, d := range ds {
-		found = d.hasNewDamage.Swap(false) || found
+		found = d.damage.hasNew.Swap(false) || found
 	}
 	return found
 }

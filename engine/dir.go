@@ -49,7 +49,7 @@ type Dir struct {
 	now               atomic.Int64
 	failure           atomic.Pointer[failure]
 	damaged           atomic.Bool // a log went offline since the start because its files are damaged
-	hasNewDamage      atomic.Bool // a log has got a damaged range since the last Dirs.TakeNewDamage
+	damage            damageTable
 	closed            atomic.Bool
 	stop              stopState
 	searched          atomic.Bool  // the trash of earlier processes was found

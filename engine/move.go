@@ -381,7 +381,7 @@ func (m *Move) handOver(next *Log) *Log {
 	for _, r := range l.damagedRanges() {
 		next.files.noteDamage(r, errDamagedRange)
 	}
-	l.files.damage.Store(nil)
+	l.files.forgetAllDamage()
 	if l.files.damaged.Swap(false) {
 		next.files.damaged.Store(true)
 	}

@@ -30,7 +30,6 @@ type partitionFiles struct {
 	share   atomic.Pointer[segment.CacheShare] // nil before the first segment, and without a cache
 	failed  atomic.Pointer[failure]            // the reason why this log alone is offline
 	damaged atomic.Bool                        // durable records are missing or changed
-	damage  atomic.Pointer[[]damagedRange]     // see Damage; nil: none
 	used    atomic.Bool                        // set by each use, and reset by Tick
 	// elsewhere means that some files are on another volume than the log directory.
 	elsewhere atomic.Bool

@@ -33,7 +33,7 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 			return vfs.Slice{}, wire.OffsetOutOfRange
 		}
 		l.files.noteUse()
-		if l.files.damage.Load() != nil {
+		if l.files.damage() != nil {
 			var err error
 			if bound, err = l.boundBeforeDamage(offset, min(bound, end)); err != nil {
 				return vfs.Slice{}, err

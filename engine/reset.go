@@ -102,7 +102,7 @@ func (l *Log) reset(o *opened, offset int64, producers []logstate.Producer) erro
 	l.offsets.highWatermark.Store(offset)
 	l.offsets.unstable.Store(n.producers.Unstable(offset))
 	l.slot.startMoved.Store(false)
-	l.files.damage.Store(nil)
+	l.files.forgetAllDamage()
 	l.view.Store(n.list.newView())
 	l.mu.Unlock()
 	l.measured.Store(nil)
@@ -185,7 +185,7 @@ func (l *Log) Renew() error {
 	l.measured.Store(nil)
 	l.compaction.noteReset()
 	l.files.damaged.Store(false)
-	l.files.damage.Store(nil)
+	l.files.forgetAllDamage()
 	l.files.failed.Store(nil)
 	return nil
 }
