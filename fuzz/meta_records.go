@@ -48,6 +48,7 @@ func metaSeeds() []meta.Record {
 		meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: "orders"}, Name: "remote.storage.enable", Value: "true"},
 		meta.TokenRecord{Token: meta.Token{ID: "t", Digest: id, Owner: "a", Requester: "b", Renewers: []string{"c"}, Issued: 1, Expires: 2, Max: 3}},
 		meta.TokenRecord{Token: meta.Token{ID: "u", Owner: "a", Requester: "b"}},
+		meta.Demotion{Node: 1, Step: meta.DemotedFromISRs, Epoch: 3, ByOperator: true, Cause: "disk", Evidence: "late", Count: 2, At: 9},
 		meta.RemoveTokenRecord{ID: "u"},
 		meta.ForwardedRecord{Broker: 1, Incarnation: id, Oldest: 2, Sequence: 3, Response: []byte("response")},
 		meta.BucketMarkRecord{Name: "fuzz/mark-1"},

@@ -225,6 +225,7 @@ func (k *Cluster) propertiesOf(n *node) string {
 	p := fmt.Sprintf("node.id=%d\nlisteners=PLAINTEXT://%s", n.id, n.client.Addr.String())
 	if k.voters != "" {
 		p += ",CONTROLLER://" + n.controller.Addr.String() + "\ncontroller.quorum.voters=" + k.voters
+		p += "\nmillrace.demotion.enable=false" // on a busy host, leaders would move during a test
 	}
 	if k.schemas {
 		p += "\nmillrace.schemas.listener=" + n.schemas.Addr.String()

@@ -113,6 +113,8 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		return e.removeScram(r)
 	case ScramSecretRecord:
 		e.scramSecret = r.Secret
+	case Demotion:
+		return e.setDemotion(r)
 	case TokenRecord:
 		return e.tokens.put(r.Token)
 	case RemoveTokenRecord:

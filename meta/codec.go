@@ -234,6 +234,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = append(dst, byte(r.Mechanism))
 	case ScramSecretRecord:
 		dst = appendBytes(dst, r.Secret)
+	case Demotion:
+		dst = r.append(dst)
 	case TokenRecord:
 		dst = r.Token.append(dst)
 	case RemoveTokenRecord:

@@ -110,6 +110,8 @@ func (d *decoder) record(k kind, version byte) Record {
 		return ScramSecretRecord{d.bytes()}
 	case kindToken:
 		return TokenRecord{d.token()}
+	case kindDemotion:
+		return d.demotion()
 	case kindRemoveToken:
 		return RemoveTokenRecord{d.string()}
 	case kindForwarded:

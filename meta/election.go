@@ -9,12 +9,13 @@ const (
 	online    election = iota // the leader stays if it can
 	preferred                 // the first replica leads if it can
 	unclean                   // a replica that may lack acknowledged records leads if no other can
-	withRoom                  // the leader stays unless its disk is full and another one has room
+	withRoom                  // the leader stays unless its disk is full or it is demoted
 )
 
 // elect chooses the leader in the order of KIP-966. It takes the first replica of the ISR that may
 // lead. If the ISR is empty, it takes an eligible leader replica. None of these lacks an
-// acknowledged record. Among them, replicas on full disks come last, also in a preferred election.
+// acknowledged record. Among them, replicas on full disks come last, and demoted ones before these.
+// That holds also in a preferred election.
 //
 // An unclean election may choose others: first the last known leader, then any replica that may
 // lead. Replicas that a reassignment adds come last, because they may be empty. dirty is true for
@@ -24,9 +25,15 @@ const (
 // could have more.
 func (c *change) elect() (leader int32, dirty bool) {
 	switch {
-	case c.election == preferred && c.canLeadWithRoom(c.replicas[0]):
+	case c.election == preferred && c.canLeadWell(c.replicas[0]):
 		return c.replicas[0], false
 	case c.election != withRoom && c.canLeadCleanly(c.was.Leader):
+		return c.was.Leader, false
+	}
+	if i := slices.IndexFunc(c.replicas, c.canLeadWell); i >= 0 {
+		return c.replicas[i], false
+	}
+	if c.canLeadWithRoom(c.was.Leader) {
 		return c.was.Leader, false
 	}
 	if i := slices.IndexFunc(c.replicas, c.canLeadWithRoom); i >= 0 {
@@ -67,3 +74,6 @@ func (c *change) canLeadCleanly(id int32) bool {
 func (c *change) canLeadWithRoom(id int32) bool {
 	return c.canLeadCleanly(id) && !c.full.holds(c.was, id)
 }
+
+// canLeadWell is canLeadWithRoom for a replica whose node is not demoted.
+func (c *change) canLeadWell(id int32) bool { return c.canLeadWithRoom(id) && !c.im.demoted(id) }

@@ -47,6 +47,7 @@ type Image struct {
 	scram        sorted[string, []ScramCredential] // credentials by user
 	scramSecret  []byte
 	tokens       tokenState
+	demotions    []Demotion
 	configBytes  int
 	accessBytes  int // approximate size of the ACLs and quotas in memory
 	// Offsets of the last records that have changed the ACLs and the quotas.

@@ -122,7 +122,7 @@ func newPartition(im *Image, replicas []int32, pool *listPool) Partition {
 	}
 	p := Partition{Replicas: replicas, ISR: isr, Dirs: pool.shareDirs(dirs), Leader: NoLeader}
 	if len(isr) > 0 {
-		p.Leader = isr[0]
+		p.Leader = im.firstLeader(isr)
 	}
 	return p
 }

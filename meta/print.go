@@ -84,6 +84,8 @@ func Describe(r Record) string {
 		return r.String()
 	case TokenRecord:
 		return r.Token.String()
+	case Demotion:
+		return r.describe()
 	case RemoveTokenRecord:
 		return fmt.Sprintf("remove token %q", r.ID)
 	case ForwardedRecord:
@@ -165,6 +167,7 @@ func (im *Image) String() string {
 		}
 		return true
 	})
+	im.eachDemotion(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.remote.eachRecord(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.eachForwarded(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.EachACL(func(a *ACL) bool {

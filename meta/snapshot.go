@@ -108,6 +108,7 @@ func (im *Image) eachRecord(f func(Record)) {
 		}
 		return true
 	})
+	im.eachDemotion(f)
 	im.remote.eachRecord(f)
 	im.eachForwarded(f)
 }

@@ -387,6 +387,8 @@ var Broker = []Setting{
 	{Name: "millrace.controller.allow.plaintext", Type: Boolean, Default: "false",
 		Doc: "Whether nodes also talk without TLS and without a login although the controller listener has them. " +
 			"Set it only while a running cluster changes to TLS or SASL."},
+	{Name: "millrace.demotion.enable", Type: Boolean, Default: "true", Update: ClusterWide,
+		Doc: "Whether the cluster demotes a node that is slower than the others: it leaves the in-sync replicas and its leaderships for a while."},
 	{Name: "millrace.drain.timeout.ms", Type: Long, Default: "60000", Min: 0, Max: maxLong, Doc: "How long a broker that stops waits for running requests."},
 	{Name: "millrace.durability", Type: String, Default: "fsync", OneOf: []string{"fsync", "replicated", "os"}, Update: ClusterWide,
 		Topic: "millrace.durability", Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. replicated: " +

@@ -54,6 +54,7 @@ func (f *demoFlags) runCluster(ctx context.Context) (err error) {
 		"millrace.durability=" + f.durability,
 		"auto.create.topics.enable=false",
 		"group.min.session.timeout.ms=1000", // allows the short session timeout of the demo
+		"millrace.demotion.enable=false",    // the nodes share a host, and the story names their leaders
 	}
 	settings = append(settings, f.bucketSettings()...)
 	run := demo.run

@@ -21,6 +21,8 @@ type Client struct {
 	stopped  atomic.Bool // requests are not repeated any more
 	failover failoverWait
 
+	suspicions suspicions
+
 	sender    *forward.Sender
 	releasing atomic.Bool // a release is on its way
 }

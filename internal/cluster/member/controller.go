@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
@@ -31,6 +32,9 @@ type Controller struct {
 	}
 	elections        elections
 	uncleanElections atomic.Int64
+
+	judge     demotion.Judge
+	reviewing atomic.Bool // a proposal of reviewDemotions is open
 
 	expiry   forward.Expiry // owned by the quorum's goroutine
 	expiring atomic.Bool    // a proposal of forgetRequests is open
@@ -100,6 +104,10 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeCordons(im, a.Cordons), nil }, decided)
 	case a.Endpoints != nil:
 		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeEndpoints(im, a.Endpoints) }, decided)
+	case a.Suspect != nil:
+		c.decideSuspicion(a.Suspect, decided)
+	case a.Demote != nil:
+		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return a.Demote.Decide(im, c.Rules()) }, decided)
 	case a.Release != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return forward.Release(im, a.Release), nil }, decided)
 	case a.Admit != nil:
@@ -148,6 +156,7 @@ func (c *Controller) tick() {
 	if ok {
 		c.fence(id, "no heartbeat came in time")
 	}
+	c.reviewDemotions(im)
 	c.elections.hold(c, im, time.Now())
 }
 
@@ -235,6 +244,7 @@ func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, d
 	c.sessions.Lock()
 	c.sessions.Touch(c.image(), h, c.o.Now())
 	c.sessions.Unlock()
+	c.notePauses(h)
 	if leader := c.quorum.Leader(); leader != c.id && !c.alone {
 		done(c.image(), &quorum.NotLeaderError{Leader: leader}) // without a wake-up of the quorum
 		return

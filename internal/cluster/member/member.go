@@ -286,6 +286,7 @@ func (m *Member) run() {
 			}
 			leader = now
 			m.Controller.elections = elections{}
+			m.Controller.judge.Reset(m.o.Now())
 		}
 		if count%joinEvery == 0 && m.start.epoch.Load() >= 0 {
 			m.requestVote()
@@ -329,6 +330,7 @@ func (m *Member) onImage(old, new *meta.Image) {
 	m.o.OnImage(old, new)
 	m.images.applied.Store(new)
 	m.Controller.noteUncleanElections(old, new)
+	m.Controller.logDemotions(old, new)
 	m.images.wakeWaiters(new)
 }
 

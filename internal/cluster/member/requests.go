@@ -3,6 +3,7 @@ package member
 import (
 	"encoding/json"
 
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
@@ -46,6 +47,9 @@ type controllerRequest struct {
 	Endpoints *meta.EndpointChange `json:",omitempty"`
 	// Release ends the memory of the requests of a broker. Nodes know it from level 7 on.
 	Release *forward.ID `json:",omitempty"`
+	// Suspect reports a slow node, and Demote is the order of an operator. Nodes know them from level 7 on.
+	Suspect *demotion.Suspicion `json:",omitempty"`
+	Demote  *demotion.Order     `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	_ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions
 )
 
 const variable = "MILLRACE_TEST_BINARY"

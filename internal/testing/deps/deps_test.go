@@ -80,7 +80,7 @@ var packages = []rule{
 	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter internal/cluster/barrier replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
 	{5, "internal/cluster/deadletter", "replica share meta"},
-	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward"},
+	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward internal/cluster/demotion"},
 	{5, "internal/cluster/barrier", "replica"},
 	{5, "internal/node/backupapi", "meta"},
 	{5, "internal/node/timestamps", "replica internal/node/observe"},
@@ -98,7 +98,7 @@ var packages = []rule{
 	{5, "internal/node/tier", "replica engine segment meta internal/storage/remote internal/storage/objstore"},
 	{5, "internal/node/upkeep", "replica engine"},
 	{5, "internal/cluster/coord", "replica group share txn engine meta"},
-	{4, "replica", "engine internal/storage/batchcheck segment index meta internal/peer"},
+	{4, "replica", "engine internal/storage/batchcheck segment index meta internal/peer internal/cluster/demotion"},
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
 	{4, "internal/security/identity", "engine internal/security/join"},
@@ -113,6 +113,7 @@ var packages = []rule{
 	{2, "txn", "meta"},
 	{2, "share", ""},
 	{2, "internal/cluster/balance", ""},
+	{2, "internal/cluster/demotion", "meta"},
 	{2, "internal/cluster/forward", "meta"},
 	{2, "internal/storage/remote", "meta index internal/storage/logstate"},
 	{2, "internal/storage/kraft", "meta"},
@@ -182,6 +183,7 @@ var packages = []rule{
 	{0, "internal/testing/page", ""},
 	{0, "internal/testing/pushtest", ""},
 	{0, "internal/testing/secondreader", ""},
+	{0, "internal/testing/steady", ""},
 	{0, "internal/testing/trace", ""},
 	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
 }

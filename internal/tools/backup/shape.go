@@ -172,6 +172,7 @@ func (s *shape) image() (*meta.Image, error) {
 		switch r := r.(type) {
 		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.ControllerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
 		case meta.ForwardedRecord: // no process of the restored cluster repeats these requests
+		case meta.Demotion: // the restored cluster has other nodes
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
 		case meta.BucketFolderRecord, meta.FormerListRecord, meta.LocalStartRecord:
 		case meta.FeatureLevelRecord:

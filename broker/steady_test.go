@@ -1,0 +1,3 @@
+package broker
+
+import _ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions

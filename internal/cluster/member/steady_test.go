@@ -1,0 +1,3 @@
+package member
+
+import _ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions

@@ -1,0 +1,3 @@
+package console
+
+import _ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions
