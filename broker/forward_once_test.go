@@ -172,6 +172,17 @@ func (c *proxied) startBroker(id int) *Node {
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT")...)...)
 }
 
+// startBrokers starts the nodes 2 and 3, and waits until they repeat requests. A cluster that has
+// begun with one node reaches that level only after the heartbeats of all its brokers.
+func (c *proxied) startBrokers() (first, second *Node) {
+	c.t.Helper()
+	first, second = c.startBroker(2), c.startBroker(3)
+	for _, n := range []*Node{c.nodes[1], first, second} {
+		untilImage(c.t, n, "the newest level", func(im *meta.Image) bool { return im.Level() == meta.NewestLevel && unfenced(im) == 2 })
+	}
+	return first, second
+}
+
 func (c *proxied) commit(records ...meta.Record) {
 	c.t.Helper()
 	if err := c.nodes[1].decide(func(*meta.Image, int64) ([]meta.Record, error) { return records, nil }); err != nil {
@@ -203,7 +214,8 @@ func remembersRequests(im *meta.Image) bool { return strings.Contains(im.String(
 func TestForwardedRequestsTakeEffectOnce(t *testing.T) {
 	t.Parallel()
 	c := newProxied(t, "controller")
-	first, second := dialAs(t, c.startBroker(2), "alice"), dialAs(t, c.startBroker(3), "alice")
+	two, three := c.startBrokers()
+	first, second := dialAs(t, two, "alice"), dialAs(t, three, "alice")
 	tested := map[int16]bool{wire.KeyDescribeQuorum: true} // It changes nothing.
 	once := func(req kmsg.Request, undo func()) kmsg.Response {
 		t.Helper()
@@ -329,8 +341,8 @@ func TestForwardedRequestsTakeEffectOnce(t *testing.T) {
 func TestForwardedRequestsAcrossCrashesAndDelays(t *testing.T) {
 	t.Parallel()
 	c := newProxied(t, "controller")
-	broker := c.startBroker(2)
-	first, second := dial(t, broker), c.startBroker(3)
+	broker, second := c.startBrokers()
+	first := dial(t, broker)
 	remove, deleted := deleteTopicRequest("t"), new(kmsg.DeleteTopicsResponse)
 	wantTopic := func(when string, exists bool) {
 		t.Helper()
