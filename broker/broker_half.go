@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/node/listen"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/reporter"
+	"github.com/millrace/millrace/internal/node/scrub"
 	"github.com/millrace/millrace/internal/node/tier"
 	"github.com/millrace/millrace/internal/node/upkeep"
 	"github.com/millrace/millrace/internal/recorder"
@@ -73,7 +74,7 @@ type brokerHalf struct {
 		connected chan struct{}
 	}
 	cleaner  *upkeep.Cleaner
-	scrubber *upkeep.Scrubber
+	scrubber *scrub.Scrubber
 	stopping atomic.Bool // fetches do not park any more
 }
 
@@ -215,7 +216,7 @@ func (h *brokerHalf) accept() {
 		KeyBytes: func() int64 { return h.memoryBudgets().cleanerKeys },
 		Copying:  h.mover.Copying,
 	})
-	h.scrubber = upkeep.StartScrubber(h.table)
+	h.scrubber.Start()
 }
 
 // reportStrays logs the directories of partitions that do not belong to this broker. They stay,

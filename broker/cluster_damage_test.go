@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
@@ -62,7 +63,7 @@ func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 
 	leader := int(c.nodes[0].image().TopicByName("t").Partitions[0].Leader) - 1
 	c.overwrite(leader, "t-0", record.HeaderSize+10)
-	c.nodes[leader].broker.scrubber.Pass(0)
+	c.nodes[leader].broker.scrubber.Begin(observe.ScrubOrder{})
 	untilImage(t, c.nodes[0], "another one leads", func(im *meta.Image) bool {
 		x := im.TopicByName("t").Partitions[0]
 		return int(x.Leader) != leader+1 && x.Leader != meta.NoLeader

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/reporter"
+	"github.com/millrace/millrace/internal/node/scrub"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/netio"
@@ -26,10 +27,12 @@ import (
 func (h *brokerHalf) openReports() {
 	h.lags = &groupLags{image: h.image, groups: h.groups, shares: h.shares.link,
 		ends: logends.Finder{Image: h.image, Table: h.table, Call: h.member.Links.Call, AtOnce: lookOnLoop}}
+	h.scrubber = scrub.New(scrub.Options{NodeID: h.id, FS: h.options.FS, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.reporter = reporter.New(reporter.Options{
 		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
 		Call:      h.member.Links.Call,
 		Invalid:   func() { h.metrics.unknown.Add(1) },
+		Scrub:     h.scrubber.Begin,
 		Traffic:   View{h}.reportTraffic,
 		Clients:   func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
 		Groups:    h.lags.report,
@@ -87,6 +90,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 		node.Address = s.Brokers[i].Address
 	}
 	node.ListenerFailure = s.ListenerFailure
+	node.Scrub = new(n.scrubber.Status())
 	for _, k := range s.Keytabs {
 		if k.Failed {
 			node.FailedKeytabs = append(node.FailedKeytabs, k.Listener)

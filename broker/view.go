@@ -73,8 +73,10 @@ type NodeStats struct {
 	// Keytabs has the listeners with GSSAPI, and Logins the SASL authentications, sorted by listener.
 	Keytabs []ListenerKeytab
 	Logins  []LoginStats
-	Busy    []time.Duration // busy time of each event loop
-	Uptime  time.Duration
+	// CheckedAt is the time since which the node has checked all its records, or zero.
+	CheckedAt time.Time
+	Busy      []time.Duration // busy time of each event loop
+	Uptime    time.Duration
 
 	Directories     []DirectoryStats
 	ParkedFetches   int
@@ -171,6 +173,7 @@ func (v View) Node() NodeStats {
 	for _, l := range n.config.Listeners() {
 		s.Listeners = append(s.Listeners, ListenerStats{l.Name, n.server.ConnectionsOn(l.Name)})
 	}
+	s.CheckedAt = n.scrubber.CheckedAt()
 	s.ListenerFailure = n.clientListeners.Failure()
 	for _, c := range n.listeners.Certificates() {
 		s.Certificates = append(s.Certificates, ListenerCertificate(c))

@@ -30,6 +30,7 @@ import (
 //	partition TOPIC leader=ID replicas=IDS isr=IDS [adding=IDS] [min=N]
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
+//	scrub BROKER [first=AGE] [checked=AGE]
 //	gap PART [denied]
 //	show CHECK                             also prints that check if it has no finding
 //
@@ -120,6 +121,15 @@ func (c *tracedCluster) apply(words []string) {
 		s.Groups = append(s.Groups, observe.Group{Name: words[1], Members: int(number("members", 0)), Topics: topics})
 	case "bucket":
 		s.Buckets = append(s.Buckets, observe.Bucket{Node: id(), URL: "s3://b", SegmentLimit: 100, Failure: options["failure"]})
+	case "scrub":
+		ago := func(name string) (at time.Time) {
+			if age, err := time.ParseDuration(options[name]); err == nil {
+				at = s.At.Add(-age)
+			}
+			return at
+		}
+		s.At = time.Unix(1_800_000_000, 0)
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
 	case "gap":
 		gap := client.Gap("the "+words[1], context.DeadlineExceeded)
 		if has("denied") {

@@ -15,6 +15,7 @@ import (
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkConsumers,
+	checkScrub,
 }
 
 // Severity says how much a finding matters.

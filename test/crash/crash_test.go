@@ -34,12 +34,13 @@ import (
 )
 
 var (
-	cuts   = flag.Int("cuts", 0, "power cuts of each test; 0: mount nothing")
-	kills  = flag.Int("kills", 5, "kills -9")
-	faults = flag.Int("faults", 1, "moments at which each kind of system call fails")
-	fills  = flag.Int("fills", 1, "how often a tmpfs is filled and emptied; an ext4 is filled twice as often")
-	named  = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
-	seed   = flag.Uint64("seed", 0, "of all that is random here; 0: MILLRACE_TEST_SEED, or else 1")
+	cuts    = flag.Int("cuts", 0, "power cuts of each test; 0: mount nothing")
+	kills   = flag.Int("kills", 5, "kills -9")
+	faults  = flag.Int("faults", 1, "moments at which each kind of system call fails")
+	fills   = flag.Int("fills", 1, "how often a tmpfs is filled and emptied; an ext4 is filled twice as often")
+	damages = flag.Int("damages", 0, "damaged files on one of three nodes")
+	named   = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
+	seed    = flag.Uint64("seed", 0, "of all that is random here; 0: MILLRACE_TEST_SEED, or else 1")
 )
 
 // inNamespace is set when the test binary runs one round in its own mount namespace. Its mounts and

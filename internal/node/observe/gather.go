@@ -39,6 +39,9 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	local := *q
 	local.Ages, local.Records = false, nil
 	local.Buckets = q.Buckets && user.Cluster // other users cause no request to the bucket
+	if q.Scrub != nil && !user.Alter {
+		all.ScrubDenied, local.Scrub = true, nil
+	}
 	if local.Since <= 0 || local.Since > recorder.Remembered {
 		local.Since = recorder.Remembered
 	}

@@ -34,6 +34,8 @@ type Query struct {
 	Telemetry bool `json:"telemetry,omitempty"`
 	// CheckBuckets makes each node with Buckets send a request to its bucket first.
 	CheckBuckets bool `json:"check_buckets,omitempty"`
+	// Scrub makes each node begin a check of all its records first.
+	Scrub *ScrubOrder `json:"scrub,omitempty"`
 
 	// Since limits slow requests, pauses, latency and the history of lags. 0: the last hour.
 	Since time.Duration `json:"since_ns,omitempty"`
@@ -68,6 +70,8 @@ type Report struct {
 	// Restricted reports that the user may not describe the cluster. The report then has no nodes,
 	// latency or pauses, and only the requests and clients of that user.
 	Restricted bool `json:"restricted,omitempty"`
+	// ScrubDenied reports that Query.Scrub had no effect, because the user may not alter the cluster.
+	ScrubDenied bool `json:"scrub_denied,omitempty"`
 	// GroupsHidden reports that the report lacks a group with members, which the user may not describe.
 	GroupsHidden bool `json:"groups_hidden,omitempty"`
 
@@ -119,6 +123,8 @@ type Node struct {
 	ListenerFailure string `json:"listener_failure,omitempty"`
 	// FailedKeytabs has the listeners whose keytab cannot be used.
 	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
+	// Scrub is nil in releases up to 0.4.0.
+	Scrub *Scrub `json:"scrub,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`

@@ -137,9 +137,9 @@ func TestAUserSeesOnlyWhatItMayDescribe(t *testing.T) {
 		want string
 	}{
 		{AllRights(), "3 of the cluster; topics 2; slow alice/open/d bob/open bob/secret; clients alice[open secret] bob[]; groups open/2 secret/0"},
-		{Rights{"alice", true, open, open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
-		{Rights{"alice", false, open, open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
-		{Rights{"carol", false, open, open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
+		{Rights{"alice", true, false, open, open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
+		{Rights{"alice", false, false, open, open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
+		{Rights{"carol", false, false, open, open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := threeNodes().Gather(t.Context(), &Query{Ages: true}, c.user)
@@ -219,4 +219,19 @@ func TestNodesAcceptEveryQueryThatIsPassedOn(t *testing.T) {
 			t.Errorf("silent %v, groups %v", r.Silent, r.Groups)
 		}
 	})
+}
+
+func TestOnlyAUserWhoMayAlterTheClusterBeginsACheck(t *testing.T) {
+	for _, alter := range []bool{false, true} {
+		user, ordered := AllRights(), false
+		user.Alter, user.Topic = alter, func(string) bool { return false }
+		c := &Cluster{Serving: []int32{1}, Go: func(f func()) { f() }, Ask: func(_ context.Context, _ int32, q *Query) (*Report, error) {
+			ordered = q.Scrub != nil
+			return &Report{Nodes: []Node{{Scrub: &Scrub{Findings: []ScrubFinding{{Topic: "secret", Unread: "open secret-0"}}}}}}, nil
+		}}
+		r := c.Gather(t.Context(), &Query{Nodes: true, Scrub: &ScrubOrder{}}, user)
+		if found := fmt.Sprint(r.Nodes[0].Scrub.Findings); ordered != alter || r.ScrubDenied == alter || strings.Contains(found, "secret") {
+			t.Errorf("alter=%v: ordered=%v, denied=%v, findings %s", alter, ordered, r.ScrubDenied, found)
+		}
+	}
 }

@@ -11,13 +11,14 @@ import (
 type Rights struct {
 	Principal    string
 	Cluster      bool
+	Alter        bool // the user may also alter the cluster
 	Topic, Group func(name string) bool
 }
 
 // AllRights are those of a super user, and of every user in a cluster without an authorizer.
 func AllRights() Rights {
 	all := func(string) bool { return true }
-	return Rights{Cluster: true, Topic: all, Group: all}
+	return Rights{Cluster: true, Alter: true, Topic: all, Group: all}
 }
 
 // restrict removes the parts that the user may not see. The requests and connections of other users
@@ -46,6 +47,11 @@ func (r *Report) restrict(user Rights) {
 	for i := range r.Clients {
 		c := &r.Clients[i]
 		c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hidden), slices.DeleteFunc(c.Reads, hidden)
+	}
+	for _, n := range r.Nodes {
+		if n.Scrub != nil {
+			n.Scrub.hideTopics(hidden)
+		}
 	}
 	for i := range r.Buckets {
 		r.Buckets[i].hideTopics(hidden)

@@ -36,6 +36,7 @@ type Options struct {
 	Rules    *acl.Authorizer // nil: each client sees everything
 	Call     nodecall.Func
 	Invalid  func() // counts an invalid request
+	Scrub    func(observe.ScrubOrder)
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)
@@ -128,7 +129,8 @@ func (p *Reporter) rightsOf(who *acl.Caller) observe.Rights {
 		}
 	}
 	cluster := describes(meta.ACLCluster)(meta.ClusterName)
-	return observe.Rights{Principal: who.Principal, Cluster: cluster, Topic: describes(meta.ACLTopic), Group: describes(meta.ACLGroup)}
+	alter, _ := rules.Allowed(im, who, meta.OpAlter, meta.ACLCluster, meta.ClusterName)
+	return observe.Rights{Principal: who.Principal, Cluster: cluster, Alter: alter, Topic: describes(meta.ACLTopic), Group: describes(meta.ACLGroup)}
 }
 
 // Gather returns the report of the whole cluster, as a client may see it. nil sees everything.
@@ -191,6 +193,9 @@ func (p *Reporter) cluster() *observe.Cluster {
 // ownReport returns the report of this node, without any restriction.
 func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Report {
 	r := &observe.Report{At: time.Now()}
+	if q.Scrub != nil {
+		p.o.Scrub(*q.Scrub)
+	}
 	if q.Nodes || q.Topics {
 		p.o.Traffic(q, r)
 	}

@@ -1,5 +1,4 @@
-// Package upkeep knows when and how fast a node rereads its logs in the background. The cleaner
-// compacts them, and the scrubber verifies their checksums. Each has one goroutine of its own.
+// Package upkeep knows when and how fast a node compacts its logs in the background.
 package upkeep
 
 import (

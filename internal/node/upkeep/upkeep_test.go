@@ -3,8 +3,6 @@ package upkeep
 import (
 	"errors"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -125,25 +123,5 @@ func TestADisabledCleanerLooksAtNoLog(t *testing.T) {
 		if looks != want {
 			t.Errorf("log.cleaner.enable=%s: %d looks, want %d", enabled, looks, want)
 		}
-	}
-}
-
-func TestTheScrubberFindsAFlippedBit(t *testing.T) {
-	n := newNode(t, "")
-	s := StartScrubber(n.Table)
-	defer s.Stop()
-	if next, err := s.check(n.p.Log(), 0); next == 0 || err != nil {
-		t.Fatalf("an intact log: next offset %d, %v", next, err)
-	}
-	f, err := os.OpenFile(filepath.Join(n.dir, "t-0", "00000000000000000000.log"), os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.WriteAt([]byte("K"), record.HeaderSize+5); err != nil { // the key begins with k
-		t.Fatal(err)
-	}
-	if next, err := s.check(n.p.Log(), 0); next != 0 || err == nil {
-		t.Errorf("a damaged log: next offset %d, %v", next, err)
 	}
 }

@@ -96,6 +96,7 @@ var packages = []rule{
 	{5, "internal/node/telemetry", "internal/node/observe meta"},
 	{5, "internal/node/quotas", "internal/security/quota meta netio"},
 	{5, "internal/node/tier", "replica engine segment meta internal/storage/remote internal/storage/objstore"},
+	{5, "internal/node/scrub", "replica engine"},
 	{5, "internal/node/upkeep", "replica engine"},
 	{5, "internal/cluster/coord", "replica group share txn engine meta"},
 	{4, "replica", "engine internal/storage/batchcheck segment index meta internal/peer internal/cluster/demotion"},
@@ -168,6 +169,7 @@ var packages = []rule{
 	{0, "internal/base/list", ""},
 	{0, "internal/base/schedule", ""},
 	{0, "internal/base/work", ""},
+	{0, "internal/tools/damage", ""},
 	{0, "internal/tools/workfile", ""},
 	{0, "internal/tools/brokerproc", ""}, // brokers as child processes, for the demo, bench and tests
 	{0, "internal/testing/deps", ""},

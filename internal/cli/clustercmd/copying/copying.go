@@ -42,8 +42,10 @@ func Display() progress.Func {
 
 func describe(t *progress.Totals) string {
 	share := t.Share()
-	line := fmt.Sprintf("%3.0f%%  %s of %s, %d of %s", 100*share, cli.SizeOf(t.DoneBytes), cli.SizeOf(t.Bytes),
-		t.DoneReplicas, cli.Counted(t.Replicas, "replica"))
+	line := fmt.Sprintf("%3.0f%%  %s of %s", 100*share, cli.SizeOf(t.DoneBytes), cli.SizeOf(t.Bytes))
+	if t.Replicas > 0 {
+		line += fmt.Sprintf(", %d of %s", t.DoneReplicas, cli.Counted(t.Replicas, "replica"))
+	}
 	if share > 0.01 && share < 1 && t.Elapsed > 3*time.Second {
 		line += fmt.Sprintf(", %s left", time.Duration(float64(t.Elapsed)*(1-share)/share).Round(time.Second))
 	}

@@ -63,6 +63,9 @@ The new replicas of a move need not be in sync; the command names the move.
 				nodes += ", " + cli.Counted(n, "controller")
 			}
 			_, err = fmt.Printf("healthy: %s; %s, %s\n", h.sentence, nodes, cli.Counted(len(state.Partitions), "partition"))
+			if h.RecordsCheckedAt != nil {
+				cli.Tell("all records were last checked at %s", h.RecordsCheckedAt.Local().Format(time.DateTime))
+			}
 			for _, note := range h.Notes {
 				cli.Tell("note: %s", note)
 			}
@@ -97,6 +100,8 @@ type health struct {
 	Unchecked []string `json:"unchecked"`
 	// Findings has the problems and weaknesses of all checks, with their severities and remedies.
 	Findings []ops.Finding `json:"findings,omitempty"`
+	// RecordsCheckedAt is the time since which each broker has checked all its records, or null.
+	RecordsCheckedAt *time.Time `json:"records_checked_at"`
 
 	sentence string
 	err      error
@@ -126,6 +131,9 @@ func healthOf(s *ops.Snapshot) *health {
 		Findings:        v.Findings(),
 		sentence:        v.Sentence(),
 		err:             v.Err(),
+	}
+	if at, _ := s.CheckedAt(); !at.IsZero() && len(s.Reported) == len(s.Nodes) {
+		h.RecordsCheckedAt = &at
 	}
 	for _, f := range s.VoterSetFindings() {
 		if f.Severity > ops.Weak {
