@@ -19,6 +19,9 @@ import (
 	"github.com/millrace/millrace/internal/tools/migrate"
 )
 
+// waitAfterSignal limits the last requests to the source, so that Ctrl-C works while it is down.
+const waitAfterSignal = 2 * time.Second
+
 func newMirror() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mirror --data-dir DIR [-b HOST:PORT] [--topic TOPIC]... [--exit]",
@@ -30,6 +33,9 @@ beyond that end, the partition may be copied again. The old copy stays until the
 
 With --exit the command exits with 3 if a leader has records that stay above its high watermark for --timeout, and with 6 if
 ACLs may hide topics from the user. --topic limits the copy to topics that the user sees.
+
+At its end the command names what it has left behind: other topics, further replicas, users, ACLs, quotas, telemetry
+subscriptions and broker settings. With -o json they are in left_behind.
 
 To move a cluster, mirror it while it runs. Then stop its clients, mirror once more with --exit, start the new server with
 millrace server --data-dir DIR, and connect the clients to it. After a server has run in the directory, it cannot follow the
@@ -81,6 +87,13 @@ old cluster any more.`,
 			return err
 		}
 		result := m.Result()
+		limit := flags.Timeout
+		if interrupted != nil {
+			limit = min(limit, waitAfterSignal)
+		}
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), limit)
+		defer cancel()
+		result.LeftBehind = m.LeftBehind(ctx)
 		if err := printMirror(result, *output); err != nil || !*exit {
 			return err
 		}
@@ -138,5 +151,9 @@ func printMirror(r *migrate.MirrorResult, output string) error {
 	}
 	_, err := fmt.Printf("copied %s records, %s, to %s: %s, lag %s\n",
 		cli.Thousands(r.Records), cli.SizeOf(r.Bytes), r.To, cli.Counted(len(r.Partitions), "partition"), cli.Counted(int(r.Behind), "record"))
+	for _, left := range r.LeftBehind {
+		fmt.Fprintln(os.Stderr, "left behind:", left)
+	}
+	fmt.Fprintln(os.Stderr, "never copied: the brokers' configuration files and certificates, and delegation tokens")
 	return err
 }

@@ -276,7 +276,7 @@ func (m *Mirror) readSource(ctx context.Context) (*origin, error) {
 	}
 	there := &origin{topics: from.Topics}
 	for name, t := range from.Topics {
-		if m.options.Topics != nil && !slices.Contains(m.options.Topics, name) {
+		if !m.isChosen(name) {
 			continue
 		}
 		if t.Err != nil {
@@ -485,13 +485,14 @@ type (
 		Records    int64               `json:"records"`
 		Bytes      int64               `json:"bytes"`
 		Behind     int64               `json:"behind"`
-		Partitions []MirroredPartition `json:"partitions"` // sorted by name and number
+		Partitions []MirroredPartition `json:"partitions"`  // sorted by name and number
+		LeftBehind []LeftBehind        `json:"left_behind"` // The caller sets it from Mirror.LeftBehind.
 	}
 )
 
 // Result returns the state of the copy. It is called when Run has returned.
 func (m *Mirror) Result() *MirrorResult {
-	r := &MirrorResult{"millrace.log.mirror/v1", m.store.dir.Path(), m.records.Load(), m.bytes.Load(), m.behind.Load(), []MirroredPartition{}}
+	r := &MirrorResult{"millrace.log.mirror/v1", m.store.dir.Path(), m.records.Load(), m.bytes.Load(), m.behind.Load(), []MirroredPartition{}, nil}
 	for _, p := range m.copies {
 		r.Partitions = append(r.Partitions,
 			MirroredPartition{p.topic.Name, p.number, p.log.LogStart(), p.log.LogEnd(), p.behind, max(p.written-max(p.end, p.log.LogEnd()), 0)})
