@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -116,7 +116,7 @@ test: build ## unit and integration tests against the real binary; FULL=1: with 
 ALONE := TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
 ALONE := $(ALONE)|TestStateFollowsTheBatchesOfACompactedFollower|TestAnInterruptedCutLeavesNoState
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
+SINGLE = test/(e2e|crash|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
@@ -228,6 +228,9 @@ api: ## compare the exported names of the public packages with each release; non
 generate: ## generate the wire codec, and the pages of settings, metrics and commands and the output in docs/concepts.md
 	$(GO) generate ./wire/...
 	$(GO) test ./internal/config ./internal/admin ./cmd/millrace -count=1 -run ^TestPageOf -rewrite
+
+docs: ## build the manual as a site with search in dist/docs, and check its links (needs Node 20); DOCS_BASE=/path/: for that path of a server
+	@packaging/site/build.sh
 
 figures: build ## measure start, idle costs, 10,000 partitions and the restart after kill -9
 	MILLRACE_TEST_FULL=1 $(WITH_BINARY) $(GO) test ./test/e2e -count=1 -v -run 'TestFigures' -timeout 30m -figures

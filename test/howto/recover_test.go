@@ -1,0 +1,91 @@
+package howto
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/millrace/millrace/internal/testing/brokertest"
+)
+
+func repairALog(p *page) {
+	n := p.single()
+	p.shell("echo last | millrace produce orders -p 3")
+	n.Stop()
+	// The byte lies in the records of the first batch, which a start does not check.
+	segment, err := os.OpenFile(p.path("/var/lib/millrace/orders-3/00000000000000000000.log"), os.O_WRONLY, 0)
+	p.must(err)
+	_, err = segment.WriteAt([]byte("damage"), 62)
+	p.must(err)
+	p.must(segment.Close())
+	const damaged = 4
+	p.run(damaged)
+	p.run()
+	n.StartAndAwait()
+	p.until("millrace consume orders -p 3 -o start -e | grep last")
+}
+
+func replaceADisk(p *page) {
+	old, fresh := p.path("/disk2/data"), p.path("/disk1/data")
+	n := p.single("log.dirs=" + old)
+	n.Set("log.dirs=" + old + "," + fresh).Restart()
+	p.run()
+	n.Stop()
+	p.shell(p.quoted("cp -a /disk2/data/. /disk1/metadata"))
+	p.must(os.RemoveAll(old))
+	n.Set("log.dirs="+fresh, p.quoted("metadata.log.dir=/disk1/metadata")).StartAndAwait()
+	p.shell(p.quoted("millrace cluster disk uncordon 1 /disk2/data"))
+	p.wantRecords()
+}
+
+func replaceALostDisk(p *page) {
+	c := p.cluster()
+	lost := c.Nodes[2]
+	lost.Stop()
+	p.must(os.RemoveAll(lost.Dir))
+	p.must(os.Mkdir(lost.Dir, 0o755))
+	p.run()
+	lost.StartAndAwait()
+	p.shell(p.quoted("millrace cluster voter add 3"))
+	p.until(p.quoted(health))
+	p.awaitBrokers(3)
+	p.wantRecords()
+}
+
+func restoreACluster(p *page) {
+	old := p.cluster()
+	p.until("millrace backup backups/prod")
+	for _, n := range old.Nodes {
+		n.Kill()
+	}
+	block := p.blocks[0]
+	at := brokertest.Addresses(p, 3)
+	var nodes []*brokertest.Node
+	for i := range 3 {
+		if i > 0 {
+			p.blocks = append([]string{block}, p.blocks...) // Each node takes this step.
+		}
+		dir := p.TempDir()
+		p.replace("/var/lib/millrace", dir)
+		p.replace("--node 2", fmt.Sprint("--node ", i+1))
+		p.run()
+		nodes = append(nodes, p.node(at.Settings(i)...).Set("log.dirs="+dir, patience))
+	}
+	brokertest.StartAll(nodes...)
+	p.use(at.Clients...)
+	p.until(p.quoted(health))
+	p.wantRecords()
+}
+
+func restoreOneNode(p *page) {
+	c := p.cluster("", p.path("/var/lib/millrace"))
+	n := c.Nodes[1]
+	n.Stop()
+	p.shell("mkdir backups; " + p.quoted("cp -aL") + " var/lib/millrace backups/node2")
+	n.StartAndAwait()
+	p.until(health)
+	n.Stop()
+	p.run()
+	n.StartAndAwait()
+	p.await()
+	p.wantRecords()
+}
