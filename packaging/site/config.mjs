@@ -14,8 +14,11 @@ const slugify = (heading) => heading.toLowerCase().replace(/[^\p{L}\p{N} _-]/gu,
  */
 export const miniSearch = {
   options: {
-    // Symbols such as = separate words, too. A name such as broker.rack also counts as a whole.
-    tokenize: (text) => [...(text.match(/[\p{L}\p{N}]+/gu) ?? []), ...(text.match(/\w+(?:[._]\w+)+/g) ?? [])],
+    // The package of a Java class is left out. A name such as broker.rack also counts as a whole.
+    tokenize: (text) => {
+      const plain = text.replace(/\b(?:org|com|javax?|sun)(?:\.[a-z]+)+\.(?=[A-Z])/g, "");
+      return [...(plain.match(/[\p{L}\p{N}]+/gu) ?? []), ...(plain.match(/\w+(?:[._]\w+)+/g) ?? [])];
+    },
   },
   searchOptions: {
     // A pasted error has many words. Similar words would let each long section match them.
@@ -39,9 +42,10 @@ export default {
   base,
   head: [["link", { rel: "icon", href: "data:," }]],
   metaChunk: true,
+  vite: { build: { chunkSizeWarningLimit: 2000 } }, // The index of the search is one large file.
   ignoreDeadLinks: "localhostLinks",
   // Without these three extensions, a page means the same as on a forge.
-  markdown: { html: false, attrs: { disable: true }, emoji: { enabled: ["none"] }, anchor: { slugify } },
+  markdown: { html: false, attrs: { disable: true }, config: (md) => void md.disable("emoji"), anchor: { slugify } },
   themeConfig: {
     nav: [{ text: "Troubleshooting", link: "/troubleshooting" }],
     sidebar: JSON.parse(fs.readFileSync("pages/.vitepress/navigation.json", "utf8")),

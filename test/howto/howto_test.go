@@ -3,11 +3,12 @@
 package howto
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 const pagesDir = "../../docs/how-to"
@@ -46,8 +47,7 @@ var notFollowed = map[string]string{
 }
 
 func TestMain(m *testing.M) {
-	// The tests mostly wait for elections and heartbeats. The option -parallel overrides this number.
-	_ = flag.Set("test.parallel", "3") // The flag exists.
+	effort.DefaultParallel(4) // The tests mostly wait for elections and heartbeats.
 	os.Exit(m.Run())
 }
 

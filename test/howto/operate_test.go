@@ -77,7 +77,7 @@ func separateTheControllers(p *page) {
 	brokertest.StartAll(controllers...)
 	p.wantText(p.run(), "the voters are 4,5,6")
 	p.wantRecords()
-	if !effort.Pick(false, true) {
+	if !effort.Full() {
 		return // The further steps have six restarts, and no new command.
 	}
 	newVoters := "controller.quorum.voters=" + strings.Join(voters, ",")

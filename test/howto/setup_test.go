@@ -25,6 +25,7 @@ func startACluster(p *page) {
 	p.replace("--port ${i}9092", "-o listeners=PLAINTEXT://"+host+":${i}0092,CONTROLLER://"+host+":${i}0093")
 	p.wantText(p.shell(p.next()+p.quoted("kill $(jobs -p)")+"\nwait"), "healthy: all partitions have a leader")
 
+	p.replacements = nil
 	file := p.next()
 	at := brokertest.Addresses(p, 3)
 	var nodes []*brokertest.Node
