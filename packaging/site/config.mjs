@@ -17,7 +17,7 @@ export const miniSearch = {
     // The package of a Java class is left out. A name such as broker.rack also counts as a whole.
     tokenize: (text) => {
       const plain = text.replace(/\b(?:org|com|javax?|sun)(?:\.[a-z]+)+\.(?=[A-Z])/g, "");
-      return [...(plain.match(/[\p{L}\p{N}]+/gu) ?? []), ...(plain.match(/\w+(?:[._]\w+)+/g) ?? [])];
+      return [...(plain.match(/[\p{L}\p{N}]{2,}/gu) ?? []), ...(plain.match(/\w+(?:[._]\w+)+/g) ?? [])];
     },
   },
   searchOptions: {

@@ -107,6 +107,7 @@ func tierATopic(p *page) {
 	n := p.server(p.next(), "PLAINTEXT://"+brokertest.Addresses(p, 1).Clients[0])
 	n.Set("log.retention.check.interval.ms=100", "log.initial.task.delay.ms=0", "remote.log.manager.task.interval.ms=100").StartAndAwait()
 	p.use(n.Kafka)
+	p.replace("seq 1000000", "seq 350000") // These records fill four segments.
 	// The test waits for the local start to rise, in place of the fixed time.
 	p.replace("sleep 35", `until millrace bucket status --partitions | grep -E '^events .*iB +0 +[1-9]'; do sleep 0.1; done`)
 	p.run()
