@@ -187,8 +187,8 @@ func (d *Dir) Clean() bool { return d.how == stopFresh || d.how == stopClean || 
 // did not survive, and after a failed sync.
 func (d *Dir) TailLost() bool { return d.tailLost }
 
-// JournalWasDamaged reports whether this start has found a damaged journal. Then even logs with
-// Config.Durable may have lost flushed records.
+// JournalWasDamaged reports whether this start has found a damaged journal, or an earlier one that
+// ended before MarkLossReported. Then even logs with Config.Durable may have lost flushed records.
 func (d *Dir) JournalWasDamaged() bool { return d.journalDamaged }
 
 // SyncTail makes the records durable that a crashed process has left in the page cache. It blocks,
@@ -210,7 +210,7 @@ func (d *Dir) MarkLossReported() error {
 	if !d.tailLost {
 		return nil
 	}
-	if err := unlessFull(d.table.noteLost(false)); err != nil { // on a full disk the next start reports it again
+	if err := unlessFull(errors.Join(d.table.noteLost(false), d.removeLossMark())); err != nil { // on a full disk the next start reports it again
 		return d.fail(err)
 	}
 	return nil

@@ -47,3 +47,24 @@ func TestAStartNoticesAMissingJournalFile(t *testing.T) {
 		})
 	}
 }
+
+// A start removes the evidence of a lost journal. Later starts know of the loss until it is reported.
+func TestALostJournalIsMarkedUntilItIsReported(t *testing.T) {
+	for _, clean := range []bool{false, true} {
+		x := newCommitted(t)
+		must(t, x.d.Close(false))
+		x.pump()
+		must(t, x.fs.Remove(x.d.path(journalName(1))))
+		for start, want := range []bool{true, true, true, false} {
+			x.open()
+			if x.d.JournalWasDamaged() != want || (want && !x.d.TailLost()) {
+				t.Errorf("clean stops %v: start %d finds damage %v and a lost tail %v", clean, start, x.d.JournalWasDamaged(), x.d.TailLost())
+			}
+			if start == 2 {
+				must(t, x.d.MarkLossReported())
+			}
+			must(t, x.d.Close(clean))
+			x.pump()
+		}
+	}
+}

@@ -211,8 +211,11 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 			return err
 		}
 	}
+	d.readLossMark(entries)
 	if len(ls.missing) > 0 {
-		d.tailLost, d.journalDamaged = true, true
+		if err := d.markJournalDamaged(); err != nil {
+			return err
+		}
 		d.o.Log.Error("files of the journal are missing or empty: the last records that were acknowledged may be lost", "path", d.o.Path, "files", ls.missing)
 	}
 	if len(ls.files) == 0 {
@@ -224,7 +227,9 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 	}
 	r.markers = ls.markers
 	if damaged {
-		d.tailLost, d.journalDamaged = true, true
+		if err := d.markJournalDamaged(); err != nil {
+			return err
+		}
 		d.o.Log.Error("the journal is damaged: the last records that were acknowledged may be lost", "path", d.o.Path)
 	}
 	j.sequence = (last/runStep + 1) * runStep

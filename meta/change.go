@@ -53,12 +53,14 @@ type change struct {
 	// restored is true if the lost replica is a copy from before the last start of its broker.
 	restored  bool
 	recovered bool
+	// comparison is the next state of the comparison of logs. record removes what no longer applies.
+	comparison Comparison
 }
 
 func newChange(im *Image, t *Topic, number int32, rules TopicRules) *change {
 	was := &t.Partitions[number]
 	c := &change{im: im, topic: t, number: number, was: was, rules: rules, replicas: was.Replicas, isr: was.ISR,
-		mayLead: im.active, lost: NoLeader}
+		mayLead: im.active, lost: NoLeader, comparison: was.comparison()}
 	c.directory = func(id int32) wire.UUID { return new(directoryChooser).choose(im, id) }
 	if was.Reassignment != nil {
 		c.adding, c.removing = was.Reassignment.Adding, was.Reassignment.Removing
@@ -94,13 +96,14 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	r.ISR = changed(c.was.ISR, c.isr)
 	r.ELR = changed(c.was.ELR, c.elr)
 	r.LastKnownELR = changed(c.was.LastKnownELR, c.lastKnown(leader))
+	r.Comparison = c.changedComparison(leader, dirty)
 	moving := c.was.moving()
 	r.Adding, r.Removing = changed(moving.Adding, c.adding), changed(moving.Removing, c.removing)
 	if r.Replicas != nil || c.wiped {
 		r.Dirs = c.dirs()
 	}
 	ok = r.Leader != LeaderUnchanged || r.Recovered || r.Replicas != nil || r.ISR != nil || r.ELR != nil || r.LastKnownELR != nil ||
-		r.Adding != nil || r.Removing != nil || r.Dirs != nil
+		r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Comparison != nil
 	return r, ok
 }
 

@@ -56,9 +56,7 @@ const (
 // newest returns the latest version of this kind that the code knows.
 func (k kind) newest() byte {
 	switch k {
-	case kindPartition, kindPartitionChange:
-		return 1
-	case kindBrokerRegistration:
+	case kindPartition, kindPartitionChange, kindBrokerRegistration:
 		return 2
 	}
 	return 0
@@ -71,8 +69,14 @@ func versionOf(r Record) byte {
 	switch r := r.(type) {
 	case PartitionRecord:
 		p := &r.Partition
+		if p.Comparison != nil {
+			return 2
+		}
 		newer = p.Dirs != nil || p.Reassignment != nil || p.LastUncleanEpoch != 0 || p.Recovering
 	case PartitionChangeRecord:
+		if r.Comparison != nil {
+			return 2
+		}
 		newer = r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Unclean || r.Recovered
 	case BrokerRegistrationRecord:
 		if r.Broker.InterBroker != "" || len(r.Broker.Defaults) > 0 || r.Broker.Cordoned != nil {
@@ -135,6 +139,9 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = binary.AppendVarint(dst, int64(p.LastUncleanEpoch))
 			dst = appendFlag(dst, p.Recovering)
 		}
+		if version >= 2 {
+			dst = p.Comparison.append(dst)
+		}
 	case PartitionChangeRecord:
 		dst = append(dst, r.TopicID[:]...)
 		dst = binary.AppendVarint(dst, int64(r.Number))
@@ -149,6 +156,9 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendUUIDs(dst, r.Dirs)
 			dst = appendFlag(dst, r.Unclean)
 			dst = appendFlag(dst, r.Recovered)
+		}
+		if version >= 2 {
+			dst = r.Comparison.append(dst)
 		}
 	case RemoveTopicRecord:
 		dst = append(dst, r.ID[:]...)

@@ -45,6 +45,9 @@ func (d *decoder) record(k kind, version byte) Record {
 			p.LastUncleanEpoch = d.int32()
 			p.Recovering = d.flag()
 		}
+		if version >= 2 {
+			r.Partition.Comparison = d.comparison()
+		}
 		return r
 	case kindPartitionChange:
 		r := PartitionChangeRecord{TopicID: d.uuid(), Number: d.int32(), Leader: d.int32(),
@@ -55,6 +58,9 @@ func (d *decoder) record(k kind, version byte) Record {
 			r.Dirs = d.uuids()
 			r.Unclean = d.flag()
 			r.Recovered = d.flag()
+		}
+		if version >= 2 {
+			r.Comparison = d.comparison()
 		}
 		return r
 	case kindRemoveTopic:

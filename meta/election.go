@@ -17,6 +17,8 @@ const (
 // acknowledged record. Among them, replicas on full disks come last, and demoted ones before these.
 // That holds also in a preferred election.
 //
+// An eligible replica that has restarted leads only after a comparison of logs (see Comparison).
+//
 // An unclean election may choose others: first the last known leader, then any replica that may
 // lead. Replicas that a reassignment adds come last, because they may be empty. dirty is true for
 // such a leader.
@@ -45,6 +47,9 @@ func (c *change) elect() (leader int32, dirty bool) {
 	if i := slices.IndexFunc(c.replicas, c.canLeadCleanly); i >= 0 {
 		return c.replicas[i], false
 	}
+	if c.awaitsComparison() {
+		return NoLeader, false
+	}
 	if c.election == unclean || len(c.replicas) == 1 {
 		for _, id := range c.lastKnown(NoLeader) {
 			if c.canLead(id) {
@@ -67,7 +72,8 @@ func (c *change) canLead(id int32) bool { return c.mayLead(id) && !c.im.Offline(
 
 // canLeadCleanly reports whether the replica may lead without a loss of acknowledged records.
 func (c *change) canLeadCleanly(id int32) bool {
-	return c.canLead(id) && (slices.Contains(c.isr, id) || (len(c.isr) == 0 && slices.Contains(c.elr, id)))
+	eligible := len(c.isr) == 0 && slices.Contains(c.elr, id) && !slices.Contains(c.comparison.Doubted, id)
+	return c.canLead(id) && (slices.Contains(c.isr, id) || eligible)
 }
 
 // canLeadWithRoom is canLeadCleanly for a replica whose disk accepts the records of producers.

@@ -80,6 +80,7 @@ type Partition struct {
 	// is zero. Dirs is nil if none is known.
 	Dirs         []wire.UUID
 	Reassignment *Reassignment // nil if no reassignment is in progress
+	Comparison   *Comparison   // nil unless logs are to be compared after restarts
 	Leader       int32         // broker id, or NoLeader
 	// LeaderEpoch grows with every change of the leader.
 	LeaderEpoch int32

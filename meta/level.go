@@ -14,7 +14,8 @@ import "github.com/millrace/millrace/wire"
 //	5  requests of the schema registry between nodes
 //	6  nodes with only the controller role, replication over the listener between brokers, delegation
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
-//	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas
+//	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
+//	   the comparison of logs after restarts
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.

@@ -67,6 +67,7 @@ func (s *listPool) sharePartition(p Partition) Partition {
 	p.ELR = s.share(p.ELR)
 	p.LastKnownELR = s.share(p.LastKnownELR)
 	p.Dirs = s.shareDirs(p.Dirs)
+	p.Comparison = s.shareComparison(p.Comparison)
 	if p.Reassignment != nil {
 		p.Reassignment = reassignment(s.share(p.Reassignment.Adding), s.share(p.Reassignment.Removing))
 	}
@@ -99,6 +100,9 @@ func (s *listPool) apply(p Partition, r *PartitionChangeRecord) Partition {
 	}
 	if r.Dirs != nil {
 		p.Dirs = s.shareDirs(r.Dirs)
+	}
+	if r.Comparison != nil {
+		p.Comparison = s.shareComparison(r.Comparison)
 	}
 	if r.Recovered {
 		p.Recovering = false

@@ -39,6 +39,9 @@ func Describe(r Record) string {
 		if r.Recovered {
 			b.WriteString(" recovered")
 		}
+		if r.Comparison != nil {
+			b.WriteString(r.Comparison.text())
+		}
 		return b.String()
 	case RemoveTopicRecord:
 		return fmt.Sprintf("remove topic id=%s", r.ID)
@@ -212,6 +215,9 @@ func (p Partition) String() string {
 	}
 	if p.Recovering {
 		b.WriteString(" recovering")
+	}
+	if p.Comparison != nil {
+		b.WriteString(p.Comparison.text())
 	}
 	if len(p.Dirs) > 0 {
 		fmt.Fprintf(&b, " dirs=%v", p.Dirs)

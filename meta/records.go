@@ -36,6 +36,8 @@ type PartitionChangeRecord struct {
 	Dirs         []wire.UUID
 	Unclean      bool // the new leader may lack acknowledged records
 	Recovered    bool // the leader has recovered from an unclean election
+	// Comparison replaces the state of the comparison of logs. nil leaves it, and an empty one ends it.
+	Comparison *Comparison
 }
 
 // LeaderUnchanged as the Leader of a PartitionChangeRecord keeps the leader and its epoch.

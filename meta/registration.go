@@ -100,7 +100,8 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	b.Epoch = 0
 	b.Fenced = true
 	b.ShutdownOffset = 0
-	return slices.Concat(first, changesOnReturn(im, was, r, rules), []Record{BrokerRegistrationRecord{b}}), nil
+	alive := func(id int32) bool { return im.Broker(id) != nil && s.live(im.Broker(id), now) }
+	return slices.Concat(first, changesOnReturn(im, was, r, rules, alive), []Record{BrokerRegistrationRecord{b}}), nil
 }
 
 // CheckNoOtherProcess returns an error if the broker with that id runs in another incarnation. A copy
@@ -158,7 +159,7 @@ func checkDirectories(im *Image, b *Broker) error {
 //     The same applies to the replicas of a broker with a damaged journal.
 //
 // If the directory of a replica is unknown, all directories of the broker must still be there.
-func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Record {
+func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules, alive func(id int32) bool) []Record {
 	b := &r.Broker
 	same := was != nil && r.PreviousEpoch == was.Epoch
 	gone := func(dir wire.UUID) bool { return !slices.Contains(b.Directories, dir) }
@@ -184,6 +185,7 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules) []Re
 		if c.wiped || !same || doubted || (!r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince)) {
 			c.lost = b.ID
 		}
+		c.doubtRestarted(b.ID, alive)
 	})
 }
 

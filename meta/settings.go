@@ -31,7 +31,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 		is := after(next.TopicByID(t.ID))
 		durable = durable || (is.Fsync && !before(t).Fsync)
 		for i := range t.Partitions {
-			if len(t.Partitions[i].ELR) == 0 {
+			if len(t.Partitions[i].ELR) == 0 && t.Partitions[i].Comparison == nil {
 				continue
 			}
 			if r, ok := newChange(next, t, int32(i), is).record(); ok {

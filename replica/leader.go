@@ -28,7 +28,11 @@ var errEarly = errors.New("replica: a subscription in a leader epoch that is not
 // follower.
 func (sub *subscription) keepEarlyLocked(at *peer.Position, now int64, wake *woken) bool {
 	p := sub.p
-	for i, e := range p.mu.early {
+	if p.mu.early == nil {
+		p.mu.early = new([]early)
+	}
+	list := p.mu.early
+	for i, e := range *list {
 		if e.sub.sender.o.Follower != sub.sender.o.Follower {
 			continue
 		}
@@ -36,13 +40,13 @@ func (sub *subscription) keepEarlyLocked(at *peer.Position, now int64, wake *wok
 			return false
 		}
 		wake.call(func() { e.sub.sender.drop(e.sub) })
-		p.mu.early[i] = early{sub, at, now}
+		(*list)[i] = early{sub, at, now}
 		return true
 	}
-	if len(p.mu.early) == maxEarly {
+	if len(*list) == maxEarly {
 		return false
 	}
-	p.mu.early = append(p.mu.early, early{sub, at, now})
+	*list = append(*list, early{sub, at, now})
 	return true
 }
 

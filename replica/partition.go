@@ -51,8 +51,9 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 // the one in which it was appended.
 // Table.mu is locked before Partition.mu, and Partition.mu before the locks of Sender and Receiver.
 type Partition struct {
-	Topic *Topic
-	Index int32
+	Topic  *Topic
+	Index  int32
+	opened atomic.Bool // written under mu: highWatermark is known
 
 	// log and flushBatch are written under mu. They change when the replica moves to another
 	// directory.
@@ -64,14 +65,13 @@ type Partition struct {
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
 	acknowledged  atomic.Int64 // written under mu: see Acknowledged
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
-	opened        atomic.Bool  // written under mu: highWatermark is known
 
 	mu struct {
 		sync.Mutex
 		state     *meta.Partition // state from the newest image; read only
 		leading   *leading        // nil unless this broker leads and has followers
 		following *following      // nil unless this broker follows a leader
-		early     []early         // subscriptions in a leader epoch that is not known here yet
+		early     *[]early        // subscriptions in a leader epoch that is not known here yet
 
 		// epochStart is the end of the log at the moment when this broker became the leader. An
 		// earlier leader may have shown consumers everything below it.
@@ -83,8 +83,11 @@ type Partition struct {
 
 		epochStartSet bool
 		cutting       bool // the log is being cut or emptied: nothing may be appended
+
+		opensForReport bool // logEnd waits for the log
 	}
 	listed   bool   // the partition is in Table.replicated; guarded by Table.mu
+	compared bool   // the partition is in Table.compared; guarded by Table.mu
 	flushJob func() // p.flush as a value, made for the first flush
 	metrics  metrics
 }
@@ -382,8 +385,8 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	changed := m.LeaderEpoch != p.LeaderEpoch() || m.Leader != p.mu.state.Leader
 	p.mu.state = m
 	var due []early
-	if changed {
-		due, p.mu.early = p.mu.early, nil
+	if changed && p.mu.early != nil {
+		due, p.mu.early = *p.mu.early, nil
 	}
 	var flags int64
 	switch {

@@ -65,6 +65,9 @@ type Options struct {
 	// never. The response goes to Partition.ISRAnswered. AlterISR must not block.
 	AlterISR func(change *ISRChange)
 	AskMax   int64 // ms; 0 means LagMax
+	// LogEndsChanged asks for a call of Table.LogEnds on another goroutine, whose result goes to the
+	// controller. It must not block.
+	LogEndsChanged func()
 	// Incarnation identifies this start of the broker. While a broker starts, it sees images that
 	// are older than the logs on its disk. In such an image this broker may be the only replica in
 	// sync, and would commit records that the others never had. Or the image may take a replica
@@ -94,6 +97,9 @@ type Table struct {
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
 	replicated []*Partition        // partitions with more than one replica, oldest first; guarded by mu
+
+	compared []*Partition // partitions that may have a meta.Comparison; guarded by mu
+	compares atomic.Bool  // compared is not empty
 }
 
 // shards is the number of maps that hold the topics. A change copies one map, so that creating a
@@ -193,6 +199,7 @@ func (t *Table) Each(f func(p *Partition) bool) {
 func (t *Table) Apply(old, new *meta.Image) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	defer t.logEndsChanged()
 	t.image.Store(new)
 	t.throttle.plan.Store(planThrottle(new, t.o.NodeID, t.throttle.plan.Load()))
 	if new.SkipsRecordsAfter(old) {
@@ -334,7 +341,8 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 		}
 		have[i].setRemoteList(im.RemoteList(is.ID, int32(i))) // before the role, which depends on it
 		if t.registered {
-			have[i].become(t.o.NodeID, m, im, t.receiver(m.Leader))
+			have[i].become(t.o.NodeID, m, im, t.receiver(t.leaderToFollow(m)))
+			t.noteComparison(have[i], m)
 		}
 	}
 	tp.partitions.Store(&have)
@@ -374,6 +382,7 @@ func (t *Table) Tick(now int64) {
 		}
 	}
 	t.damaged.Store(&damaged)
+	t.logEndsChanged()
 }
 
 // maxDamaged limits the replicas that one heartbeat reports. The others follow when these are

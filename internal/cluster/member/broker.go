@@ -49,6 +49,7 @@ type Broker struct {
 	leaveOne    sync.Once
 
 	ownMetadata ownWatch
+	logEnds     logEndSender
 
 	endpointsUnknown atomic.Bool // the last request of UpdateEndpoints has had no result
 
@@ -70,6 +71,7 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 			}
 		}
 		p.Incarnation = br.o.Incarnation
+		p.LogEndsChanged = br.reportLogEnds
 		p.AlterISR = (&isrChanges{client: br.client, epoch: br.start.epoch.Load}).add
 	}
 	br.table = replica.NewTable(o.Partitions)

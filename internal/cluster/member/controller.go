@@ -37,6 +37,7 @@ type Controller struct {
 	reviewing atomic.Bool // a proposal of reviewDemotions is open
 
 	expiry   forward.Expiry // owned by the quorum's goroutine
+	logEnds  *meta.LogEnds  // owned by the quorum's goroutine; nil before the first report
 	expiring atomic.Bool    // a proposal of forgetRequests is open
 }
 
@@ -94,6 +95,8 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 			}
 			return rs, err
 		}, decided)
+	case a.LogEnds != nil:
+		c.decideLogEnds(a.LogEnds, decided)
 	case a.Remote != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeRemote(im, a.Remote) }, decided)
 	case a.Found != nil:

@@ -50,6 +50,8 @@ type controllerRequest struct {
 	// Suspect reports a slow node, and Demote is the order of an operator. Nodes know them from level 7 on.
 	Suspect *demotion.Suspicion `json:",omitempty"`
 	Demote  *demotion.Order     `json:",omitempty"`
+	// LogEnds has the reports of a broker for the comparison of logs. Nodes know it from level 7 on.
+	LogEnds *logEnds `json:",omitempty"`
 	// Admit is a node that becomes a member of the quorum, or has a new address.
 	Admit *meta.Node `json:",omitempty"`
 	// Join is a member that becomes a voter when its log is complete.

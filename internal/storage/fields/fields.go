@@ -84,7 +84,7 @@ func KindOf(path string) Kind {
 		return Ballot
 	case "millrace-aborts":
 		return AbortSums
-	case ".lock", "millrace-ballast", "millrace-grown", "millrace-trash":
+	case ".lock", "millrace-ballast", "millrace-grown", "millrace-lost-journal", "millrace-trash":
 		return Space
 	case "client.properties", "client.librdkafka", "client.env":
 		return Secret

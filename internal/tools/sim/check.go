@@ -357,6 +357,10 @@ func (c *checker) visible(n *node) {
 
 // complete checks that the leader and every candidate for an election have all committed records.
 func (c *checker) complete() {
+	if c.w.outage.victim != nil {
+		c.checkOutage()
+		return
+	}
 	p := c.w.controller.partition()
 	for _, id := range append(slices.Clone(p.ISR), p.ELR...) {
 		s := &c.logs[id]

@@ -148,6 +148,10 @@ func (w *world) consume() {
 	if p == nil || !n.runs() || epoch < c.epoch || w.check.unclean {
 		return
 	}
+	// A lone witness leads in the end, and may be the broker with the loss.
+	if leads && w.outage.victim != nil && n.view().Comparison != nil && len(n.view().Comparison.Pending) > 0 {
+		return
+	}
 	c.epoch = epoch
 	if latest, err := p.OffsetFor(replica.LatestTimestamp, epoch, false, true); err == nil {
 		if latest.Offset < c.latest {

@@ -19,7 +19,8 @@ type controller struct {
 	images    []*meta.Image
 	rules     meta.Rules
 	sessions  *meta.Sessions // sessions of the last leader; only with separate controllers
-	responses []*request     // responses on their way to the brokers
+	logEnds   *meta.LogEnds
+	responses []*request // responses on their way to the brokers
 }
 
 // request is a leader's change of the ISR, on its way to the controller or back.
@@ -193,9 +194,10 @@ func (c *controller) register(n *node) {
 	if c.w.quorum != nil {
 		r.Level = meta.NewestLevel
 		c.w.quorum.admit(n)
-	} else if c.w.tiering != nil {
+	} else if c.w.tiering != nil || c.w.hasOutages() {
 		r.Level = meta.NewestLevel
 	}
+	r.Copied = n.dir.JournalWasDamaged()
 	rs, err := meta.BrokerRegistration(c.newest(), c.sessions, &r, c.w.now, &c.rules)
 	if err != nil {
 		c.w.fail("controller: registration of broker %d: %v", n.id, err)
@@ -215,6 +217,9 @@ func (c *controller) heartbeat(n *node) {
 		return
 	}
 	h := meta.Heartbeat{Broker: n.id, Epoch: n.epoch, Offset: n.known.Index()}
+	if c.w.hasOutages() {
+		h.Damaged = n.table.Damaged()
+	}
 	if c.w.quorum == nil {
 		c.sessions.Touch(c.newest(), &h, c.w.now)
 	} else {

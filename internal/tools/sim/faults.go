@@ -21,6 +21,10 @@ func (w *world) fault() {
 	if (w.policy.calm && w.r.IntN(4) > 0) || (w.transactions != nil && w.r.IntN(10) > 0) {
 		return
 	}
+	if w.hasOutages() && w.r.IntN(10) == 0 {
+		w.stopAll()
+		return
+	}
 	switch x := w.r.IntN(36); {
 	case x < 4:
 		w.crash(w.victim())
@@ -119,7 +123,7 @@ func (w *world) spare(n *node) bool {
 			return false
 		}
 	}
-	return w.policy.minISR > 1 && w.sum.Disks < 200 && !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lossy })
+	return w.policy.minISR > 1 && w.outage.victim == nil && w.sum.Disks < 200 && !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lossy })
 }
 
 // loseDisk removes a broker's disk.

@@ -54,6 +54,8 @@ type node struct {
 
 	quorumLeader int32 // the separate controller that it takes for the leader
 
+	reporting bool // a job will read the ends of its logs
+
 	coordinators *coordinators // nil without transactions
 	tier         *tierNode     // nil without a bucket
 }
@@ -89,7 +91,8 @@ func (n *node) start() {
 	n.known = nil
 	n.paused = 0
 	n.slow = 0
-	n.tolerant = false
+	n.tolerant = n.w.outage.victim == n
+	n.reporting = false
 	n.quorumLeader = meta.NoLeader
 	n.empty()
 	log := slog.New(&alarm{n})
@@ -133,9 +136,10 @@ func (n *node) start() {
 			}
 			return t, err
 		},
-		Flush:       replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later}),
-		Incarnation: n.incarnation(),
-		Follow:      func(r *replica.Receiver) { n.receivers = append(n.receivers, r) },
+		Flush:          replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later}),
+		Incarnation:    n.incarnation(),
+		LogEndsChanged: n.reportLogEnds,
+		Follow:         func(r *replica.Receiver) { n.receivers = append(n.receivers, r) },
 		AlterISR: func(c *replica.ISRChange) {
 			n.requests = append(n.requests, &request{n: n, table: n.table, epoch: n.epoch, change: c, at: n.w.now})
 		},

@@ -57,6 +57,7 @@ func (s *Sum) add(r *Result) {
 	s.BuffersLost += r.BuffersLost
 	s.OnlyInJournal += r.OnlyInJournal
 	s.ModeChanges += r.ModeChanges
+	s.Outages += r.Outages
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft

@@ -6,7 +6,8 @@
 // After every event these invariants are checked. A violation names the broken one:
 //
 //   - leader completeness: a leader has every committed record, unless the election was unclean.
-//   - candidate completeness: so has every broker that may be elected.
+//   - candidate completeness: so has every broker that may be elected. After an outage in which one
+//     broker has lost the end of its log, one of them has (see type outage).
 //   - commit quorum: the high watermark rises only when all in-sync replicas have the records, and
 //     there are at least min.insync.replicas. "Have" follows the leader's mode, which may change.
 //   - log matching: equal offset and leader epoch mean equal bytes on all replicas.
@@ -40,6 +41,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -87,6 +89,8 @@ type Result struct {
 	// OnlyInJournal counts the crashes at which a segment file lacked durable batches.
 	OnlyInJournal int `json:"only_in_journal"`
 	ModeChanges   int `json:"mode_changes"` // changes of millrace.durability
+	// Outages counts the times that all brokers have ended, and one has lost the end of its log.
+	Outages int `json:"outages"`
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
@@ -135,6 +139,7 @@ type world struct {
 	quorum       *quorum     // nil without separate controllers
 	forwarding   *forwarding // nil without separate controllers
 	policy       policy
+	outage       outage
 	healing      bool
 	produced     int
 	sum          Result
@@ -270,6 +275,9 @@ func (w *world) end() {
 
 // begin starts and registers the brokers, and creates the topic.
 func (w *world) begin() {
+	if w.hasOutages() {
+		w.controller.commit("the newest level", meta.FirstLevel(w.controller.newest(), Fewest)...)
+	}
 	for _, n := range w.nodes {
 		n.start()
 		w.controller.register(n)

@@ -42,7 +42,8 @@ func TestSeeds(t *testing.T) {
 		float64(all.Simulated)/1000/took, all.Worlds, all.Events, all.Hash)
 	t.Logf("%+v", all)
 	if all.Committed == 0 || all.Acked == 0 || all.Read == 0 || all.Crashes == 0 || all.Disks == 0 || all.Cuts == 0 || all.Errors == 0 || all.Full == 0 ||
-		all.Pauses == 0 || all.Moves == 0 || all.Unclean == 0 || all.BuffersLost == 0 || all.OnlyInJournal == 0 || all.ModeChanges == 0 || all.Most < Most {
+		all.Pauses == 0 || all.Moves == 0 || all.Unclean == 0 || all.BuffersLost == 0 || all.OnlyInJournal == 0 || all.ModeChanges == 0 ||
+		all.Outages == 0 || all.Most < Most {
 		t.Error("what the checks are for did not come up")
 	}
 	for field, n := range reflect.ValueOf(all.Quorum).Fields() {

@@ -1,0 +1,75 @@
+package member
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/meta"
+)
+
+// witnessPatience is the time in ms for which a restarted replica waits for a second witness before it
+// leads. It covers the nodes of a cluster that are started together.
+const witnessPatience = 5000
+
+// maxLogEnds limits the reports in one request. That bounds the decision and the frame.
+const maxLogEnds = 1000
+
+// logEnds has the reports of a broker for the comparison of logs.
+type logEnds struct {
+	Broker int32
+	Epoch  int64
+	Ends   []meta.LogEnd
+}
+
+// logEndSender sends the reports of this broker to the controller, one request at a time.
+type logEndSender struct {
+	mu      sync.Mutex
+	sending bool // a goroutine runs sendLogEnds
+	again   bool // the reports may have changed since that goroutine has read them
+}
+
+// reportLogEnds has the present reports sent. It does not block. It is replica.Options.LogEndsChanged.
+func (br *Broker) reportLogEnds() {
+	s := &br.logEnds
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.again = true
+	if !s.sending {
+		s.sending = true
+		go br.sendLogEnds()
+	}
+}
+
+// next reports whether the reports have to be read again. Otherwise the sending ends.
+func (s *logEndSender) next() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sending, s.again = s.again, false
+	return s.sending
+}
+
+// sendLogEnds ignores the responses. The next image shows a decision, and Table.Tick repeats the rest.
+func (br *Broker) sendLogEnds() {
+	for br.logEnds.next() && !br.client.stopped.Load() {
+		ends := br.table.LogEnds() // this also opens the logs, while the broker waits for its admission
+		epoch := br.start.epoch.Load()
+		if epoch < 0 {
+			continue
+		}
+		for part := range slices.Chunk(ends, maxLogEnds) {
+			done := make(chan struct{})
+			br.client.askControllerOnce(&controllerRequest{LogEnds: &logEnds{br.id, epoch, part}}, func(*controllerResponse) { close(done) })
+			<-done
+		}
+	}
+}
+
+// decideLogEnds decides the comparisons that the reports complete, if this node is the controller.
+func (c *Controller) decideLogEnds(a *logEnds, done func(*meta.Image, error)) {
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		if c.logEnds == nil {
+			c.logEnds = meta.NewLogEnds(witnessPatience)
+		}
+		return c.logEnds.Decide(im, a.Broker, a.Epoch, a.Ends, c.o.Now(), c.Rules())
+	}, done)
+}

@@ -1,0 +1,181 @@
+package meta
+
+import "slices"
+
+// contest compares the reported logs of one partition, and puts the result into its change.
+type contest struct {
+	*change
+	reports       []*report
+	now, patience int64
+}
+
+// decide returns false if nothing changes yet.
+func (x *contest) decide() bool {
+	if x.was.Leader == NoLeader {
+		return x.electBest()
+	}
+	return x.comparePending()
+}
+
+// electBest elects the witness with the best log, when two witnesses have reported or the wait for a
+// second one is over. In that case all other replicas become pending.
+func (x *contest) electBest() bool {
+	witnesses := slices.DeleteFunc(slices.Clone(x.reports), func(r *report) bool { return !x.isWitness(r) })
+	if len(witnesses) == 0 {
+		return false
+	}
+	best := witnesses[0]
+	for _, r := range witnesses[1:] {
+		if x.leadsBetter(r, best) {
+			best = r
+		}
+	}
+	confirmed := len(witnesses) > 1
+	silent := pick(x.replicas, func(id int32) bool { return x.reportOf(id) == nil })
+	if x.now-witnesses[0].first < x.waitFor(silent, confirmed)*x.patience {
+		return false
+	}
+	witness := best
+	for _, r := range x.reports {
+		// Two witnesses settle the matter, unless both are known to be short or were not yet confirmed.
+		inQuestion := !confirmed || contains(x.comparison.Pending, r.broker) || r.HighWatermark > x.counted(best).End
+		if inQuestion && !x.isWitness(r) && x.extends(r, best) {
+			best = r
+		}
+	}
+	x.isr = []int32{best.broker}
+	x.notePending(best, witness, silent, confirmed)
+	return true
+}
+
+// waitFor returns how long the election waits for the silent replicas, in multiples of the patience.
+func (x *contest) waitFor(silent []int32, confirmed bool) int64 {
+	running := pick(silent, x.canLead)
+	switch {
+	case !confirmed && overlap(running, x.was.ELR):
+		return longWait
+	case !confirmed && (overlap(silent, x.was.ELR) || len(running) > 0), overlap(running, x.comparison.Pending):
+		return leadWait
+	}
+	return 0
+}
+
+// notePending sets the state that follows the election of best. witness is the best of the witnesses.
+func (x *contest) notePending(best, witness *report, silent []int32, confirmed bool) {
+	state := &x.comparison
+	switch {
+	case confirmed && overlap(minus(state.Pending, silent...), x.was.ELR):
+		state.Pending = nil // the awaited witness is back
+	case confirmed:
+		state.Pending = pick(silent, func(id int32) bool { return contains(state.Pending, id) })
+	case overlap(silent, x.was.ELR):
+		state.Pending = minus(x.replicas, best.broker)
+		if best != witness {
+			x.lost, state.Substitute = witness.broker, true
+		}
+	default: // there is no second witness to wait for
+		state.Pending = silent
+	}
+	if !confirmed && state.UncountedFrom == 0 {
+		state.UncountedFrom = x.was.LeaderEpoch + 1
+	}
+}
+
+// comparePending compares the pending replicas with the leader. A better log ends the leadership. The
+// logs then stand still, and electBest compares them again. Other replicas begin to follow.
+func (x *contest) comparePending() (changed bool) {
+	leader, state := x.reportOf(x.was.Leader), &x.comparison
+	if leader == nil {
+		return false
+	}
+	wait := x.waitToFollow()
+	pending := state.Pending
+	for _, r := range x.reports {
+		isWitness := x.isWitness(r)
+		switch {
+		case !contains(state.Pending, r.broker):
+		case (isWitness && x.rank(r, leader) > 0) || (!isWitness && x.extends(r, leader)):
+			state.Doubted, x.isr = x.replicas, nil
+			return true
+		case isWitness:
+			pending = nil
+		case x.now-r.first >= wait*x.patience:
+			pending = minus(pending, r.broker)
+		}
+	}
+	changed = len(pending) < len(state.Pending)
+	state.Pending = pending
+	return changed
+}
+
+// waitToFollow returns how long a pending replica that is no witness waits, in multiples of the patience.
+func (x *contest) waitToFollow() int64 {
+	awaited := pick(x.comparison.Pending, func(id int32) bool { return contains(x.was.ELR, id) })
+	switch {
+	case len(awaited) == 0:
+		return 0
+	case slices.ContainsFunc(awaited, x.canLead):
+		return recoveryWait
+	case x.comparison.Substitute:
+		return longWait
+	}
+	return commitWait
+}
+
+func (x *contest) isWitness(r *report) bool { return contains(x.was.ELR, r.broker) }
+
+func (x *contest) reportOf(id int32) *report {
+	if i := slices.IndexFunc(x.reports, func(r *report) bool { return r.broker == id }); i >= 0 {
+		return x.reports[i]
+	}
+	return nil
+}
+
+// counted returns the end of the records that may be committed.
+func (x *contest) counted(r *report) EpochEnd { return r.endBefore(x.comparison.UncountedFrom) }
+
+// rank is positive if the log of witness a is better than that of witness b, and negative if it is worse.
+func (x *contest) rank(a, b *report) int {
+	for _, wins := range []func(a, b *report) bool{
+		func(a, b *report) bool { return !a.Unreadable && b.Unreadable },
+		func(a, b *report) bool { return a.HighWatermark > x.counted(b).End },
+		func(a, b *report) bool {
+			pending := x.comparison.Pending
+			return x.comparison.Substitute && contains(pending, a.broker) && !contains(pending, b.broker) && !b.has(x.counted(a))
+		},
+	} {
+		if wins(a, b) {
+			return 1
+		}
+		if wins(b, a) {
+			return -1
+		}
+	}
+	return compareEnds(x.counted(a), x.counted(b))
+}
+
+// leadsBetter reports whether witness a is a better leader than b. Among equal logs, it prefers the
+// one with more records of acks=1, then a disk with room, and then a node that is not demoted.
+func (x *contest) leadsBetter(a, b *report) bool {
+	if order := x.rank(a, b); order != 0 {
+		return order > 0
+	}
+	if order := compareEnds(a.endBefore(0), b.endBefore(0)); order != 0 {
+		return order > 0
+	}
+	if full := x.full.holds(x.was, b.broker); full != x.full.holds(x.was, a.broker) {
+		return full
+	}
+	return x.im.demoted(b.broker) && !x.im.demoted(a.broker)
+}
+
+// extends reports whether r, which is no witness, has all counted records of best and more. Only such
+// a log may replace that of a witness. A later epoch proves nothing, because its records may stand in
+// the place of committed ones (figure 8 of the Raft paper).
+func (x *contest) extends(r, best *report) bool {
+	own, other := x.counted(r), x.counted(best)
+	if r.Unreadable || best.Unreadable || (x.was.LastUncleanEpoch > 0 && own.Epoch < x.was.LastUncleanEpoch) {
+		return false
+	}
+	return own.End > other.End && r.StoredTo >= other.End && r.has(other)
+}

@@ -1,0 +1,143 @@
+package meta
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+)
+
+// comparisonLevel is the level from which a restarted replica leads only after a comparison of logs.
+const comparisonLevel int16 = 7
+
+// Comparison is the state of a partition whose replicas cannot all be trusted after restarts. A log
+// may have lost its end while its broker was stopped, and the broker may not know that.
+//
+// The members of the ISR and the ELR are the witnesses. Each has had all committed records, so of two
+// witnesses one is right if only one node has a fault. LogEnds.Decide compares their logs. A value is
+// never changed.
+type Comparison struct {
+	// Doubted lists the members of the ELR that lead only as the result of a comparison. They have
+	// restarted since they were in the ISR, or a pending replica has a better log.
+	Doubted []int32
+	// Pending lists the replicas that may have records which the leader has lost. They do not follow
+	// the leader, and so cut nothing, until a comparison removes them from the list.
+	Pending []int32
+	// UncountedFrom is the epoch of a leader that no second witness had confirmed, or 0. The ISR has
+	// been too small to commit since then. Records from this epoch on do not count in a comparison.
+	UncountedFrom int32
+	// Substitute is true if a replica outside the ELR has replaced a witness with a shorter log. Its
+	// last records may never have been committed, so its epochs do not outrank a pending witness.
+	Substitute bool
+}
+
+// comparison returns the state of the comparison, or an empty one.
+func (p *Partition) comparison() Comparison {
+	if p.Comparison == nil {
+		return Comparison{}
+	}
+	return *p.Comparison
+}
+
+// orNil returns nil for an empty state.
+func (x Comparison) orNil() *Comparison {
+	if x.equal(Comparison{}) {
+		return nil
+	}
+	return &x
+}
+
+func (x Comparison) equal(other Comparison) bool {
+	return slices.Equal(x.Doubted, other.Doubted) && slices.Equal(x.Pending, other.Pending) &&
+		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute
+}
+
+func (x Comparison) text() string {
+	return fmt.Sprintf(" doubted=%v pending=%v uncountedFrom=%d substitute=%v", x.Doubted, x.Pending, x.UncountedFrom, x.Substitute)
+}
+
+func (x Comparison) append(dst []byte) []byte {
+	dst = appendIDs(appendIDs(dst, x.Doubted), x.Pending)
+	return appendFlag(binary.AppendVarint(dst, int64(x.UncountedFrom)), x.Substitute)
+}
+
+func (d *decoder) comparison() *Comparison {
+	return &Comparison{Doubted: d.ids(), Pending: d.ids(), UncountedFrom: d.int32(), Substitute: d.flag()}
+}
+
+// shareComparison returns x with shared lists, or nil if x is nil or empty.
+func (s *listPool) shareComparison(x *Comparison) *Comparison {
+	if x == nil {
+		return nil
+	}
+	return Comparison{s.share(x.Doubted), s.share(x.Pending), x.UncountedFrom, x.Substitute}.orNil()
+}
+
+// AwaitsLogEnd reports whether the controller needs the LogEnd of the broker's replica.
+func (im *Image) AwaitsLogEnd(p *Partition, broker int32) bool {
+	x := p.comparison()
+	switch p.Leader {
+	case NoLeader:
+		return len(x.Doubted) > 0
+	case broker:
+		return slices.ContainsFunc(x.Pending, im.active)
+	}
+	return contains(x.Pending, broker)
+}
+
+// doubtRestarted notes the restart of a broker that has left the ISR with this change.
+//
+// After a crash of all nodes, the first broker to return finds the others still in the ISR, and would
+// stop being a witness. So if none of them is alive, all but one leave the ISR with it. Nothing is
+// committed then, and all stay in the ELR. A member that does run returns to the ISR at once.
+func (c *change) doubtRestarted(id int32, alive func(id int32) bool) {
+	if c.im.Level() < comparisonLevel || len(c.replicas) == 1 {
+		return
+	}
+	c.comparison.Doubted = append(minus(c.comparison.Doubted, id), id)
+	if !contains(c.was.ISR, id) || c.lost == id || len(c.isr) < 2 || c.minISR() < 2 || slices.ContainsFunc(c.isr, alive) {
+		return
+	}
+	if contains(c.isr, c.was.Leader) {
+		c.isr = []int32{c.was.Leader}
+	} else {
+		c.isr = c.isr[:1]
+	}
+}
+
+// awaitsComparison reports whether a comparison is about to give the partition a leader.
+func (c *change) awaitsComparison() bool {
+	return len(c.isr) == 0 && slices.ContainsFunc(c.elr, func(id int32) bool { return contains(c.comparison.Doubted, id) && c.canLead(id) })
+}
+
+// changedComparison returns the state for the record, or nil if it has not changed. The ISR and the
+// ELR of the change are final.
+func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
+	x := c.comparison
+	if c.was.Comparison == nil && x.equal(Comparison{}) {
+		return nil
+	}
+	if contains(x.Pending, leader) { // the leader is a witness that has run without a break
+		x.Pending = nil
+	}
+	if overlap(x.Pending, c.elr) { // a new replica would let the leader commit without the awaited witness
+		x.Pending = slices.Concat(x.Pending, minus(c.replicas, c.was.Replicas...))
+	}
+	x.Doubted = pick(c.replicas, func(id int32) bool { return contains(x.Doubted, id) && contains(c.elr, id) })
+	x.Pending = pick(c.replicas, func(id int32) bool { return contains(x.Pending, id) && !contains(c.isr, id) })
+	x.Substitute = x.Substitute && overlap(x.Pending, c.elr)
+	if len(c.isr) >= c.minISR() || len(c.was.ISR) >= c.was.MinISR(c.rules.MinISR) {
+		x.UncountedFrom = 0
+	}
+	if dirty {
+		x = Comparison{}
+	}
+	if x.equal(c.was.comparison()) {
+		return nil
+	}
+	return &x
+}
+
+// overlap reports whether the lists have an element in common.
+func overlap(l, others []int32) bool {
+	return slices.ContainsFunc(others, func(id int32) bool { return contains(l, id) })
+}

@@ -1,0 +1,126 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
+)
+
+// This file has a replica's part in the comparison of logs after restarts (meta.Comparison).
+
+// maxReportedEpochs limits the leader epochs in one report. They show whether this log continues a
+// shorter one.
+const maxReportedEpochs = 16
+
+// LogEnds returns the reports that the controller awaits from this broker. The caller sends them after
+// Options.LogEndsChanged, and repeats that regularly. A log that is not open yet is left out.
+func (t *Table) LogEnds() (ends []meta.LogEnd) {
+	if !t.compares.Load() {
+		return nil
+	}
+	t.mu.Lock()
+	t.compared = slices.DeleteFunc(t.compared, func(p *Partition) bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.compared = p.mu.state.Comparison != nil && !p.removed()
+		return !p.compared
+	})
+	t.compares.Store(len(t.compared) > 0)
+	list, im := slices.Clone(t.compared), t.image.Load()
+	t.mu.Unlock()
+	for _, p := range list {
+		if end, ok := p.logEnd(im); ok {
+			ends = append(ends, end)
+		}
+	}
+	return ends
+}
+
+// noteComparison lists a partition for LogEnds. The caller holds mu.
+func (t *Table) noteComparison(p *Partition, m *meta.Partition) {
+	if m.Comparison != nil && !p.compared {
+		p.compared = true
+		t.compared = append(t.compared, p)
+		t.compares.Store(true)
+	}
+}
+
+// logEndsChanged asks for a call of LogEnds, if that can have a result.
+func (t *Table) logEndsChanged() {
+	if t.o.LogEndsChanged != nil && t.compares.Load() {
+		t.o.LogEndsChanged()
+	}
+}
+
+// leaderToFollow returns the broker from which this replica copies, or meta.NoLeader.
+func (t *Table) leaderToFollow(m *meta.Partition) int32 {
+	if m.Comparison != nil && slices.Contains(m.Comparison.Pending, t.o.NodeID) {
+		return meta.NoLeader
+	}
+	return m.Leader
+}
+
+// logEnd returns the report of this replica. ok is false if none is awaited, or the log is not ready.
+func (p *Partition) logEnd(im *meta.Image) (end meta.LogEnd, ok bool) {
+	p.mu.Lock()
+	m := p.mu.state
+	if !im.AwaitsLogEnd(m, p.table.o.NodeID) || p.mu.cutting || p.removed() {
+		p.mu.Unlock()
+		return end, false
+	}
+	err := p.describeLogLocked(&end, m.Comparison.UncountedFrom)
+	waits := errors.Is(err, ErrWait) && !p.mu.opensForReport
+	p.mu.opensForReport = p.mu.opensForReport || waits
+	p.mu.Unlock()
+	if waits {
+		p.Log().WhenReady(func() {
+			p.mu.Lock()
+			p.mu.opensForReport = false
+			p.mu.Unlock()
+			p.table.logEndsChanged()
+		})
+	}
+	if err != nil {
+		end = meta.LogEnd{Unreadable: true}
+	}
+	end.Replica = meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: m.LeaderEpoch}
+	// Other errors, such as a full disk, pass. They do not show that the other witness is right.
+	return end, err == nil || p.Log().Failed()
+}
+
+func (p *Partition) describeLogLocked(end *meta.LogEnd, uncountedFrom int32) error {
+	log := p.Log()
+	if err := log.Ready(); err != nil {
+		return err
+	}
+	epoch, err := log.LatestEpoch()
+	if err != nil {
+		return err
+	}
+	end.Start, end.HighWatermark = log.LogStart(), log.HighWatermark()
+	switch {
+	case log.Damaged():
+		end.StoredTo = -1
+	case p.Topic.Config().Durability == config.Fsync:
+		end.StoredTo = log.FlushedTo()
+	default:
+		end.StoredTo = log.WrittenTo()
+	}
+	if epoch < 0 && end.Start < log.LogEnd() { // the batches are older than leader epochs
+		end.Epochs = []meta.EpochEnd{{Epoch: -1, End: log.LogEnd()}}
+	}
+	for epoch >= 0 && len(end.Epochs) < maxReportedEpochs {
+		found, offset, err := log.EpochEnd(epoch)
+		if err != nil || offset <= end.Start {
+			return err
+		}
+		end.Epochs = append(end.Epochs, meta.EpochEnd{Epoch: found, End: offset})
+		epoch = found - 1
+		if uncountedFrom > 0 {
+			epoch = min(epoch, uncountedFrom-1)
+		}
+	}
+	return nil
+}
