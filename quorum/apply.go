@@ -109,8 +109,15 @@ const firstCommitDelay = 1000
 // noteFirstCommit stores once that something has been committed. If the log is lost later, the
 // ballot then shows that there was one.
 func (v *voter) noteFirstCommit() {
-	if v.disk.ballot.ballot.commit == 0 {
-		_ = v.noteCommit() // the disk is full; a later call tries again
+	b := v.disk.ballot.ballot
+	if b.commit != 0 || v.applied == 0 || v.dead != nil || v.disk.backlog != nil {
+		return
+	}
+	// On a full disk a later call tries again.
+	err := v.store(write{hard: &raftpb.HardState{Term: new(b.term), Vote: new(b.vote), Commit: new(v.applied)}, commit: true})
+	if err != nil && !isFull(err) {
+		v.die(fmt.Errorf("ballot: %w", err))
+		v.failAll(v.dead)
 	}
 }
 
@@ -124,11 +131,11 @@ func (v *voter) noteCommit() error {
 
 // saveCommit writes the ballot with the applied entries as committed.
 func (v *voter) saveCommit() error {
-	if v.dead != nil {
-		return v.dead
+	if err := v.drain(); err != nil {
+		return err
 	}
 	b := v.disk.ballot.ballot
-	err := v.disk.vote(b.term, b.vote, v.applied)
+	err := v.disk.ballot.vote(b.term, b.vote, min(v.applied, v.disk.flushed()))
 	if err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		v.die(fmt.Errorf("ballot: %w", err))
 		v.failAll(v.dead)

@@ -30,7 +30,7 @@ func (v *voter) raftSnapshot() (*raftpb.Snapshot, error) {
 // goroutine, and passes the result to snapshotWritten.
 func (v *voter) snapshotDue() (s snapshot, due bool) {
 	due = v.since.bytes >= max(v.o.SnapshotBytes, v.snapshotBytes) || (v.since.records >= v.o.SnapshotRecords && v.since.bytes >= v.snapshotBytes)
-	if !due || v.snapshotting || v.dead != nil {
+	if !due || v.snapshotting || v.dead != nil || v.disk.backlog != nil {
 		return s, false
 	}
 	s, err := v.snapshot()
@@ -76,6 +76,9 @@ func (v *voter) install(rd *raft.Ready) error {
 	s, err := decodeSnapshot(rd.Snapshot.GetData())
 	if err == nil && (uint64(s.next) != rd.Snapshot.GetMetadata().GetIndex() || s.term != rd.Snapshot.GetMetadata().GetTerm()) {
 		err = fmt.Errorf("the leader's snapshot at index %d is that of index %d", rd.Snapshot.GetMetadata().GetIndex(), s.next)
+	}
+	if err == nil {
+		err = v.drain()
 	}
 	if err != nil {
 		return err

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace/millrace/meta"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -72,6 +71,7 @@ type role struct {
 	hashDue     bool
 	changedAt   uint64 // index of its last entry that changes the members
 	resigning   bool   // see handingOver
+	resignAt    int64  // earliest time in ms for the next attempt of handOverIfSick
 	// contacts holds the state of the other members by Raft id.
 	contacts map[uint64]*contact
 }
@@ -139,14 +139,14 @@ func (v *voter) decide() bool {
 	bytes := v.uncommitted
 	n, stated := 0, v.hashDue
 	if stated {
-		v.stateHash(now)
+		v.stateHash()
 	}
 	for v.dead == nil && n < len(v.inbox) && v.uncommitted-bytes < maxGroupBytes && v.uncommitted < maxUncommitted {
 		p := v.inbox[n]
 		n++
 		records, err := p.decide(v.tail, now)
 		if err == nil && len(records) > 0 {
-			if err = v.append(records, now, began); err == nil {
+			if err = v.append(records, began); err == nil {
 				began = 0
 			}
 		}
@@ -157,34 +157,9 @@ func (v *voter) decide() bool {
 	return n > 0 || stated
 }
 
-// resign hands the leadership to the active voter with the longest log.
-func (v *voter) resign() {
-	defer v.recoverRaftPanic()
-	if !v.leads || v.dead != nil || v.ready != nil {
-		return
-	}
-	var next, match uint64
-	v.raft.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if id != v.id && kind == raft.ProgressTypePeer && pr.RecentActive && pr.Match >= match {
-			next, match = id, pr.Match
-		}
-	})
-	if next != 0 {
-		v.resigning = true
-		v.raft.TransferLeader(next)
-	}
-}
-
-// handingOver reports whether this leader waits for another voter to take over. Raft gives up after
-// the time of an election.
-func (v *voter) handingOver() bool {
-	v.resigning = v.resigning && v.leads && v.raft.BasicStatus().LeadTransferee != raft.None
-	return v.resigning
-}
-
 // append applies the records to the tail and appends them to the log as one entry. If it fails,
 // nothing has changed: the records were invalid, the disk is full, or the voter has stopped.
-func (v *voter) append(records []meta.Record, now, began int64) error {
+func (v *voter) append(records []meta.Record, began int64) error {
 	next, err := v.tail.Apply(records, v.tail.Index()+1)
 	if err != nil {
 		return err
@@ -208,7 +183,7 @@ func (v *voter) append(records []meta.Record, now, began int64) error {
 			return err
 		}
 	}
-	if err := v.propose(e, now); err != nil {
+	if err := v.propose(e); err != nil {
 		return err
 	}
 	if e.GetType() == raftpb.EntryConfChange {
@@ -222,9 +197,13 @@ func (v *voter) append(records []meta.Record, now, began int64) error {
 
 // propose appends an entry to the log and then to Raft. In this order a full disk fails before Raft
 // has accepted the entry.
-func (v *voter) propose(e *raftpb.Entry, now int64) error {
+func (v *voter) propose(e *raftpb.Entry) error {
 	e.Index, e.Term = new(v.last+1), new(v.term)
-	err := v.disk.append(e, now)
+	var err error
+	if v.disk.backlog == nil { // otherwise the entry is stored when Raft hands it out
+		// Raft changes e, while the write may still read its entry.
+		err = v.store(write{entries: []*raftpb.Entry{{Type: e.Type, Index: new(v.last + 1), Term: new(v.term), Data: e.Data}}})
+	}
 	if errors.Is(err, engine.ErrDiskFull) {
 		return err
 	}
@@ -241,11 +220,11 @@ func (v *voter) propose(e *raftpb.Entry, now int64) error {
 }
 
 // stateHash appends the hash of the image at the hash point. On a full disk it is left out.
-func (v *voter) stateHash(now int64) {
+func (v *voter) stateHash() {
 	v.hashDue = false
 	data, err := v.disk.encoder.hash(int64(v.hashPoint.index), v.hashPoint.image.Hash(), v.o.Wall())
 	if err == nil {
-		err = v.propose(&raftpb.Entry{Data: data}, now)
+		err = v.propose(&raftpb.Entry{Data: data})
 	}
 	if err != nil && !errors.Is(err, engine.ErrDiskFull) {
 		v.die(err)

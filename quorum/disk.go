@@ -35,7 +35,12 @@ type disk struct {
 	known   uint64
 	hard    *raftpb.HardState
 	encoder encoder
-	scratch []byte
+
+	backlog *backlog // nil while the voter has waited for all writes
+	recent  recentEntries
+	// The following fields belong to the write in progress.
+	writeEncoder encoder
+	scratch      []byte
 }
 
 // retry calls f until it no longer returns engine.ErrWait, and waits for the background work in
@@ -80,6 +85,8 @@ func (d *disk) Term(index uint64) (uint64, error) {
 		return d.firstTerm, nil
 	case index > d.known:
 		return 0, raft.ErrUnavailable
+	case d.inMemory(index):
+		return d.recent.term(index), nil
 	}
 	return d.termAt(int64(index) - 1)
 }
@@ -108,7 +115,20 @@ func (d *disk) Entries(low, high, most uint64) ([]*raftpb.Entry, error) {
 		return nil, raft.ErrCompacted
 	case high > d.known+1:
 		return nil, raft.ErrUnavailable
+	case d.inMemory(low - 1):
+		return d.recent.read(low, high, most), nil
+	case d.inMemory(high - 1): // the files may lack the later entries
+		entries, err := d.readEntries(low, d.recent.before.index+1, most)
+		if err == nil && low+uint64(len(entries)) == d.recent.before.index+1 {
+			entries = append(entries, d.recent.read(d.recent.before.index+1, high, most)...)
+		}
+		return entries, err
 	}
+	return d.readEntries(low, high, most)
+}
+
+// readEntries reads the result of Entries from the files.
+func (d *disk) readEntries(low, high, most uint64) ([]*raftpb.Entry, error) {
 	var entries []*raftpb.Entry
 	var size uint64
 	for next := low; next < high && (size < most || len(entries) == 0); {
@@ -199,9 +219,9 @@ func (d *disk) append(e *raftpb.Entry, now int64) (err error) {
 	data := e.GetData()
 	switch {
 	case e.GetType() == raftpb.EntryConfChange:
-		data, err = d.encoder.members(data)
+		data, err = d.writeEncoder.members(data)
 	case len(data) == 0:
-		data, err = d.encoder.term()
+		data, err = d.writeEncoder.term()
 	}
 	if err != nil {
 		return err
@@ -243,14 +263,19 @@ func (d *disk) flush() error {
 	return err
 }
 
-// vote makes the term and the vote durable. The commit index is a hint for the next start. It
-// covers only entries that survive a power cut.
-func (d *disk) vote(term, vote, commit uint64) error {
-	b := d.ballot.ballot
+// vote makes the term and the vote durable. The commit index is a hint for the next start. It must
+// cover only entries that survive a power cut.
+func (f *ballotFile) vote(term, vote, commit uint64) error {
+	b := f.ballot
 	b.term = term
 	b.vote = vote
-	b.commit = max(b.commit, min(commit, d.flushed()))
-	return d.ballot.save(b)
+	b.commit = max(b.commit, commit)
+	return f.save(b)
+}
+
+// differsFrom reports whether h has another term or vote than the ballot. h may be nil.
+func (f *ballotFile) differsFrom(h *raftpb.HardState) bool {
+	return h != nil && (h.GetTerm() != f.ballot.term || h.GetVote() != f.ballot.vote)
 }
 
 // cut deletes the log before a snapshot.
@@ -283,6 +308,7 @@ func (d *disk) install(s snapshot) (size int64, err error) {
 	d.first = uint64(s.next)
 	d.firstTerm = s.term
 	d.known = uint64(s.next)
+	d.recent = recentEntries{}
 	return size, nil
 }
 

@@ -117,8 +117,22 @@ func checkEntry(e *raftpb.Entry) error {
 	return err
 }
 
-// sendMessage sends a message to another member.
+// sendMessage sends a message to a member. If the message depends on writes in the backlog, it
+// leaves after them.
 func (v *voter) sendMessage(m *raftpb.Message) {
+	if v.disk.backlog != nil && !early(m) {
+		v.disk.backlog.hold(m)
+		return
+	}
+	v.deliver(m)
+}
+
+// deliver sends a message at once. Raft also sends votes and acknowledgements to this voter itself.
+func (v *voter) deliver(m *raftpb.Message) {
+	if m.GetTo() == v.id {
+		_ = v.raft.Step(m) // it fails only if this voter is no longer a member
+		return
+	}
 	b, err := appendMessage(nil, v.o.Dir.ID(), v.members[m.GetTo()].Directory, m)
 	if err != nil {
 		v.o.Log.Error("a message of the metadata quorum could not be encoded", "type", m.GetType().String(), "err", err)

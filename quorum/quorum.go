@@ -161,6 +161,9 @@ type Quorum struct {
 	// snapshotDone delivers the result of the snapshot that is being written. It is nil if there is
 	// none. It belongs to the goroutine.
 	snapshotDone chan snapshotResult
+	// writeDone is closed at the end of the write that runs in the background. It is nil if there is
+	// none. It belongs to the goroutine.
+	writeDone chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -192,8 +195,10 @@ func Open(o Options) (*Quorum, error) {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
-	v, err := openVoter(&q.options,
-		environment{await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity})
+	v, err := openVoter(&q.options, environment{
+		await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity,
+		runWrite: q.runWrite, awaitWrite: q.awaitWrite,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -347,6 +352,9 @@ func (q *Quorum) run() {
 		case r := <-q.snapshotDone:
 			q.snapshotDone = nil
 			q.voter.snapshotWritten(r)
+		case <-q.writeDone:
+			q.writeDone = nil
+			q.voter.written()
 		}
 		if q.round() {
 			break
@@ -399,7 +407,9 @@ func (q *Quorum) round() (closed bool) {
 	}
 	if closed {
 		v.failAll(ErrClosed)
+		_ = v.drain() // nothing was promised about the writes that fail
 		v.noteFirstCommit()
+		_ = v.drain()
 		return true
 	}
 	if s, due := v.snapshotDue(); due {

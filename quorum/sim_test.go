@@ -87,6 +87,7 @@ type simNode struct {
 	// again.
 	out  bool
 	seen uint64
+	slow slowDisk
 	// copies counts how often the files of the node were replaced by copies of them.
 	copies   uint64
 	restored bool // the node's disk was replaced by a backup
@@ -259,6 +260,7 @@ func (n *simNode) start() {
 	n.off = false
 	n.ops = 0
 	n.ticks = 0
+	n.slow = slowDisk{}
 	n.fs.SetHook(n.operation)
 	dir, err := openDir(n)
 	if err != nil {
@@ -272,7 +274,7 @@ func (n *simNode) start() {
 		n.ops = 1 + n.s.rand.IntN(40)
 	}
 	v, err := openVoter(&o, environment{await: n.await, send: n.Send, takeProposals: n.take, clock: func() int64 { return n.s.now },
-		identify: func(vfs.File) uint64 { return 1 + n.copies }})
+		identify: func(vfs.File) uint64 { return 1 + n.copies }, runWrite: n.runWrite, awaitWrite: n.awaitWrite})
 	if n.off {
 		n.crash("while it starts")
 		return

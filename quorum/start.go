@@ -186,6 +186,7 @@ func (v *voter) startRaft(committed uint64) error {
 		// Proposals are not forwarded, because a decision needs the newest image.
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
+		AsyncStorageWrites:        true, // see backlog.go
 		Logger:                    raftLogger{v.o.Log},
 	})
 	if err != nil {

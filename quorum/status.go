@@ -13,7 +13,8 @@ import (
 type Status struct {
 	Leader int32 // node id of the leader, or NoLeader
 	Epoch  int32 // term of the leader
-	// LogEnd is the next offset to be committed. All entries before it are durable and applied.
+	// LogEnd is the next offset to be committed. All entries before it are durable on a majority of
+	// the voters, and applied here.
 	LogEnd int64
 	// Commits counts the times of groups of decisions, from the first decision until all were
 	// durable.

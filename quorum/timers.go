@@ -52,7 +52,7 @@ func (t *timers) resetElectionTimer() {
 func (v *voter) tick(now int64) {
 	defer v.recoverRaftPanic()
 	v.now = max(v.now, now)
-	if v.sole || v.dead != nil || v.ready != nil { // on a full disk a voter does not take part
+	if v.sole || v.dead != nil || v.diskIsFull() { // on a full disk a voter does not take part
 		return
 	}
 	if v.recovery != nil {
@@ -66,7 +66,7 @@ func (v *voter) tick(now int64) {
 			v.forgetLeader()
 		}
 		switch {
-		case v.now < v.due:
+		case v.now < v.electionDue():
 		case v.votes() && (v.recovery == nil || v.mayElect(v.lastEntry())):
 			v.campaign()
 		default:
@@ -78,16 +78,16 @@ func (v *voter) tick(now int64) {
 // next returns the latest time for the next call of tick.
 func (v *voter) next() int64 {
 	switch {
-	case v.ready != nil:
+	case v.diskIsFull():
 		return v.now + v.election()
 	case v.leads:
 		return v.ticked + v.heartbeat
 	case v.recovery != nil:
-		return min(v.due, v.recovery.asked+v.heartbeat)
+		return min(v.electionDue(), v.recovery.asked+v.heartbeat)
 	case v.leader != raft.None:
-		return min(v.due, v.heard+v.election())
+		return min(v.electionDue(), v.heard+v.election())
 	}
-	return v.due
+	return v.electionDue()
 }
 
 func (v *voter) tickLeader() {
@@ -141,10 +141,13 @@ func (v *voter) forgetLeader() {
 // step passes a message from another voter to Raft.
 func (v *voter) step(m *raftpb.Message) {
 	defer v.recoverRaftPanic()
-	if v.dead != nil || v.sole || v.ready != nil || !v.screen(m) {
+	if v.dead != nil || v.sole || v.diskIsFull() || !v.screen(m) {
 		return
 	}
 	before := v.raft.BasicStatus()
+	if v.disk.backlog != nil && m.GetType() == raftpb.MsgApp {
+		skipCommitted(m, before.GetCommit())
+	}
 	if err := v.raft.Step(m); errors.Is(err, raft.ErrStepPeerNotFound) {
 		return // the sender is no longer a member
 	} else if err != nil {
@@ -174,7 +177,7 @@ func (v *voter) step(m *raftpb.Message) {
 // must agree.
 func (v *voter) died(node int32) {
 	defer v.recoverRaftPanic()
-	if v.dead != nil || v.sole || v.ready != nil {
+	if v.dead != nil || v.sole || v.diskIsFull() {
 		return
 	}
 	if v.leads {
@@ -191,7 +194,7 @@ func (v *voter) died(node int32) {
 	}
 	v.forgetLeader()
 	if v.votes() {
-		left := slices.DeleteFunc(v.voterIDs(), func(other uint64) bool { return other == dead })
+		left := slices.DeleteFunc(v.voterIDs(), func(other uint64) bool { return other == dead || (other != v.id && v.isDemoted(other)) })
 		v.due = min(v.due, v.now+successionDelay*int64(slices.Index(left, v.id)))
 	}
 }

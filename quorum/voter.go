@@ -16,7 +16,8 @@ import (
 // voter is a member of the metadata quorum: Raft, the log, the image that results from the
 // committed part of the log, and the open decisions of a leader. It has no goroutine and no clock.
 // Its driver is Quorum or a simulator. The driver tells it the time and passes it messages, and
-// then calls runDueWork. When that returns, all results are durable, sent and acknowledged.
+// then calls runDueWork. When that returns, all results are durable, sent and acknowledged, unless
+// the disk is slow (backlog.go).
 //
 //	tick, step, propose ──> Raft ──Ready──> persist ──> send ──> apply ──> publish, respond
 //	                          ↑ append, Propose │
@@ -68,6 +69,11 @@ type environment struct {
 	// clock returns ns since any fixed time. It is used for metrics only, not for decisions.
 	clock    func() int64
 	identify func(vfs.File) uint64 // see fileIdentity; nil: files have no identity
+	// runWrite runs a job that writes to the disk. If it returns false, the job continues in the
+	// background. The driver calls written after its end, unless the voter has waited for that with
+	// awaitWrite. nil: the voter runs the job itself.
+	runWrite   func(job func()) (ended bool)
+	awaitWrite func()
 }
 
 // openVoter opens a voter with the state in its log directory.
@@ -106,10 +112,18 @@ func (v *voter) runDueWork() {
 	defer v.recoverRaftPanic()
 	v.takesLeft = 2
 	for v.dead == nil {
-		if v.ready == nil && v.raft.HasReady() {
+		if v.disk.backlog.isTooLarge() {
+			_ = v.drain() // the following lines handle a full disk and a stopped voter
+		}
+		if !v.repeatFullWrite() {
+			v.refuse(engine.ErrDiskFull)
+			return
+		}
+		if v.ready == nil && v.dead == nil && v.raft.HasReady() {
 			v.takeReady()
 		}
 		switch {
+		case v.dead != nil:
 		case v.ready != nil:
 			if v.persist() {
 				v.finish()
@@ -117,6 +131,7 @@ func (v *voter) runDueWork() {
 				return
 			}
 		case v.decide():
+		case v.handOverIfSick():
 		case v.sole && !v.leads && len(v.inbox) > 0:
 			v.campaign()
 		default:
@@ -147,63 +162,89 @@ func (v *voter) takeReady() {
 	}
 }
 
-// early reports whether a message says nothing about the content of its sender's disk.
+// early reports whether a message promises nothing about the content of its sender's disk.
 func early(m *raftpb.Message) bool {
 	switch m.GetType() {
-	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow:
 		return true
+	case raftpb.MsgAppResp:
+		return m.GetReject()
 	}
 	return false
 }
 
-// persist writes the work from Raft durably, and then sends the messages that depend on it. It
-// returns false if the disk is full or the voter has stopped. On a full disk the next call tries
-// again.
+// persist writes the work from Raft durably, and then sends the messages that depend on it. With a
+// backlog both happen later. It returns false if the disk is full or the voter has stopped. On a
+// full disk the next call tries again.
 func (v *voter) persist() bool {
 	rd := v.ready
-	var err error
-	// Store the term before the entries. Otherwise a crash could leave a log with a newer term than
-	// the ballot, which looks like a lost ballot. A single voter promises nothing to others, and
-	// its term is that of its log.
-	if h := rd.HardState; h != nil && !v.sole && (h.GetTerm() != v.disk.ballot.ballot.term || h.GetVote() != v.disk.ballot.ballot.vote) {
-		err = v.disk.vote(h.GetTerm(), h.GetVote(), h.GetCommit())
-	}
+	err := v.storeReady(rd)
 	if err == nil {
-		err = v.install(rd)
-	}
-	for _, e := range rd.Entries {
-		if err == nil {
-			err = v.disk.append(e, v.o.Now())
-		}
-	}
-	if err == nil {
-		if n := len(rd.Entries); n > 0 {
-			v.disk.known = rd.Entries[n-1].GetIndex()
-		}
 		v.decide()
 		if v.dead != nil {
 			return false
 		}
+		err = v.store(write{flush: true})
 	}
 	switch {
 	case err == nil:
-	case errors.Is(err, engine.ErrDiskFull), errors.Is(err, vfs.ErrNoSpace):
+	case isFull(err):
 		v.refuse(engine.ErrDiskFull)
 		return false
 	default:
-		v.die(fmt.Errorf("append: %w", err))
-		return false
-	}
-	if err := v.disk.flush(); err != nil {
-		v.die(fmt.Errorf("flush: %w", err))
+		v.dieOfWrite(err)
 		return false
 	}
 	for _, m := range rd.Messages {
-		if !v.leads || !early(m) {
+		switch {
+		case m.GetType() == raftpb.MsgStorageAppend:
+			v.respondToAppend(m)
+		case m.GetType() == raftpb.MsgStorageApply:
+		case !v.leads || !early(m):
 			v.sendMessage(m)
 		}
 	}
 	return true
+}
+
+// storeReady stores the term, the snapshot and the entries of the work from Raft, without a flush.
+func (v *voter) storeReady(rd *raft.Ready) error {
+	w := write{entries: rd.Entries}
+	if !v.sole { // A single voter promises nothing to others, and its term is that of its log.
+		w.hard = rd.HardState
+	}
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		if h := w.hard; h != nil { // the log may have other entries below the new commit index
+			if err := v.store(write{hard: &raftpb.HardState{Term: h.Term, Vote: h.Vote}}); err != nil {
+				return err
+			}
+		}
+		if err := v.install(rd); err != nil {
+			return err
+		}
+	}
+	if err := v.disk.remember(rd.Entries); err != nil {
+		return err
+	}
+	if err := v.store(w); err != nil {
+		return err
+	}
+	if n := len(rd.Entries); n > 0 {
+		v.disk.known = rd.Entries[n-1].GetIndex()
+	}
+	return nil
+}
+
+// respondToAppend sends the messages that Raft has attached to its entries. The message that the
+// entries can be read does not wait for the disk, because they are in memory.
+func (v *voter) respondToAppend(m *raftpb.Message) {
+	for _, response := range m.GetResponses() {
+		if response.GetType() == raftpb.MsgStorageAppendResp {
+			v.deliver(response)
+		} else {
+			v.sendMessage(response)
+		}
+	}
 }
 
 // finish applies the committed entries, tells Raft that its work is done, and responds to
@@ -217,7 +258,14 @@ func (v *voter) finish() {
 		}
 	}
 	v.ready = nil
-	v.raft.Advance(*rd)
+	for _, m := range rd.Messages {
+		if m.GetType() == raftpb.MsgStorageApply {
+			v.deliver(m.GetResponses()[0])
+		}
+	}
+	if v.disk.backlog == nil {
+		v.disk.recent.trim(v.applied)
+	}
 	if !v.sole && !(v.image.SameNodes(old) && v.image.SameScramUsers(old)) {
 		// The next start then knows the present members and their addresses. It also knows the
 		// users with which they log in, without which no leader can be elected.
@@ -226,6 +274,7 @@ func (v *voter) finish() {
 			return
 		}
 	}
+	v.handOverIfSick() // OnImage may wait for a lock that a blocked write holds
 	v.publish(old)
 	v.respond()
 	if !v.leads {
