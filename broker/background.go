@@ -70,8 +70,9 @@ func (h *brokerHalf) runBackgroundTasks() {
 			nextSample.Store(math.MaxInt64)
 			h.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(h.lags.sample(ctx)-time.Second/2)) })
 		}
-		// Without heartbeats, other brokers take over the leaderships of a stalled disk.
-		h.registration.PauseHeartbeats(h.disks.Stalled(h.now()))
+		if alone {
+			h.registration.Look() // in a cluster the heartbeats do that
+		}
 		h.listeners.Tick(time.Now())
 		h.clientListeners.Tick(time.Now())
 		h.metrics.telemetry.Tick()

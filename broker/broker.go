@@ -155,7 +155,7 @@ func (n *Node) open() (err error) {
 	go func() { // this work is done while the disks are read
 		stack.Grow()
 		quorum.Prepare()
-		notPrepared = n.broker.prepare(n)
+		notPrepared = n.broker.prepare(clientHandler{n})
 		close(prepared)
 	}()
 	defer func() {

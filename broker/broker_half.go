@@ -56,6 +56,7 @@ type brokerHalf struct {
 	clientListeners *listen.Service
 
 	server         *netio.Server
+	clients        member.Clients // set by prepare
 	advertiser     advertiser
 	serving        atomic.Bool // server accepts connections
 	sessions       *fetchsession.Cache
@@ -196,6 +197,7 @@ func (h *brokerHalf) open(m *member.Member) {
 func (h *brokerHalf) accept() {
 	h.cordons.Warn(h.image(), h.log)
 	h.mover.Start(h.table)
+	h.registration.Oversee(h.clients)
 	h.server.Accept()
 	h.serving.Store(true)
 	h.schemas.accept()

@@ -146,8 +146,14 @@ func (a *acceptor) run(l *listener) {
 			now := time.Now()
 			time.Sleep(max(a.pace.after(now, rate("")), l.pace.after(now, rate(l.name)))) // others wait in the kernel's queue
 		}
-		if e, ok := a.take(l, nc); ok {
-			pending <- e
+		e, ok := a.take(l, nc)
+		if !ok {
+			continue
+		}
+		select {
+		case pending <- e:
+		case <-s.refusal.whenOn(): // the loops may stand still, and further clients must be refused
+			follow.Go(e.follow)
 		}
 	}
 }
@@ -155,6 +161,11 @@ func (a *acceptor) run(l *listener) {
 // take begins to serve a new connection. If ok is true, the caller has to follow the enrolment.
 func (a *acceptor) take(l *listener, nc *net.TCPConn) (e enrolment, ok bool) {
 	s := a.server
+	if s.refusal.on.Load() {
+		s.refused.Add(1)
+		_ = nc.Close() // the client has received nothing yet
+		return e, false
+	}
 	admitted := s.admit(l, nc)
 	s.resumeTicker() // after admit has counted the connection
 	if !admitted {
@@ -171,7 +182,7 @@ func (a *acceptor) take(l *listener, nc *net.TCPConn) (e enrolment, ok bool) {
 		a.screen(newcomer{c, nc, config, time.Now()})
 		return e, false
 	}
-	result, err := s.engine.enroll(c, nc)
+	result, err := s.enroll(c, nc)
 	if err != nil {
 		c.lost(err)
 		_ = nc.Close()

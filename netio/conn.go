@@ -201,6 +201,7 @@ func (c *Conn) teardown(err error) {
 	l := c.loop
 	c.dead = true
 	c.state.Store(closed)
+	l.removeConn(c) // before its descriptor can be reused
 	if d, ok := err.(*detachment); ok {
 		conn, lost := c.duplicate()
 		if lost == nil && c.tls != nil {
@@ -216,7 +217,6 @@ func (c *Conn) teardown(err error) {
 		_ = unix.Close(c.fd) // the client has been told everything
 	}
 	c.fd = -1
-	l.removeConn(c)
 	l.server.budget.forget(c)
 	c.in.drop(c)
 	c.out.drop(c)

@@ -157,6 +157,7 @@ func (e enrolment) follow() {
 	case <-e.c.loop.ended:
 		// The state of the connection now says whether the loop has taken it over.
 	}
+	e.c.loop.server.refusal.forget(e.c)
 	if r.Err == nil && e.c.state.Load() == accepted {
 		// gnet closes it without an error
 		r.Err = errors.New("the event loop could not watch the socket, or has ended")

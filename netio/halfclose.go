@@ -35,6 +35,8 @@ func (c *Conn) linger() error {
 	if err != nil {
 		return fmt.Errorf("dup: %w", err)
 	}
+	c.loop.sockets.Lock()
+	defer c.loop.sockets.Unlock()
 	old := c.fd
 	c.fd = fd
 	var events uint32

@@ -217,7 +217,7 @@ func (a *acceptor) secure(n newcomer) bool {
 		if err == nil {
 			a.suspects.note(c.remote, -1)
 			var result <-chan enrolled
-			if result, err = a.server.engine.enroll(c, n.nc); err == nil {
+			if result, err = a.server.enroll(c, n.nc); err == nil {
 				enrolment{c, result}.follow()
 				return
 			}

@@ -41,6 +41,9 @@ type loop struct {
 	late      []func()
 	lateAsked bool
 
+	// sockets is held while conns or the descriptor of one of them changes, for refuseClients.
+	sockets sync.Mutex
+
 	turn       sync.Mutex // turn is held during a pass. The fields below belong to its holder.
 	away       bool       // the holder is a visitor and not the loop's own goroutine
 	conns      []*Conn
@@ -397,12 +400,16 @@ func (l *loop) finished(r *Reply) {
 
 // addConn adds a connection to the list.
 func (l *loop) addConn(c *Conn) {
+	l.sockets.Lock()
+	defer l.sockets.Unlock()
 	c.place = int32(len(l.conns))
 	l.conns = append(l.conns, c)
 }
 
 // removeConn removes a connection. The last one of the list takes its place.
 func (l *loop) removeConn(c *Conn) {
+	l.sockets.Lock()
+	defer l.sockets.Unlock()
 	end := len(l.conns) - 1
 	last := l.conns[end]
 	last.place = c.place

@@ -245,6 +245,7 @@ type Server struct {
 	poll    *poll
 	budget  budget
 	accept  acceptor
+	refusal refusal
 	loads   chan struct{} // the channel has one value for each running read; see maxLoads
 
 	lastID  atomic.Uint64
@@ -313,6 +314,9 @@ func Prepare(o Options, h Handler) (*Server, error) {
 	}
 	if h, ok := h.(adopter); ok {
 		h.AdoptWith(s.accept.adopt)
+	}
+	if h, ok := h.(overseer); ok {
+		h.OverseeWith(s.eachLoop, s.refuseClients, s.closeWaiting)
 	}
 	return s, nil
 }

@@ -50,13 +50,27 @@ func (e *sharedEngine) enroll(c *Conn, nc *net.TCPConn) (<-chan enrolled, error)
 	if err := s.raw.Control(func(p uintptr) { fd = int(p) }); err != nil {
 		return nil, err
 	}
-	g.own.Lock()
-	g.loop.beginEvent(c)
-	c.opened(fd, s)
+	if g.own.TryLock() {
+		s.openLocked(fd)
+		return enrolledAlready, nil
+	}
+	result := make(chan enrolled)
+	go func() { // the acceptor must not wait for a loop that stands still
+		g.own.Lock()
+		s.openLocked(fd)
+		close(result)
+	}()
+	return result, nil
+}
+
+// openLocked begins to serve the connection. The caller holds own, and openLocked unlocks it.
+func (s *sharedConn) openLocked(fd int) {
+	g := s.loop
+	g.loop.beginEvent(s.c)
+	s.c.opened(fd, s)
 	g.loop.end()
 	g.own.Unlock()
-	e.running.Go(s.read)
-	return enrolledAlready, nil
+	g.engine.running.Go(s.read)
 }
 
 func (e *sharedEngine) stop() {

@@ -175,7 +175,7 @@ func (l *loop) noteClosed(c *Conn, err error) {
 
 // quiet reports whether err is a usual end of a connection.
 func quiet(err error) bool {
-	normal := []error{io.EOF, ErrShutdown, ErrIdle, ErrDetached, unix.ECONNRESET, unix.EPIPE}
+	normal := []error{io.EOF, ErrShutdown, ErrIdle, ErrDetached, errRefusing, unix.ECONNRESET, unix.EPIPE}
 	return err == nil || slices.ContainsFunc(normal, func(target error) bool { return errors.Is(err, target) })
 }
 

@@ -158,6 +158,9 @@ var ErrLogEndChanged = errors.New("the log has got other records")
 // Errors: ErrWait (try again when WhenReady calls), ErrDamaged, ErrLogEndChanged, a wire.Code, and
 // those of engine.
 func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a engine.Appended, pending bool, err error) {
+	if err = p.lead(); err != nil {
+		return a, false, err // without the lock, which a blocked write of a follower may hold
+	}
 	p.mu.Lock()
 	c := p.Topic.Config()
 	flush, err := p.writableLocked(c, o.All)
@@ -373,9 +376,6 @@ func (p *Partition) Cancel(w *AckWaiter) bool {
 	return p.mu.acks.remove(w, p.table.o.Flush.o.Clock())
 }
 
-// WhenReady calls f once, on any goroutine, when the work behind an ErrWait has ended.
-func (p *Partition) WhenReady(f func()) { p.Log().WhenReady(f) }
-
 // become applies the state of the partition in the cluster image. r receives the stream of the
 // leader. It is nil if this broker leads, or if there is no leader.
 func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Receiver) {
@@ -401,6 +401,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	p.setRoleLocked(m.LeaderEpoch, flags)
 	if p.role.Load() != role {
 		p.wakeAllLocked(&wake)
+		p.table.unready.take(p, &wake)
 	}
 	left, entered := p.changeRoleLocked(self, m, im, r, changed, &wake)
 	var flushesTail bool

@@ -93,6 +93,7 @@ type Table struct {
 
 	throttle   throttle
 	isrChanges isrChanges
+	unready    unready
 
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu

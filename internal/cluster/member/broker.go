@@ -50,6 +50,7 @@ type Broker struct {
 
 	ownMetadata ownWatch
 	logEnds     logEndSender
+	watch       selfWatch
 
 	endpointsUnknown atomic.Bool // the last request of UpdateEndpoints has had no result
 

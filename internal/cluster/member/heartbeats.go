@@ -34,6 +34,10 @@ func (br *Broker) tick(count int, leader int32) {
 	if br.start.epoch.Load() < 0 {
 		return
 	}
+	br.watchDuring(func() { br.tickRegistered(count, leader) })
+}
+
+func (br *Broker) tickRegistered(count int, leader int32) {
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
 	br.repeatCordons()
 	br.table.Refill(br.o.Now())
@@ -54,7 +58,7 @@ func getsHeartbeat(voter, leader int32, count int, session time.Duration) bool {
 // sendHeartbeats sends a heartbeat to the voters for which to is true. Only the response of the
 // controller matters.
 func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
-	if br.paused.Load() {
+	if br.paused.Load() || br.watch.noHeartbeats.Load() {
 		return // without heartbeats, the broker loses its leaderships
 	}
 	request := &controllerRequest{details: details{Cluster: br.o.Metadata.ClusterID()}, Heartbeat: &meta.Heartbeat{

@@ -91,6 +91,8 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 		done(&controllerResponse{Who: l.m.locator.search.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case !inside:
 		done(refusedResponse(errNoQuorum))
+	case a.Standing != nil:
+		done(l.m.standingOf(*a.Standing))
 	case a.Admit != nil:
 		if known := l.m.image().Node(a.Admit.ID); known != nil && known.Directory == a.Admit.Directory && known.ID != l.m.id {
 			l.m.locator.consider(addressOf(a.Admit)) // an election may need this node

@@ -109,6 +109,8 @@ type local struct {
 
 	quorum     *quorum.Quorum
 	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it
+
+	standsStill atomic.Bool // the last look of the broker has found a part of it stuck
 }
 
 // image returns the newest cluster image of this node. Options.OnImage may still be running for it.
@@ -226,7 +228,7 @@ func (m *Member) Open() (err error) {
 		if err = m.listen(); err != nil {
 			return err
 		}
-		o.Transport, o.TrustCopy = m.Links, m.o.Config.Bool(trustCopy)
+		o.Transport, o.TrustCopy = raftTransport{m.Links, m.local}, m.o.Config.Bool(trustCopy)
 		o.Found = m.findQuorum
 		o.HasPartitions = m.holdsPartitions
 		o.OthersVote = m.locator.othersVote
@@ -327,10 +329,10 @@ func (m *Member) onImage(old, new *meta.Image) {
 	} else if !m.alone {
 		m.Links.connectBrokers(new, m.id, m.o.BrokerDialer)
 	}
+	m.Controller.logDemotions(old, new) // first, because a frozen node blocks in the next call
 	m.o.OnImage(old, new)
 	m.images.applied.Store(new)
 	m.Controller.noteUncleanElections(old, new)
-	m.Controller.logDemotions(old, new)
 	m.images.wakeWaiters(new)
 }
 

@@ -59,6 +59,8 @@ type controllerRequest struct {
 	// FirstUsers become the users of a cluster that has never had any. Nodes of release 0.1.0 do
 	// not know this request. It is sent at level 2 of the cluster.
 	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
+	// Standing asks any node about this broker, which stands still. Nodes know it from level 7 on.
+	Standing *int32 `json:",omitempty"`
 	// A request with Who asks a node for its identity. It gets a response even before there is a
 	// quorum.
 	Who bool `json:",omitempty"`
@@ -107,6 +109,7 @@ type controllerResponse struct {
 	Reasons   map[string]string     `json:",omitempty"` // errors of Streams by topic name
 	Altered   []wire.Code           `json:",omitempty"` // results of Alter.Changes
 	Who       *quorum.Introduction  `json:",omitempty"`
+	Standing  *standing             `json:",omitempty"`
 	Seen      string                `json:",omitempty"` // host from which the request came
 }
 

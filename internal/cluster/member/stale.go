@@ -16,7 +16,7 @@ import (
 
 // staleAfter is the time without new metadata after which a broker is stale. It leaves time to replace
 // broken connections by reversed ones. A longer session of brokers replaces it.
-const staleAfter = 10 * time.Second
+const staleAfter = staleness.FenceAfter * time.Millisecond
 
 // staleLimit returns that time in ms.
 func (n *local) staleLimit() int64 {
@@ -80,6 +80,14 @@ func (br *Broker) noteNewest(newest int64) {
 	}
 	br.o.Log.Warn("this broker reaches the controller but gets no metadata, so it serves no clients until it has caught up",
 		"address", addressOf(br.image().Node(br.id)).Address(), "remedy", staleRemedy)
+}
+
+// behind returns the time in ms for which the broker has stayed at this image, although the controller
+// has a newer one.
+func (w *ownWatch) behind(applied int64) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.watch.Behind(applied)
 }
 
 // ErrStale closes the connections of clients to a stale broker.

@@ -1,6 +1,9 @@
-// Package staleness finds a broker whose heartbeats arrive while its metadata stands still. Its link
-// from the controller may fail in that direction only, or its metadata disk may hang. Such a broker
-// would lead and authenticate with old metadata. The package is pure.
+// Package staleness finds a broker that stands still while its process runs, and decides what the
+// broker does about it. The package is pure.
+//
+// A Watch follows its metadata: the link from the controller may fail in that direction only, and the
+// broker would lead and authenticate with old metadata. A Timer follows a disk or an event loop.
+// Decide turns their times into steps: a demotion, sending clients away, and at last a fence.
 package staleness
 
 // steps is the least number of heartbeats after which a broker is stale. So a pause of the observer
@@ -33,6 +36,15 @@ func (w *Watch) Note(applied, newest, now, limit int64) (changed bool) {
 		w.needed = 0
 	}
 	return w.Stale() != was
+}
+
+// Behind returns the time in ms for which the broker has been behind without progress. applied is the
+// index of its present image.
+func (w *Watch) Behind(applied int64) int64 {
+	if applied != w.applied {
+		return 0
+	}
+	return w.waited
 }
 
 // Stale reports whether the broker must neither lead nor serve clients.

@@ -34,8 +34,7 @@ type Set struct {
 	Cache    *engine.Cache // shared cache of all directories; nil if it is switched off
 	NotFound []string      // paths that could not be opened
 
-	o      Options
-	stalls []stall // stalls by index in All; the caller of Stalled owns them
+	o Options
 }
 
 // Open opens the log directories. If there are several and one cannot be read, the node runs without
@@ -46,7 +45,6 @@ func Open(o Options) (*Set, error) {
 		_ = s.Close(false) // the first error is reported
 		return nil, err
 	}
-	s.stalls = make([]stall, len(s.All))
 	return s, nil
 }
 

@@ -1,0 +1,15 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/cluster/member"
+)
+
+// clientHandler is the netio.Handler of the listeners for clients.
+type clientHandler struct{ *Node }
+
+// OverseeWith is called by netio. With these funcs a broker that stands still sends its clients away.
+func (h clientHandler) OverseeWith(eachLoop func(func(int, int64, bool)), refuse func(bool), closeWaiting func(time.Duration)) {
+	h.broker.clients = member.Clients{EachLoop: eachLoop, Refuse: refuse, CloseWaiting: closeWaiting}
+}

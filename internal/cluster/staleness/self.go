@@ -1,0 +1,83 @@
+package staleness
+
+// All times are in ms.
+const (
+	// A broker asks the others about themselves and about its own state from askAfter on.
+	askAfter = 100
+	// It reports itself after these times, if it alone stands still. A healthy disk under load stops
+	// for up to 260 ms.
+	reportLoopAfter     = 300
+	reportMetadataAfter = 1000
+	reportDiskAfter     = 2000
+	// Once other brokers have taken over, it sends its clients away after these times.
+	refuseAfter         = 200
+	refuseMetadataAfter = 500
+	// CloseAfter is also the age from which a request counts as stuck.
+	CloseAfter = 500
+	// FenceAfter is the time after which the cluster fences a broker that stands still.
+	FenceAfter = 10_000
+)
+
+// A Timer measures for how long some work has made no progress. The zero value is ready for use.
+type Timer struct {
+	ended   uint64
+	waiting bool
+	at      int64
+	stuck   int64
+}
+
+// Look returns the time for which work has been running while none has ended. ended counts the finished
+// work. At most step ms count between two looks, so that a pause of the process is no standstill.
+func (t *Timer) Look(ended uint64, waiting bool, now, step int64) int64 {
+	if waiting && t.waiting && ended == t.ended {
+		t.stuck += min(now-t.at, step)
+	} else {
+		t.stuck = 0
+	}
+	t.ended = ended
+	t.waiting = waiting
+	t.at = now
+	return t.stuck
+}
+
+// Signs has the times for which the parts of a broker have stood still.
+type Signs struct {
+	Loop     int64 // an event loop has been in one pass
+	Image    int64 // the partitions have been taking their roles of one image
+	Metadata int64 // the controller has had newer metadata, and none has been applied
+	Disk     int64 // a sync has been running in a log directory, and none has ended there
+}
+
+// Stuck reports whether any part stands still.
+func (s Signs) Stuck() bool { return max(s.Loop, s.Image, s.Metadata, s.Disk) >= askAfter }
+
+// Standing has what a broker knows about its place in the cluster. It is zero if the cluster demotes
+// no nodes.
+type Standing struct {
+	Well, Stuck int  // numbers of the other brokers that have said so about themselves
+	Replaced    bool // it is demoted or fenced, and another broker leads one of its partitions
+	Leads       bool // it still leads a partition
+	Awaited     bool // it is still in an ISR with other members
+	Silent      bool // it has stopped its heartbeats; this field is also set without demotions
+}
+
+// Steps has the reactions of a broker to its Signs.
+type Steps struct {
+	Report         bool // it asks the controller for its demotion
+	CloseWaiting   bool // it closes the connections with a stuck request
+	RefuseClients  bool // it closes all connections of clients, also new ones
+	StopHeartbeats bool // it lets its session expire
+}
+
+// Decide returns the reactions of a broker. They are steps of one ladder: the demotion moves what
+// other brokers can take, and only then are clients sent away. The fence comes last, if the demotion
+// has not freed the other brokers from waiting for this one.
+func Decide(s Signs, c Standing) Steps {
+	spared := c.Replaced && !c.Awaited
+	return Steps{
+		Report:         c.Well > c.Stuck && (s.Loop >= reportLoopAfter || s.Metadata >= reportMetadataAfter || s.Disk >= reportDiskAfter),
+		CloseWaiting:   c.Replaced && !c.Leads && s.Disk >= CloseAfter,
+		RefuseClients:  c.Replaced && (max(s.Loop, s.Image) >= refuseAfter || s.Metadata >= refuseMetadataAfter),
+		StopHeartbeats: s.Disk >= FenceAfter && (c.Silent || (!spared && c.Stuck <= c.Well)),
+	}
+}
