@@ -196,7 +196,8 @@ func forBothRoles(t *testing.T, test func(t *testing.T, c *sickCluster)) {
 func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 	forBothRoles(t, func(t *testing.T, c *sickCluster) {
 		group, fresh := c.groupOnSickNode(), c.createLed("fresh")
-		producer, opener, committer, consumer := dial(t, c.sick), dial(t, c.sick), dial(t, c.sick), dial(t, c.sick)
+		producer, opener := dial(t, c.sick), dial(t, c.sick)
+		committer, consumer := dial(t, c.sick), dial(t, c.sick)
 		fetch := fetchRequest(12, "t", wire.UUID{}, c.partition, 1)
 		fetch.MaxWaitMillis = 600_000
 		fetch.Topics[0].Partitions[0].CurrentLeaderEpoch = c.sick.image().TopicByName("t").Partitions[c.partition].LeaderEpoch

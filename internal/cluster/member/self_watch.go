@@ -139,7 +139,9 @@ func (br *Broker) Look() {
 		if late == signs.Metadata {
 			cause = demotion.CauseReplication
 		}
-		br.client.Suspect(demotion.Suspicion{Node: br.id, Epoch: br.start.epoch.Load(), Step: meta.DemotedFromLeading, Cause: cause, Evidence: evidence, Late: late})
+		br.client.Suspect(demotion.Suspicion{
+			Node: br.id, Epoch: br.start.epoch.Load(), Step: meta.DemotedFromLeading, Cause: cause, Evidence: evidence, Late: late,
+		})
 	}
 }
 
