@@ -158,7 +158,8 @@ func (r *Result) Err() error {
 		return problem.New(problem.Failed, "incomplete", "the state of "+text.Counted(unread, "replica")+" is unknown",
 			"run millrace cluster health, and then this command again")
 	case len(r.Unchecked) > 0:
-		return problem.New(problem.Failed, "incomplete", fmt.Sprintf("%s (%s) did not end the check", text.Counted(len(r.Unchecked), "broker"), text.JoinNumbers(r.Unchecked)),
+		return problem.New(problem.Failed, "incomplete",
+			fmt.Sprintf("%s (%s) did not end the check", text.Counted(len(r.Unchecked), "broker"), text.JoinNumbers(r.Unchecked)),
 			"each broker must run this release; start it, and run this command again")
 	}
 	return nil

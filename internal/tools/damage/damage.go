@@ -54,7 +54,8 @@ func Take(fs vfs.FS, dir string) Copy {
 func list(fs vfs.FS, dir, below string) (names []string) {
 	entries, _ := fs.ReadDir(path.Join(dir, below)) // a running broker may have removed it
 	for _, e := range entries {
-		if name := path.Join(below, e.Name()); e.IsDir() {
+		name := path.Join(below, e.Name())
+		if e.IsDir() {
 			names = append(names, list(fs, dir, name)...)
 		} else {
 			names = append(names, name)
