@@ -62,6 +62,9 @@ func (h *brokerHalf) runBackgroundTasks() {
 			ticks.Wait()
 			close(asked)
 		}
+		if h.image().NodeCount() <= 1 {
+			h.table.Tick(h.now()) // repeats the repairs; in a cluster the heartbeats call it
+		}
 		h.recorder.Tick()
 		if !clients {
 			h.recorder.ClientsGone()

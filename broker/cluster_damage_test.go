@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
@@ -33,8 +32,8 @@ func (c *three) overwrite(i int, partition string, at int64) {
 	}
 }
 
-// A replica with damaged records on its disk is copied again from another broker. The damage may be
-// found at a start or by the scrubber of the leader. The damaged files are kept.
+// A replica with damaged records on its disk gets them again from another broker. If a start cannot
+// open its log, it is copied whole, and the damaged files are kept.
 func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 	t.Parallel()
 	c := newThree(t)
@@ -62,18 +61,15 @@ func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 	}
 
 	leader := int(c.nodes[0].image().TopicByName("t").Partitions[0].Leader) - 1
+	untilImage(t, c.nodes[leader], "the level of pieces", func(im *meta.Image) bool { return im.Level() >= meta.PieceLevel })
+	before := kept(leader)
 	c.overwrite(leader, "t-0", record.HeaderSize+10)
-	c.nodes[leader].broker.scrubber.Begin(observe.ScrubOrder{})
-	untilImage(t, c.nodes[0], "another one leads", func(im *meta.Image) bool {
-		x := im.TopicByName("t").Partitions[0]
-		return int(x.Leader) != leader+1 && x.Leader != meta.NoLeader
-	})
-	untilImage(t, c.nodes[0], "all in sync", inSyncEverywhere("t"))
+	c.untilHealed("t")
 	c.produce(p, sent, 100)
 	c.sameCopies("t")
 	c.readBack("t", sent)
-	if want := map[bool]int{false: 1, true: 2}[leader == 0]; kept(leader) != want {
-		t.Errorf("%d damaged folders kept of %d", kept(leader), want)
+	if kept(leader) != before {
+		t.Errorf("%d damaged folders kept of %d", kept(leader), before)
 	}
 }
 

@@ -41,6 +41,7 @@ func (n *common) openDisks() (err error) {
 		ReserveBytes: reserveBytes,
 		Cache:        newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
 	}
+	o.Dir.UncheckedReads = !n.config.Bool("millrace.read.validation")
 	n.disks, err = logdirs.Open(o)
 	return err
 }

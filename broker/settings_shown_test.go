@@ -128,6 +128,7 @@ var observedElsewhere = map[string]string{
 	"millrace.demotion.enable":                                    "internal/cluster/demotion/TestADemotionEndsWhenTheSettingIsOff",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
+	"millrace.read.validation":                                    "broker/TestOneNodeServesNoDamagedBatch",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",
 	"group.consumer.assignors":                                    "broker/TestSettingsOfConsumerGroups",
 	"group.consumer.migration.policy":                             "broker/TestSettingsOfConsumerGroups",

@@ -7,7 +7,7 @@ import (
 
 // PartitionStats has the state of a partition, or the sum of several. This broker has a replica of
 // it, or the partition has no leader. If another broker is the leader, only Index, Leader, Here,
-// Unusable, Size and Counts are set, because the leader reports the rest.
+// Unusable, Damaged, Size and Counts are set, because the leader reports the rest.
 type PartitionStats struct {
 	Index           int32
 	Leader          int32 // broker ID or meta.NoLeader
@@ -15,6 +15,7 @@ type PartitionStats struct {
 	Leaderless      int   // 1: there is no leader, and this broker is the active controller
 	Here            int   // 1: this broker has a replica
 	Unusable        int   // 1: this broker's replica is damaged or its log directory is offline
+	Damaged         int   // 1: this broker's replica has damage that is not healed
 	Replicas, InISR int
 	Lasting         int // replicas without those that a reassignment adds
 	Preferred       int // 1: the first replica is the leader; in a sum, of every partition
@@ -68,6 +69,7 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 			if p != nil {
 				one.Here = 1
 				one.Unusable = oneIf(!usable)
+				one.Damaged = oneIf(p.Log().Damaged())
 				one.Counts = p.Counts()
 			}
 			if usable {
@@ -147,6 +149,7 @@ func (s *PartitionStats) Add(o *PartitionStats) {
 	s.Leaderless += o.Leaderless
 	s.Here += o.Here
 	s.Unusable += o.Unusable
+	s.Damaged += o.Damaged
 	s.Replicas += o.Replicas
 	s.InISR += o.InISR
 	s.Lasting += o.Lasting

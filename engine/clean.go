@@ -100,6 +100,11 @@ func (c *Cleaner) CleanKeeping(l *Log, now, highWatermark, keepFrom int64) (done
 	if p == nil || err != nil {
 		return done, err
 	}
+	// The cleaner would take a damaged range for a gap.
+	if len(l.damagedRanges()) > 0 || !l.files.beginRewrite() {
+		return done, errChanged
+	}
+	defer l.files.endRewrite()
 	p.keepFrom = keepFrom
 	if err := p.learn(); err != nil {
 		return p.done, l.cleanFailed(err)
@@ -244,7 +249,10 @@ func (l *Log) offsetGapsJob() {
 // disk may take the log or the directory offline.
 func (l *Log) cleanFailed(err error) error {
 	switch {
-	case isCorrupt(err) || errors.Is(err, errPaced) || IsCleanerPaused(err) || errors.Is(err, ErrOffline):
+	case isCorrupt(err):
+		l.files.suspect(err)
+		return err
+	case errors.Is(err, errPaced) || IsCleanerPaused(err) || errors.Is(err, ErrOffline):
 		return err
 	case errors.Is(err, vfs.ErrNoSpace):
 		return ErrDiskFull

@@ -29,6 +29,8 @@ type damageTable struct {
 	hasNew atomic.Bool // a log has got a range since the last Dirs.TakeNewDamage
 	mu     sync.Mutex
 	logs   map[*partitionFiles][]damagedRange
+	// rewriting has the logs on which the cleaner or a repair works. Both use the same file names.
+	rewriting map[*partitionFiles]bool
 }
 
 // damagedRange is an entry in the list of a log.
@@ -154,6 +156,41 @@ func (pf *partitionFiles) forgetDamage(from, to int64, upTo damageKind) {
 	})
 }
 
+// forgetChanged removes a batch that is good again, for example after a file was put back by hand.
+func (pf *partitionFiles) forgetChanged(h batchcheck.Header) {
+	if slices.ContainsFunc(pf.damage(), func(x damagedRange) bool { return x.kind == changed && x.From < h.Next && h.Base < x.To }) {
+		pf.forgetDamage(h.Base, h.Next, changed)
+	}
+}
+
+// isMissing reports whether a range overlaps one of noteMissing.
+func (pf *partitionFiles) isMissing(r batchcheck.Range) bool {
+	return slices.ContainsFunc(pf.damage(), func(x damagedRange) bool { return x.kind == missing && max(x.From, r.From) < min(x.To, r.To) })
+}
+
+// beginRewrite returns false if the cleaner or a repair works on the log. Otherwise the caller may
+// write new segments until it calls endRewrite.
+func (pf *partitionFiles) beginRewrite() bool {
+	t := &pf.dir.damage
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.rewriting[pf] {
+		return false
+	}
+	if t.rewriting == nil {
+		t.rewriting = map[*partitionFiles]bool{}
+	}
+	t.rewriting[pf] = true
+	return true
+}
+
+func (pf *partitionFiles) endRewrite() {
+	t := &pf.dir.damage
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.rewriting, pf)
+}
+
 // damagedRanges returns the entries whose records were not deleted since, in ascending order.
 func (l *Log) damagedRanges() (list []damagedRange) {
 	all := l.files.damage()
@@ -220,6 +257,14 @@ func (e *openEpochs) At(offset int64) int32 {
 	return e.o.epochs.At(offset)
 }
 
+// epochsForReads returns nil if reads are not verified. The quorum verifies the metadata log itself.
+func (l *Log) epochsForReads() batchcheck.Epochs {
+	if l.files.dir.o.UncheckedReads || l.files.topic == metadataTopic {
+		return nil
+	}
+	return (*openEpochs)(&l.mu)
+}
+
 // Check reads about maxBytes of batches from the file, from an offset on, and records the damage
 // that it finds. It returns the offset at which to go on, which may lie behind damage, and the
 // number of bytes read. At the end of the log it returns offset. An offset below LogStart counts as
@@ -265,6 +310,7 @@ func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, e
 		}
 		if step.Header.Known {
 			next = step.Header.Next
+			l.files.forgetChanged(step.Header)
 		} else if end >= 0 || step.DamagedBytes > 0 {
 			next = max(next, step.Skipped.To)
 		}

@@ -56,6 +56,8 @@ type DirOptions struct {
 	// with two underscores. nil: all appends go to the page cache, and the kernel decides how long
 	// they stay.
 	Cache *Cache
+	// UncheckedReads makes Log.Read return batches from the disk without verifying them.
+	UncheckedReads bool
 	// OnOffline is called once, when the directory goes offline. The caller may hold any lock, so
 	// OnOffline must neither block nor call methods of this package.
 	OnOffline func(error)

@@ -37,6 +37,8 @@ type copier struct {
 type segmentCopy struct {
 	segment *segment.Segment
 	size    int64 // copied bytes of the log file
+	// The batches below the offset checkedTo are verified, and have checkedBytes.
+	checkedTo, checkedBytes int64
 	// complete has the files that are copied whole and synced, by name.
 	complete map[string]fileVersion
 }
@@ -82,6 +84,9 @@ func (m *Move) Copy(most int64) (copied int64, caughtUp bool, err error) {
 	if err = c.segment.WriteOut(); err == nil {
 		err = m.copyCurrent(min(end, c.size+min(most, threshold.Bytes(copyChunk))))
 	}
+	if err == nil {
+		m.checkCopied(c)
+	}
 	if err == nil && c.size == end && !last {
 		err = m.completeSealed()
 	}
@@ -92,6 +97,20 @@ func (m *Move) Copy(most int64) (copied int64, caughtUp bool, err error) {
 	s := c.segment
 	m.copiedTo.Store(s.Base() + int64(float64(s.NextOffset()-s.Base())*float64(c.size)/float64(max(end, 1))))
 	return m.written - before, err == nil && last && c.size == end, err
+}
+
+// checkCopied verifies the batches that were just copied, while their pages are in memory. Damage
+// does not stop the move, which may save the other records from a failing disk. A repair replaces the
+// segment, whose copy then begins again, or the new log inherits the damaged range.
+func (m *Move) checkCopied(c *segmentCopy) {
+	if c.checkedBytes >= c.size || m.from.epochsForReads() == nil {
+		return
+	}
+	from := max(c.checkedTo, c.segment.Base())
+	if next, bytes, err := DamageOf(m.from).Check(from, int(c.size-c.checkedBytes)); err == nil {
+		c.checkedTo = next
+		c.checkedBytes += bytes
+	}
 }
 
 // follow opens the log and deletes the copies of segments that it does not have any more. The

@@ -61,7 +61,7 @@ func (l *Log) open(create bool) error {
 			l.mu.setPhase(phase)
 		}
 	}
-	rc := l.newRecovery()
+	rc, before := l.newRecovery(), l.slot.recordCopy()
 	var o *opened
 	var err error
 	switch phase {
@@ -119,6 +119,7 @@ func (l *Log) open(create bool) error {
 		}
 		return l.files.fail(err)
 	}
+	l.checkLastEpoch(o, &before)
 	if err := l.install(o); err != nil {
 		return err
 	}

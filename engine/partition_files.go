@@ -158,10 +158,17 @@ func (pf *partitionFiles) readFailed(err error) error {
 	if !isCorrupt(err) {
 		return pf.fail(err)
 	}
-	if !pf.damaged.Swap(true) {
-		pf.logError("damaged records in the log", "err", err)
+	if !errors.Is(err, errDamagedRange) && !pf.suspect(err) {
+		pf.markDamaged(err)
 	}
 	return err
+}
+
+// markDamaged records damage that only a copy of the whole log heals.
+func (pf *partitionFiles) markDamaged(cause error) {
+	if !pf.damaged.Swap(true) {
+		pf.logError("damaged records in the log", "err", cause)
+	}
 }
 
 func (pf *partitionFiles) syncFailed(err error) error {

@@ -54,6 +54,7 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 }
 
 func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block bool) (vfs.Slice, error) {
+	epochs := l.epochsForReads()
 	for i := v.findOrFirst(offset); i < len(v.segments) && offset < bound; i++ {
 		s := v.segments[i]
 		if s.Base() >= bound {
@@ -62,7 +63,7 @@ func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block
 		// A segment may end before bound, for example where compaction has removed records. The log
 		// continues in the next segment.
 		from := max(offset, s.Base())
-		slice, err := s.Slice(from, bound, maxBytes, minOne, block)
+		slice, err := s.SliceChecked(from, bound, maxBytes, minOne, block, epochs)
 		if err == nil && slice.Length == 0 && !minOne {
 			// If there is a batch that does not fit, the reader must not continue with the next
 			// segment.
@@ -70,6 +71,9 @@ func (l *Log) readView(v *view, offset, bound int64, maxBytes int, minOne, block
 				slice.Release()
 				return vfs.Slice{}, nil
 			}
+		}
+		if err == nil && slice.Length == 0 && epochs != nil {
+			err = s.CheckAt(from, block, epochs) // a damaged header may hide the batch
 		}
 		if errors.Is(err, segment.ErrWait) {
 			return slice, l.wait(s)
@@ -138,7 +142,7 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 			return -1, -1, -1, l.readError(v, s, err)
 		}
 		if ok {
-			return f.Offset, f.Timestamp, f.LeaderEpoch, nil
+			return l.checkFound(v, s, f, block)
 		}
 	}
 	return -1, -1, -1, nil
@@ -173,11 +177,21 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 			return -1, -1, -1, l.readError(v, x.s, err)
 		}
 		if ok {
-			return f.Offset, f.Timestamp, f.LeaderEpoch, nil
+			return l.checkFound(v, x.s, f, block)
 		}
 		// The records were deleted meanwhile, or compaction has left only empty batches there.
 	}
 	return -1, -1, -1, nil
+}
+
+// checkFound returns the result of a search by time, unless its batch is damaged.
+func (l *Log) checkFound(v *view, s *segment.Segment, f segment.Found, block bool) (offset, timestamp int64, leaderEpoch int32, err error) {
+	if epochs := l.epochsForReads(); epochs != nil {
+		if err := s.CheckAt(f.Offset, block, epochs); err != nil {
+			return -1, -1, -1, l.readError(v, s, err)
+		}
+	}
+	return f.Offset, f.Timestamp, f.LeaderEpoch, nil
 }
 
 // viewForReading returns the segments. For an empty log without files it returns nil and no error.
@@ -206,11 +220,8 @@ func (l *Log) readError(v *view, s *segment.Segment, err error) error {
 }
 
 // Changed reports that the batch at offset is not the one that was appended. Damaged is true
-// afterwards.
-func (l *Log) Changed(offset int64, err error) {
-	// readFailed returns the same error again.
-	_ = l.files.readFailed(&segment.CorruptError{Path: l.files.path(""), Err: fmt.Errorf("batch at offset %d: %w", offset, err)})
-}
+// afterwards, until a repair has replaced the batch or has found it good.
+func (l *Log) Changed(offset int64, err error) { l.files.suspectAt(offset, err) }
 
 // EpochAt returns the leader epoch of the record at offset, or -1 if it is unknown.
 func (l *Log) EpochAt(offset int64) (epoch int32, err error) {

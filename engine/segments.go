@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -95,7 +96,16 @@ func (ss Segments) Scan(scanner *segment.Scanner, offset int64, f func(h record.
 	if err != nil {
 		return err
 	}
-	err = scanner.Scan(v.segments[i], offset, func(h record.Batch, _ int64) error {
+	s, epochs := v.segments[i], ss.l.epochsForReads()
+	before := batchcheck.Header{Next: offset}
+	err = scanner.Scan(s, offset, func(h record.Batch, _ int64) error {
+		// No checksum covers the base offset and the leader epoch.
+		if place := batchcheck.HeaderOf(h); epochs != nil && !place.Continues(before) {
+			if err := s.CheckAt(before.Next, true, epochs); err != nil {
+				return err
+			}
+		}
+		before = batchcheck.HeaderOf(h)
 		if !f(h, scanner.Legacy()) {
 			return io.EOF
 		}

@@ -43,6 +43,8 @@ const (
 	FolderLevel int16 = 7
 	// LocalStartLevel is the level from which the lists of remote segments have local starts.
 	LocalStartLevel int16 = 7
+	// PieceLevel is the level from which replicas ask each other for ranges that are damaged.
+	PieceLevel int16 = 7
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

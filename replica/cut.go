@@ -127,6 +127,8 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 		return false // without a leader nobody has the records
 	case !p.Log().Damaged():
 		return false // the files cannot be reached, but may be whole
+	case !p.mayCopy():
+		return false
 	}
 	f.state, p.mu.cutting = cutting, true
 	p.table.o.Go(func() {

@@ -86,7 +86,7 @@ func (f *following) ask() {
 	p := f.p
 	p.mu.Lock()
 	// replaceDamaged handles a damaged log.
-	if p.mu.following != f || f.state != waiting || p.mu.cutting || p.removed() || p.Log().Damaged() {
+	if p.mu.following != f || f.state != waiting || p.mu.cutting || p.removed() || p.needsCopy() {
 		p.mu.Unlock()
 		return
 	}

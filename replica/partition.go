@@ -245,15 +245,18 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	return pending
 }
 
-// Lost returns ErrDamaged in place of a segment.CorruptError if this broker is the only replica in
-// sync. It returns every other error unchanged.
+// Lost returns ErrDamaged in place of a segment.CorruptError if no other replica can take over
+// or give the records. It returns every other error unchanged.
 func (p *Partition) Lost(err error) error {
 	if corrupt := (*segment.CorruptError)(nil); !errors.As(err, &corrupt) || !p.leads() {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.mu.state.ISR) > 1 {
+	if len(p.mu.state.ISR) > 1 && !p.table.repairs.verdict(p).isLost {
+		return err
+	}
+	if p.mayHeal(p.mu.state) {
 		return err
 	}
 	return ErrDamaged

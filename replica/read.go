@@ -96,8 +96,11 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 		r.Slice, err = p.Log().Read(max(o.Offset, local), r.Bound, o.MaxBytes, o.MinOne, o.Block)
 		if err == wire.OffsetOutOfRange && p.Log().LogStart() != local && p.RemoteList() != nil {
 			err = ErrWait // local retention has come in between; WhenReady calls at once
-		} else if err != nil && o.Offset < list.End() && errors.As(err, new(*segment.CorruptError)) {
-			err = p.readRemote(list, o, r) // the upload has checked its copy
+		} else if err != nil && errors.As(err, new(*segment.CorruptError)) {
+			p.repairSoon()
+			if o.Offset < list.End() {
+				err = p.readRemote(list, o, r) // the upload has checked its copy
+			}
 		}
 	}
 	r.Hot = r.Slice.Length > 0

@@ -21,6 +21,7 @@ type Receiver struct {
 	// More gets a value when this broker begins to follow another partition of the leader. The
 	// leader is alive then, so a pause before the next connection can end.
 	More    chan struct{}
+	table   *Table
 	entries []peer.Entry // scratch of Receive
 
 	mu struct {
@@ -39,8 +40,8 @@ type Receiver struct {
 	}
 }
 
-func newReceiver(leader int32) *Receiver {
-	r := &Receiver{Leader: leader, More: make(chan struct{}, 1)}
+func newReceiver(t *Table, leader int32) *Receiver {
+	r := &Receiver{Leader: leader, table: t, More: make(chan struct{}, 1)}
 	r.mu.handles = map[uint32]*following{}
 	return r
 }
@@ -231,6 +232,8 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 	switch h.Kind {
 	case peer.Heartbeat:
 		return nil
+	case peer.Want, peer.Piece:
+		return r.table.receivePieceFrame(r, r.Leader, h, body)
 	case peer.Marks:
 		var err error
 		if r.entries, err = peer.ParseEntries(r.entries[:0], h.Kind, body); err != nil {

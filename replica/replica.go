@@ -91,6 +91,7 @@ type Table struct {
 	gone    removed
 	damaged atomic.Pointer[[]meta.Replica] // the result of Damaged
 
+	repairs    repairs
 	throttle   throttle
 	isrChanges isrChanges
 	unready    unready
@@ -360,7 +361,7 @@ func (t *Table) receiver(leader int32) *Receiver {
 	}
 	r := t.receivers[leader]
 	if r == nil {
-		r = newReceiver(leader)
+		r = newReceiver(t, leader)
 		t.receivers[leader] = r
 		t.o.Follow(r)
 	}
@@ -377,13 +378,14 @@ func (t *Table) Tick(now int64) {
 	var damaged []meta.Replica
 	for _, p := range all {
 		p.tick(now)
-		counted := ((p.Log().Damaged() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID)) || p.isOutdatedAndCounted(t.o.NodeID)
+		counted := ((p.needsCopy() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID)) || p.isOutdatedAndCounted(t.o.NodeID)
 		if counted && len(damaged) < maxDamaged {
 			damaged = append(damaged, meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: p.LeaderEpoch()})
 		}
 	}
 	t.damaged.Store(&damaged)
 	t.logEndsChanged()
+	t.tickRepairs()
 }
 
 // maxDamaged limits the replicas that one heartbeat reports. The others follow when these are

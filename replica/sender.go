@@ -133,6 +133,7 @@ func (t *Table) NewSender(o SenderOptions) *Sender {
 	s := &Sender{o: o, table: t}
 	s.mu.handles = map[uint32]*subscription{}
 	s.mu.idle = true
+	t.repairs.addSender(s)
 	return s
 }
 
@@ -158,6 +159,8 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 		}
 	case peer.Nack:
 		s.refused(h, now)
+	case peer.Want, peer.Piece:
+		return s.table.receivePieceFrame(s, s.o.Follower, h, body)
 	case peer.Heartbeat:
 	default:
 		return fmt.Errorf("%w: %s from a follower", peer.ErrFrame, h.Kind)
@@ -349,6 +352,7 @@ func (s *Sender) refused(h *peer.Header, now int64) {
 	} else if sub.p.noteDamaged(s.o.Follower, h.BaseOffset) {
 		s.table.o.Log.Error("a follower refused records from this broker", "topic", sub.p.Topic.Name, "partition", sub.p.Index, "offset", h.BaseOffset,
 			"follower", s.o.Follower, "leaderEpoch", h.LeaderEpoch)
+		sub.p.Log().Changed(h.BaseOffset, errors.New("a follower has refused the records"))
 	}
 }
 
@@ -518,6 +522,7 @@ func (s *Sender) failedLocked(sub *subscription, err error) {
 
 // Close ends the stream.
 func (s *Sender) Close() {
+	s.table.repairs.removeSender(s)
 	s.mu.Lock()
 	s.mu.closed = true
 	var subs []*subscription

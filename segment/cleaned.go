@@ -69,7 +69,10 @@ func (c *Cleaned) Size() int64 { return c.written + int64(len(c.buf)) }
 func (c *Cleaned) TxnPath() string { return c.s.path(txnSuffix) }
 
 // Append adds a batch. The caller may reuse its bytes afterwards.
-func (c *Cleaned) Append(b record.Batch) error {
+func (c *Cleaned) Append(b record.Batch) error { return c.AppendStored(b, b) }
+
+// AppendStored adds the bytes raw. b is the same batch, or the header for an entry of format 0 or 1.
+func (c *Cleaned) AppendStored(b record.Batch, raw []byte) error {
 	if b.BaseOffset() <= c.last {
 		return fmt.Errorf("segment %s: offset %d after %d", c.s.name(), b.BaseOffset(), c.last)
 	}
@@ -77,16 +80,16 @@ func (c *Cleaned) Append(b record.Batch) error {
 		return err
 	}
 	c.last = b.LastOffset()
-	if len(c.buf)+len(b) > cap(c.buf) {
+	if len(c.buf)+len(raw) > cap(c.buf) {
 		if err := c.write(c.buf); err != nil {
 			return err
 		}
 		c.buf = c.buf[:0]
 	}
-	if len(b) > cap(c.buf) {
-		return c.write(b)
+	if len(raw) > cap(c.buf) {
+		return c.write(raw)
 	}
-	c.buf = append(c.buf, b...)
+	c.buf = append(c.buf, raw...)
 	return nil
 }
 

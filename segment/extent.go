@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -40,7 +41,7 @@ func ExtentWith(dir string, base int64, o Options) (next int64, whole bool, err 
 			return next, false, nil
 		case err != nil:
 			return 0, false, fmt.Errorf("read segment: %w", err)
-		case checkSum(sc.raw) != nil, b.NextOffset() <= next:
+		case batchcheck.Sum(sc.raw) != nil, b.NextOffset() <= next:
 			return next, false, nil
 		}
 		next = b.NextOffset()

@@ -53,6 +53,7 @@ type files struct {
 	// coldBelow is the position below which pages were evicted or bypassed.
 	coldBelow atomic.Int64
 	pausedAt  atomic.Int64 // size of the log at the last pause of the appends
+	freshFrom atomic.Int64 // size of the log at the Tick before the last one
 	counted   int64        // end of the pages that Options.Cache knows; owned by the appender
 
 	path   atomic.Int32     // a writePath

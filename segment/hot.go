@@ -41,6 +41,7 @@ func (s *Segment) Tick(now int64) {
 		return
 	}
 	lastSize := f.quietSize
+	f.freshFrom.Store(lastSize)
 	if size := s.size.Load(); size != f.quietSize {
 		f.quietSize, f.quietSince = size, now
 	}

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -156,7 +157,7 @@ func (r *reader) checkWhole(position int64, size int) error {
 	if _, err := r.f.log.ReadAt(b, position); err != nil && err != io.EOF {
 		return err
 	}
-	if err := checkSum(b); err != nil {
+	if err := batchcheck.Sum(b); err != nil {
 		return r.corrupt(position, err)
 	}
 	return nil
@@ -427,23 +428,6 @@ func (s *Segment) rebuild() error {
 	}
 	err = s.withWholeLog(func(r *reader) error { return r.eachHeader(0, w.add) })
 	return errors.Join(err, w.end(true))
-}
-
-var errSum = errors.New("checksum does not match")
-
-// checkSum verifies the checksum of a whole batch, or of an entry of format 0 or 1, as stored in
-// the file.
-func checkSum(raw []byte) error {
-	if b := record.Batch(raw); b.Magic() == 2 {
-		if record.CRC32C(b[21:]) != b.CRC() {
-			return errSum
-		}
-		return nil
-	}
-	if record.LegacyBatch(raw).CheckSum() != nil {
-		return errSum
-	}
-	return nil
 }
 
 // Reindex writes both indexes again, in new files, for the first size bytes of the log. The segment

@@ -8,6 +8,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -55,6 +56,10 @@ func (s *Segment) acquire(block bool) (*files, error) {
 // files are closed, and ErrCold if it would have to read from the disk. Event loops must not pass
 // block=true. Slice takes no lock and allocates nothing.
 func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (vfs.Slice, error) {
+	return s.slice(offset, bound, maxBytes, minOne, block, nil)
+}
+
+func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, epochs batchcheck.Epochs) (vfs.Slice, error) {
 	if err := s.failure.Load(); err != nil && s.open.Load() == nil {
 		return vfs.Slice{}, *err
 	}
@@ -84,6 +89,12 @@ func (s *Segment) Slice(offset, bound int64, maxBytes int, minOne, block bool) (
 				slice.Release()
 				return vfs.Slice{}, err
 			}
+		}
+	}
+	if epochs != nil && !s.isFresh(f, start, end, size) {
+		if slice.Length, err = s.goodLength(f, slice, offset, size, block, epochs); err != nil {
+			slice.Release()
+			return vfs.Slice{}, err
 		}
 	}
 	if s.o.Cache != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -357,7 +358,7 @@ func (c *recovery) redo(epoch int32) (record.Batch, error) {
 	if b == nil || err != nil {
 		return nil, err
 	}
-	if checkSum(b) != nil || b.LeaderEpoch() < epoch || b.LastOffset()-c.s.base > math.MaxInt32 {
+	if batchcheck.Sum(b) != nil || b.LeaderEpoch() < epoch || b.LastOffset()-c.s.base > math.MaxInt32 {
 		c.s.o.Log.Warn("a batch of the journal does not fit into the log", "path", c.s.name(),
 			"offset", b.BaseOffset(), "leaderEpoch", b.LeaderEpoch(), "after", epoch)
 		return nil, nil
@@ -402,8 +403,8 @@ func (c *recovery) follows(b record.Batch, next int64) bool {
 func (c *recovery) invalidReason(b record.Batch, raw []byte, epoch int32) string {
 	expected := c.out.NextOffset
 	switch {
-	case checkSum(raw) != nil:
-		return errSum.Error()
+	case batchcheck.Sum(raw) != nil:
+		return batchcheck.ErrSum.Error()
 	case b.LastOffsetDelta() < 0:
 		return "negative number of offsets"
 	case !c.follows(b, expected):

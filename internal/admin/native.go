@@ -30,6 +30,7 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 		out.gauge("millrace_partitions", partitions, float64(all.AtMinISR), "state", "at_min_isr")
 		out.gauge("millrace_records_checked_timestamp_seconds", "Beginning of the last check that has read all records of this broker; 0 before the first one.",
 			float64(max(n.CheckedAt.Unix(), 0)))
+		out.gauge("millrace_damaged_replicas", "Replicas of this broker with damaged or missing records that are not repaired yet.", float64(all.Damaged))
 		out.counter("millrace_isr_shrinks_total", "Times a replica has left the ISR of a partition that this broker leads.", float64(n.Changes.Left))
 		out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
 	}

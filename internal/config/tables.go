@@ -407,6 +407,8 @@ var Broker = []Setting{
 	{Name: "millrace.quorum.trust.copy", Type: Boolean, Default: "false",
 		Doc: "Whether a node whose directory is a copy votes in the metadata quorum before all other voters have responded. " +
 			"Set it for one start, and only if the copy has the last state of the node, or the newest metadata log of another node."},
+	{Name: "millrace.read.validation", Type: Boolean, Default: "true",
+		Doc: "Whether batches are verified before a consumer or a follower gets them, unless they were just written."},
 	{Name: schemasCompatibility, Type: String, Default: "BACKWARD", AnyCase: true,
 		OneOf: []string{"NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"},
 		Doc:   "Level of compatibility in the schema registry, until PUT /config sets another."},

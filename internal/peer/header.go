@@ -123,6 +123,10 @@ func (h *Header) bodySize() (least, most int) {
 		return positionSize + sumSize, positionSize + sumSize
 	case Data:
 		return 1, MaxData
+	case Want:
+		return wantSize + sumSize, wantSize + sumSize
+	case Piece:
+		return 0, MaxData
 	case Ack, Marks:
 		return entrySize + sumSize, MaxEntries*entrySize + sumSize
 	}

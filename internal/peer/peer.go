@@ -45,7 +45,9 @@ const (
 	// missed a tombstone or a marker: after OffsetOutOfRange it is copied again from BaseOffset,
 	// and after ReplicaNotAvailable it asks again later.
 	Compacted
-	lastKind = Compacted
+	Want     // both: a request for a range of offsets; see piece.go
+	Piece    // both: the response to a Want
+	lastKind = Piece
 )
 
 // AwaitsFlush is the Code of Subscribed and Data from a leader that counts only flushed records. The
@@ -56,6 +58,7 @@ const AwaitsFlush wire.Code = 1
 func (k Kind) String() string {
 	names := [...]string{
 		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
+		"want", "piece",
 	}
 	if int(k) < len(names) {
 		return names[k]

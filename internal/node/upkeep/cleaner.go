@@ -118,7 +118,7 @@ func (c *Cleaner) next() bool {
 			return false
 		default:
 		}
-		if !p.Topic.Config().CleanupCompact || c.busy[dirOf(p)] || c.uncleanable[p] || c.o.Copying(p) {
+		if !p.Topic.Config().CleanupCompact || c.busy[dirOf(p)] || c.uncleanable[p] || c.o.Copying(p) || p.Log().Damaged() {
 			return true
 		}
 		dirt, err := p.Cleanable(c.o.Now())
@@ -167,6 +167,8 @@ func (c *Cleaner) failed(p *replica.Partition, err error) {
 	case errors.Is(err, errStopping) || errors.Is(err, engine.ErrOffline) || errors.Is(err, engine.ErrWait) || p.Removed():
 	case engine.IsCleanerPaused(err):
 		c.o.Log.Info("compaction will be tried again later", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+	case p.Log().Damaged() && !p.Log().Failed():
+		c.o.Log.Error("compaction has failed; it waits for the repair of the partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	default:
 		c.uncleanable[p] = true
 		c.o.Log.Error("compaction has failed; the partition is not compacted until a restart", "topic", p.Topic.Name, "partition", p.Index, "err", err)

@@ -69,13 +69,13 @@ func (h Header) Fits(before, after Header, end int64, epochs Epochs) error {
 // ErrSum means that the checksum of a batch does not match its bytes.
 var ErrSum = errors.New("checksum does not match")
 
-// SumFrom is the position in a batch of format 2 at which the bytes of its checksum begin.
-const SumFrom = 21
+// sumFrom is the position in a batch of format 2 at which the bytes of its checksum begin.
+const sumFrom = 21
 
 // Sum verifies the checksum of a whole batch, or of an entry of format 0 or 1.
 func Sum(raw []byte) error {
 	if b := record.Batch(raw); b.Magic() == 2 {
-		if record.CRC32C(b[SumFrom:]) != b.CRC() {
+		if record.CRC32C(b[sumFrom:]) != b.CRC() {
 			return ErrSum
 		}
 		return nil

@@ -1,0 +1,29 @@
+package engine
+
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
+)
+
+// checkLastEpoch marks a replica as damaged if only its last batch has a leader epoch that its
+// checkpoint lacks, although the checkpoint was written after that batch. Neither has a checksum, and
+// the other replicas would cut their logs by a wrong epoch. r is the record from before the open.
+// The caller holds work.
+func (l *Log) checkLastEpoch(o *opened, r *logRecord) {
+	pf, end := &l.files, o.list.active().NextOffset()
+	isCurrent := r.clean && pf.dir.how == stopClean
+	if !o.epochs.dirty || !isCurrent || end != r.written || pf.config.Load().Alone || pf.topic == metadataTopic || o.epochs.Latest() < 0 {
+		return
+	}
+	starts := o.epochs.Starts()
+	start := starts[len(starts)-1]
+	b, _ := readFile(pf.dir.fs, pf.path(epochsName)) // without the file, the batches are right
+	stored, err := logstate.ParseEpochs(b)
+	if err != nil || stored.Latest() < 0 || stored.Latest() >= o.epochs.Latest() {
+		return
+	}
+	if h, err := o.list.headerAt(start); err == nil && h.NextOffset() == end {
+		pf.markDamaged(fmt.Errorf("the last batch has the leader epoch %d, but %s ends with %d", h.LeaderEpoch(), epochsName, stored.Latest()))
+	}
+}

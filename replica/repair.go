@@ -1,0 +1,328 @@
+package replica
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// repair heals the damaged ranges of one replica, which meanwhile keeps its role and its place in the
+// ISR. It works in rounds:
+//
+//  1. For each range it asks the sources in turn for pieces, and gives them to an engine.Repair. The
+//     sources of a leader are its followers, and the source of a follower is its leader. The bucket
+//     comes last. A source that is damaged at the same offsets starts a repair of its own.
+//  2. A piece may not fit, because compaction has removed other records from it. Or only the leader
+//     had the damaged records. Then a replica in sync verifies its whole log. If that is good, this
+//     replica leaves the ISR and is copied again (replaceDamaged).
+//  3. If damage is left, the repair rests and begins the next round.
+type repair struct {
+	p *Partition
+
+	// Guarded by repairs.mu.
+	phase       repairPhase
+	ticks       int // calls of Table.Tick until the rest or the wait ends
+	rest        int // length of the last rest
+	id          uint32
+	asked       int32 // the source that has the request with the handle id
+	leaderEpoch int32 // leader epoch in which the last round began
+	verdict     repairVerdict
+
+	// The job owns the following fields.
+	round
+	verified int32 // the replica that was found whole in the epoch verdict.copyEpoch
+	reported bool  // the log of the broker says that a range has no source
+}
+
+// round is the state of one round of a repair.
+type round struct {
+	log     *engine.Log
+	state   *meta.Partition
+	sources []int32 // the current source comes first
+	// nextRange is the offset from which on the ranges were not tried yet.
+	nextRange int64
+	target    batchcheck.Range // the range with which work began
+	work      *engine.Repair
+	// Since the last progress in this range: the sources that have failed, the replicas among them that
+	// lack its start for good, and those that have deleted it, up to deletedTo at least.
+	failed, lacking, deleting int
+	deletedTo                 int64
+	unfit                     int // pieces for this range that did not fit
+
+	wantsCopy, isLost bool
+	toVerify          batchcheck.Range // the offsets that the source has not verified; empty before step 2
+}
+
+// answer is the response of a source. Its codes are those of readPiece.
+type answer struct {
+	code  wire.Code
+	piece batchcheck.Piece
+}
+
+var absent = &answer{code: wire.ReplicaNotAvailable}
+
+// bucket is the source that is no broker.
+const bucket int32 = -2
+
+func (r *repair) beginRound() {
+	p, rs := r.p, &r.p.table.repairs
+	p.mu.Lock()
+	r.round = round{log: p.Log(), state: p.mu.state}
+	p.mu.Unlock()
+	rs.mu.Lock()
+	r.leaderEpoch = r.state.LeaderEpoch
+	rs.mu.Unlock()
+	if r.log.Failed() || engine.DamageOf(r.log).Examine() != nil {
+		rs.endRound(r)
+		return
+	}
+	r.run(nil)
+}
+
+// run applies the answer to the last request, if any, and sends the next request. It blocks.
+func (r *repair) run(a *answer) {
+	p := r.p
+	switch {
+	case p.removed() || p.Log() != r.log || p.LeaderEpoch() != r.state.LeaderEpoch:
+		r.closeWork()
+		p.table.repairs.endRound(r)
+		return
+	case r.toVerify.From < r.toVerify.To:
+		r.applyVerification(a)
+		return
+	case a != nil:
+		r.applyPiece(a)
+	}
+	if r.work != nil || r.beginRange() {
+		r.ask(r.work.Need(), 0)
+	} else {
+		r.beginVerification()
+	}
+}
+
+// beginRange chooses the next range that has a source. It returns false if there is none.
+func (r *repair) beginRange() bool {
+	damage := engine.DamageOf(r.log)
+	for _, next := range damage.Ranges() {
+		if next.To <= r.nextRange {
+			continue
+		}
+		next.From = max(next.From, r.nextRange)
+		r.sources = r.replicas()
+		if list := r.p.RemoteList(); r.p.table.o.Remote != nil && list.Len() > 0 && next.From < list.End() {
+			r.sources = append(r.sources, bucket)
+		}
+		if len(r.sources) > 0 {
+			r.target, r.work = next, damage.NewRepair(next)
+			r.unfit = 0
+			r.noteProgress()
+			return true
+		}
+	}
+	return false
+}
+
+// replicas returns the other replicas to which this broker has a stream, those in sync first.
+func (r *repair) replicas() (list []int32) {
+	self, m := r.p.table.o.NodeID, r.state
+	switch {
+	case !r.p.table.repairsByPiece() || m.Leader == meta.NoLeader:
+		return nil
+	case m.Leader != self:
+		return []int32{m.Leader}
+	}
+	for _, id := range slices.Concat(m.ISR, m.Replicas) {
+		if id != self && !slices.Contains(list, id) {
+			list = append(list, id)
+		}
+	}
+	return list
+}
+
+func (r *repair) noteProgress() {
+	r.failed = 0
+	r.lacking, r.deleting = 0, 0
+	r.deletedTo = math.MaxInt64
+}
+
+func (r *repair) closeWork() {
+	if r.work != nil {
+		r.work.Close()
+		r.work = nil
+	}
+}
+
+// ask sends a request to the current source. Its answer continues the round.
+func (r *repair) ask(want batchcheck.Range, detail int32) {
+	p, rs := r.p, &r.p.table.repairs
+	source, leaderEpoch := r.sources[0], r.state.LeaderEpoch
+	stream := p.streamTo(source)
+	id := rs.await(r, source)
+	if source == bucket {
+		if a := p.readRemotePiece(want, func() { rs.answered(id, source, nil) }); a != nil {
+			rs.answered(id, source, a)
+		}
+		return
+	}
+	h := peer.Header{Handle: id, LeaderEpoch: leaderEpoch, BaseOffset: want.From, HighWatermark: want.To, Detail: detail}
+	if stream == nil || !stream.sendFrame(peer.AppendWant(nil, h, p.Topic.ID, p.Index)) {
+		rs.answered(id, source, absent)
+	}
+}
+
+// streamTo returns the end of a stream to another replica, or nil.
+func (p *Partition) streamTo(id int32) pieceStream {
+	p.mu.Lock()
+	f := p.mu.following
+	p.mu.Unlock()
+	if f != nil && f.receiver.Leader == id {
+		return f.receiver
+	}
+	rs := &p.table.repairs
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if s := rs.senders[id]; s != nil {
+		return s
+	}
+	return nil
+}
+
+// applyPiece gives a piece to the log, or turns to the next source.
+func (r *repair) applyPiece(a *answer) {
+	need, source := r.work.Need(), r.sources[0]
+	switch {
+	case a.code == wire.None && a.piece.From > max(need.From, r.log.LogStart()):
+		if source != bucket {
+			r.deleting++
+			r.lacking++
+			r.deletedTo = min(r.deletedTo, a.piece.From)
+		}
+	case a.code == wire.None:
+		if r.addPiece(&a.piece) {
+			return
+		}
+	case a.code == wire.OffsetOutOfRange && need.To > r.log.HighWatermark() && slices.Contains(r.state.ISR, source):
+		r.wantsCopy = r.wantsCopy || r.p.leads() // the records are not committed, and nobody else has them
+	case a.code != wire.ReplicaNotAvailable && source != bucket:
+		r.lacking++
+	}
+	r.sources = append(r.sources[1:], source)
+	if r.failed++; r.failed == len(r.sources) || r.unfit == len(r.sources) {
+		r.giveUpRange(need)
+	}
+}
+
+// addPiece returns false if the piece does not fit.
+func (r *repair) addPiece(piece *batchcheck.Piece) bool {
+	need := r.work.Need()
+	done, err := r.work.Add(piece)
+	switch {
+	case errors.Is(err, batchcheck.ErrUnfit):
+		r.report(need, err)
+		r.wantsCopy = true
+		r.work.Close() // the new file may have a part of the piece
+		r.work = engine.DamageOf(r.log).NewRepair(r.target)
+		r.unfit++
+		return false
+	case err != nil:
+		if !engine.IsCleanerPaused(err) || errors.Is(err, engine.ErrDiskFull) {
+			r.report(need, err)
+		}
+		r.giveUpRange(need)
+	case done:
+		r.closeWork()
+		r.reported = false
+	default:
+		r.noteProgress()
+	}
+	return true
+}
+
+// giveUpRange leaves the segment with a range to the next round.
+func (r *repair) giveUpRange(need batchcheck.Range) {
+	r.closeWork()
+	r.nextRange = max(r.target.From+1, r.log.SegmentEnd(r.target.From))
+	others := len(r.state.Replicas) - 1
+	switch {
+	case !r.p.leads() || others == 0 || r.lacking < others:
+	case r.deleting == others && need.From <= r.log.LogStart():
+		// The retention of all other replicas has deleted the first records.
+		if err := r.log.DeleteBefore(min(r.deletedTo, need.To, r.log.HighWatermark())); err != nil {
+			r.report(need, err)
+		}
+	default:
+		r.isLost = true
+		r.report(need, errors.New("all other replicas lack the records, too"))
+	}
+}
+
+func (r *repair) report(need batchcheck.Range, err error) {
+	if !r.reported {
+		r.reported = true
+		r.p.table.o.Log.Warn("damaged records were not repaired", "topic", r.p.Topic.Name, "partition", r.p.Index,
+			"offset", need.From, "endOffset", need.To, "err", err)
+	}
+}
+
+// beginVerification asks the replicas in sync for a check of their logs, if the log needs a copy.
+func (r *repair) beginVerification() {
+	v := r.p.table.repairs.verdict(r.p)
+	r.sources = slices.DeleteFunc(r.replicas(), func(id int32) bool { return !slices.Contains(r.state.ISR, id) })
+	switch {
+	case !r.wantsCopy && !v.needsCopy, len(engine.DamageOf(r.log).Ranges()) == 0:
+		r.conclude(meta.NoLeader)
+	case v.needsCopy && v.copyEpoch == r.state.LeaderEpoch:
+		r.conclude(r.verified)
+	default:
+		r.verifyFromStart()
+	}
+}
+
+func (r *repair) verifyFromStart() {
+	r.toVerify = batchcheck.Range{From: r.log.LogStart(), To: r.log.HighWatermark()}
+	switch {
+	case len(r.sources) == 0:
+		r.conclude(meta.NoLeader)
+	case r.toVerify.From >= r.toVerify.To:
+		r.conclude(r.sources[0])
+	default:
+		r.ask(r.toVerify, peer.CheckOnly)
+	}
+}
+
+func (r *repair) applyVerification(a *answer) {
+	switch {
+	case a.code != wire.None || a.piece.From > max(r.toVerify.From, r.log.LogStart()) || a.piece.To <= r.toVerify.From:
+		r.sources = r.sources[1:]
+		r.verifyFromStart()
+	case a.piece.To >= r.toVerify.To:
+		r.conclude(r.sources[0])
+	default:
+		r.toVerify.From = a.piece.To
+		r.ask(r.toVerify, peer.CheckOnly)
+	}
+}
+
+// conclude ends a round. whole is the replica that can give a whole copy, or meta.NoLeader.
+func (r *repair) conclude(whole int32) {
+	p, rs := r.p, &r.p.table.repairs
+	r.verified = whole
+	v := repairVerdict{needsCopy: whole != meta.NoLeader, copyEpoch: r.state.LeaderEpoch, isLost: r.isLost}
+	v.mayCopy = v.needsCopy && whole == r.state.Leader
+	rs.mu.Lock()
+	r.verdict = v
+	rs.mu.Unlock()
+	rs.endRound(r)
+	p.mu.Lock()
+	f := p.mu.following
+	p.mu.Unlock()
+	if f != nil {
+		f.ask() // a follower that needs a copy does not subscribe
+	}
+}

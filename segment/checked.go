@@ -1,0 +1,237 @@
+package segment
+
+import (
+	"fmt"
+	"io"
+	"runtime/debug"
+
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// SliceChecked is Slice, but its whole batches are verified unless they were just written. The slice
+// ends before a damaged batch. The error is a *CorruptError if the first batch is damaged, or if
+// damage may hide a batch before it. With nil epochs nothing is verified.
+//
+// No record is kept of verified bytes, because the kernel may evict and read a page at any time.
+func (s *Segment) SliceChecked(offset, bound int64, maxBytes int, minOne, block bool, epochs batchcheck.Epochs) (vfs.Slice, error) {
+	slice, err := s.slice(offset, bound, maxBytes, minOne, block, epochs)
+	if err == nil || err == ErrCold || err == ErrWait || !isCorrupt(err) {
+		return slice, err
+	}
+	// The search for the bound may have met the damage, behind good batches.
+	slice, err = s.slice(offset, bound, 0, true, block, epochs)
+	if err == nil && !minOne && slice.Length > maxBytes {
+		slice.Release()
+		return vfs.Slice{}, nil
+	}
+	return slice, err
+}
+
+// CheckAt verifies the batch with which a slice from offset on would begin, or the end of the segment
+// if there is none. Its errors are those of SliceChecked.
+func (s *Segment) CheckAt(offset int64, block bool, epochs batchcheck.Epochs) (err error) {
+	f, err := s.acquire(block)
+	if err != nil {
+		return err
+	}
+	defer f.pin.Release()
+	defer func() { err = s.damage(err) }()
+	defer catchFault(debug.SetPanicOnFault(true), &err)
+	c := newChecker(s, f, s.size.Load(), block, epochs)
+	defer c.done()
+	position, b, err := c.find(offset)
+	if err != nil {
+		return err
+	}
+	if b == nil {
+		_, err = c.before(offset, position, c.end)
+		return err
+	}
+	_, _, err = c.first(offset, position)
+	return err
+}
+
+// isFresh reports whether a range was just written, so that it has not come from the disk.
+func (s *Segment) isFresh(f *files, start, end, size int64) bool {
+	fresh := max(s.trustedFrom(f, size), f.freshFrom.Load())
+	if start >= fresh || f.direct == nil {
+		return start >= fresh
+	}
+	run, buffered := f.direct.Run(start, end)
+	return buffered && run >= min(end, fresh)
+}
+
+// checker verifies batches for a reader. It allocates nothing for good batches of format 2.
+type checker struct {
+	reader
+	end    int64 // upper limit of the offsets
+	epochs batchcheck.Epochs
+	// The bytes between these positions are known to be in memory.
+	warmFrom, warmTo int64
+}
+
+func newChecker(s *Segment, f *files, size int64, block bool, epochs batchcheck.Epochs) checker {
+	return checker{reader: reader{s: s, f: f, limit: size, block: block}, end: s.next.Load(), epochs: epochs}
+}
+
+// goodLength returns the length of the part of a slice in memory that lies before any damage.
+func (s *Segment) goodLength(f *files, slice vfs.Slice, offset, size int64, block bool, epochs batchcheck.Epochs) (length int, err error) {
+	defer func() { err = s.damage(err) }()
+	defer catchFault(debug.SetPanicOnFault(true), &err)
+	c := newChecker(s, f, size, block, epochs)
+	defer c.done()
+	c.warmFrom, c.warmTo = slice.Position, slice.Position+int64(slice.Length)
+	before, position, err := c.first(offset, slice.Position)
+	if err != nil {
+		return 0, err
+	}
+	for position+record.LegacyHeaderSize <= c.warmTo {
+		h, next, err := c.place(position)
+		if err == ErrCold || (err == nil && next > c.warmTo) {
+			break // readers drop a batch that is cut short
+		}
+		if err == nil && (!h.Continues(before) || h.Next > c.end) {
+			err = c.fits(h, before, position, next)
+		}
+		if err != nil || c.sum(position, next) != nil {
+			return int(position - slice.Position), nil // the next read begins here, and gets the error
+		}
+		before, position = h, next
+	}
+	return slice.Length, nil
+}
+
+// first verifies the batch at a position, which a search for offset has found. It returns the
+// position behind it.
+func (c *checker) first(offset, position int64) (h batchcheck.Header, next int64, err error) {
+	if h, next, err = c.place(position); err != nil {
+		return h, 0, err
+	}
+	after, err := c.after(next)
+	if err != nil {
+		return h, 0, err
+	}
+	// Two neighbours that agree are both in their place. Then the earlier pages are not needed.
+	if h.Base > offset || h.Next > c.end || !after.Known || !after.Continues(h) {
+		var before batchcheck.Header
+		if before, err = c.before(offset, position, h.Base); err == nil {
+			err = c.fits(h, before, position, next)
+		}
+	}
+	if err == nil {
+		err = c.sum(position, next)
+	}
+	return h, next, err
+}
+
+func (c *checker) fits(h, before batchcheck.Header, position, next int64) error {
+	after, err := c.after(next)
+	if err != nil {
+		return err
+	}
+	if err := h.Fits(before, after, c.end, c.epochs); err != nil {
+		return c.corrupt(position, err)
+	}
+	return nil
+}
+
+// after returns the batch at a position. It is unknown at the end, and if its header is damaged.
+func (c *checker) after(position int64) (batchcheck.Header, error) {
+	if position >= c.limit {
+		return batchcheck.Header{}, nil
+	}
+	h, _, err := c.place(position)
+	if err != nil && err != ErrCold && isCorrupt(err) {
+		return batchcheck.Header{}, nil
+	}
+	return h, err
+}
+
+// before returns the batch before a position, where a search for offset has found base. It makes
+// sure that the search has not passed over a damaged batch which had the offset.
+func (c *checker) before(offset, position, base int64) (before batchcheck.Header, err error) {
+	c.resident = 0
+	at, err := c.seek(offset - 1)
+	if err != nil {
+		return before, err
+	}
+	if at >= position {
+		at = 0
+	}
+	before.Next = c.s.base
+	last := at
+	for at < position {
+		h, next, err := c.place(at)
+		if err != nil {
+			return before, err
+		}
+		if h.Base < before.Next {
+			return before, c.corrupt(at, fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", h.Base, before.Next))
+		}
+		before = h
+		last, at = at, next
+	}
+	if at != position {
+		return before, c.corrupt(last, errEnd)
+	}
+	if before.Known && base > offset { // a wrong length or number of offsets looks like a gap
+		err = c.sum(last, position)
+	}
+	return before, err
+}
+
+// place returns the batch at a position, and the position behind it.
+func (c *checker) place(position int64) (h batchcheck.Header, next int64, err error) {
+	end := min(position+record.HeaderSize, c.limit)
+	if err := c.warm(position, end); err != nil {
+		return h, 0, err
+	}
+	c.resident = end
+	b, err := c.header(position)
+	c.resident = 0
+	if err != nil {
+		return h, 0, err
+	}
+	return batchcheck.HeaderOf(b), position + int64(b.Size()), nil
+}
+
+// warm makes sure that the bytes between two positions are in memory.
+func (c *checker) warm(from, to int64) error {
+	part := vfs.Slice{Pin: c.f.pin, Position: from, Length: int(to - from)}
+	switch {
+	case c.warmFrom <= from && to <= c.warmTo, from >= c.s.trustedFrom(c.f, c.limit), part.Resident():
+		return nil
+	case !c.block:
+		return ErrCold
+	}
+	return part.Warm()
+}
+
+// sum verifies the checksum of the batch between two positions.
+func (c *checker) sum(from, to int64) error {
+	if err := c.warm(from, to); err != nil {
+		return err
+	}
+	batch := vfs.Slice{Pin: c.f.pin, Position: from, Length: int(to - from)}
+	raw := batch.Bytes()
+	if raw == nil { // the file has no mapping, or a part of the batch is in buffers
+		if batch.Length > window {
+			raw = make([]byte, batch.Length)
+		} else {
+			buf := windows.Get().(*[window]byte)
+			defer windows.Put(buf)
+			raw = buf[:batch.Length]
+		}
+		if _, err := batch.ReadAt(raw, 0); err == io.ErrUnexpectedEOF {
+			return c.corrupt(from, errEnd)
+		} else if err != nil {
+			return err
+		}
+	}
+	if err := batchcheck.Sum(raw); err != nil {
+		return c.corrupt(from, err)
+	}
+	return nil
+}
