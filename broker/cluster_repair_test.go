@@ -260,7 +260,7 @@ func TestOneNodeServesNoDamagedBatch(t *testing.T) {
 func TestTheBucketRepairsASegment(t *testing.T) {
 	t.Parallel()
 	b := startOnDirectory(t, Options{})
-	b.create("t", 1, "remote.storage.enable", "true")
+	b.create("t", 1, "remote.storage.enable=true", "retention.ms=-1")
 	b.addSegments("t", 2, 3)
 	p := b.partition("t", 0)
 	b.until("the uploads", func() bool { return p.RemoteList().End() == 6 })

@@ -232,6 +232,7 @@ func (l *Log) boundBeforeDamage(offset, bound int64) (int64, error) {
 	for _, r := range l.damagedRanges() {
 		switch {
 		case r.kind == suspected || r.To <= offset || offset >= bound:
+		case r.kind == changed && l.files.dir.o.UncheckedReads:
 		case r.From <= offset:
 			return 0, l.files.damageError(r.Range)
 		default:

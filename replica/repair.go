@@ -218,7 +218,7 @@ func (r *repair) applyPiece(a *answer) {
 	}
 }
 
-// addPiece returns false if the piece does not fit.
+// addPiece gives a piece to the log. It returns false if the piece does not fit.
 func (r *repair) addPiece(piece *batchcheck.Piece) bool {
 	need := r.work.Need()
 	done, err := r.work.Add(piece)
