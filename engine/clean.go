@@ -241,6 +241,9 @@ func (l *Log) offsetGapsJob() {
 	if err == nil {
 		err = l.noteOffsetGaps()
 	}
+	if err == nil {
+		err = l.files.dir.syncTable() // a recovery may have set the flag, without a sync
+	}
 	l.work.Unlock()
 	l.mu.endJob(jobOffsetGaps, err)
 }
