@@ -330,7 +330,7 @@ func (m *Move) commit() (*Departure, error) {
 		err = to.syncNames()
 	}
 	if err != nil {
-		_ = to.fail(err) // each call on the new log returns the error
+		gone.unfinished = to.fail(err) // each call on the new log returns the error
 	}
 	l.files.share.Load().Forget()
 	return gone, nil

@@ -68,13 +68,20 @@ type Departure struct {
 	dir   *Dir
 	name  string
 	delay int64 // ms for which readers may still use the files
+	// unfinished is the error with which the future directory has failed to get its final name. Only
+	// the departure then tells the next start that the move is committed.
+	unfinished error
 }
 
 // Dir returns the log directory that the log has left.
 func (x *Departure) Dir() *Dir { return x.dir }
 
-// Discard deletes the old directory, after the delay of its topic. It blocks.
+// Discard deletes the old directory, after the delay of its topic. It fails if the new log directory
+// has gone offline before the move was complete. It blocks.
 func (x *Departure) Discard() error {
+	if x.unfinished != nil {
+		return x.unfinished
+	}
 	name, err := x.dir.retireMoveDir(x.name, x.PartitionDir, deleteDirSuffix)
 	if err == nil {
 		x.dir.deleteDirAt(deadline.After(x.dir.now.Load(), x.delay), name)
@@ -185,7 +192,7 @@ func (ds Dirs) FinishMoves() (futures []*Future, departures []*Departure) {
 			err = f.dir.syncNames()
 		}
 		if err != nil {
-			_ = f.dir.fail(err) // the log is offline, and does not begin again empty
+			x.unfinished = f.dir.fail(err) // the log is offline, and does not begin again empty
 			continue
 		}
 		f.dir.mu.Lock()
