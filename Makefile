@@ -156,7 +156,7 @@ else
 	@GO='$(GO)' .ci/fuzz-inputs $(N) $(TARGETS)
 endif
 
-fuzz-coverage: ## list the lines of the storage decoders and of recovery that the corpus does not reach; fails below 90 %
+fuzz-coverage: ## list the lines of the storage decoders, of recovery and of the writers that the corpus does not reach; fails below 90 %
 	@.ci/fuzz-coverage
 
 fuzz-mutants: ## plant each bug of fuzz/mutants/bugs_test.go, and expect fuzzing to find nine of ten; BUG=regexp: by name

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -33,7 +34,9 @@ func (d *Dir) deleteLater(t trash) {
 }
 
 // freesInSteps reports whether the space of a file with this size is freed in steps.
-func (d *Dir) freesInSteps(size int64) bool { return d.o.Pause != nil && size > vfs.EraseStep }
+func (d *Dir) freesInSteps(size int64) bool {
+	return d.o.Pause != nil && size > threshold.Bytes(vfs.EraseStep)
+}
 
 // uniqueDeletedSuffix returns a suffix for deleted files that no other file has.
 func (d *Dir) uniqueDeletedSuffix() string { return fmt.Sprintf(".%d%s", d.o.Rand(), deletedSuffix) }

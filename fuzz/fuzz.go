@@ -126,6 +126,7 @@ var Targets = []Target{
 		"script", model.WriterDurability},
 	{"WriterRemovals", "compacts and applies retention at the edge of each limit; only records that a rule gives up may be missing",
 		"script", model.WriterRemovals},
+	{"WriterUploads", "uploads segments to a bucket; parts, index and reads must follow from the batches", "script", model.WriterUploads},
 }
 
 // Find returns the target with that name, with or without the prefix Fuzz, or nil.

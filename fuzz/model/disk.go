@@ -75,6 +75,7 @@ type watchedDisk struct {
 	*vfs.Mem
 	changed  func(change)
 	examined func(name string) // reports each call of Stat
+	isPlain  bool              // the file system cannot allocate space ahead
 }
 
 func (d watchedDisk) after(err error, c change) error {
@@ -141,6 +142,13 @@ func (f watchedFile) WriteAt(p []byte, position int64) (int, error) {
 
 func (f watchedFile) WriteAhead(p []byte, position, end int64) error {
 	return f.disk.after(f.File.WriteAhead(p, position, end), change{op: "write", name: f.Name(), position: position})
+}
+
+func (f watchedFile) Allocate(position, n int64) error {
+	if f.disk.isPlain {
+		return vfs.ErrNotSupported
+	}
+	return f.File.Allocate(position, n)
 }
 
 func (f watchedFile) Truncate(size int64) error {

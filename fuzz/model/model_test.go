@@ -1,8 +1,8 @@
 package model
 
 import (
+	"encoding/binary"
 	"flag"
-	"math/rand/v2"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -20,8 +20,8 @@ func TestMain(m *testing.M) {
 }
 
 // script turns words such as "a40 j p0" into a script: each is an operation and its argument.
-func script(options byte, words string) []byte {
-	out := []byte{options}
+func script(options uint16, words string) []byte {
+	out := binary.LittleEndian.AppendUint16(nil, options)
 	for word := range strings.FieldsSeq(words) {
 		argument, _ := strconv.Atoi(word[1:])
 		out = append(out, word[0], byte(argument))
@@ -29,26 +29,23 @@ func script(options byte, words string) []byte {
 	return out
 }
 
-// randomScript returns the same script for the same number.
-func randomScript(number uint64, operations string, length int) []byte {
-	r := rand.New(rand.NewPCG(number, 1))
-	out := []byte{byte(r.Uint32())}
-	for range length {
-		out = append(out, operations[r.IntN(len(operations))], byte(r.Uint32()))
-	}
-	return out
-}
-
 func FuzzWriterDurability(f *testing.F) {
 	for _, s := range durabilitySeeds() {
-		f.Add(s)
+		f.Add(asSeed(s))
 	}
 	blind.Fuzz(f, WriterDurability)
 }
 
 func FuzzWriterRemovals(f *testing.F) {
 	for _, s := range removalSeeds() {
-		f.Add(s)
+		f.Add(asSeed(s))
 	}
 	blind.Fuzz(f, WriterRemovals)
+}
+
+func FuzzWriterUploads(f *testing.F) {
+	for _, s := range uploadSeeds() {
+		f.Add(s)
+	}
+	blind.Fuzz(f, WriterUploads)
 }

@@ -9,8 +9,15 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/secondreader"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
+
+// repetitionsOfMutation limits the appends that the loops of a script make, unless it is a seed.
+const repetitionsOfMutation = 24
+
+// idempotent is the ID of the producer without transactions.
+const idempotent = 3
 
 // flushMs is Config.FlushMs in the mode with a flush interval.
 const flushMs = 3 * engine.TickMs
@@ -26,6 +33,23 @@ func (w *world) do(p *partition, op, argument byte) error {
 		p.producerEpochs[id] += int16(argument >> 1 & 1)
 		_, b := record.AppendControl(nil, record.Marker{Commit: op == 'C', ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now})
 		return w.append(p, b, 0, true)
+	case 'V':
+		return w.endBothTransactions(p, argument)
+	case 'I': // more batches than the engine remembers of a producer
+		return w.repeat(2+int(argument&7), func(int) error { return w.produce(p, idempotent, argument>>3&15) })
+	case 'Q':
+		return w.checkRefusals(p)
+	case 'O':
+		return w.reopen(p)
+	case 'y': // timestamps that rise and fall, and with bit 7 many keys
+		defer func() { w.keySuffix = "" }()
+		return w.repeat(2+int(argument&15), func(i int) error {
+			w.now += 100
+			w.keySuffix = "123456789"[:int(argument>>7)*i/2]
+			return w.produce(p, 0, [5]byte{0, laterTimestamp, 4, olderTimestamp | 8, 12}[(i+int(argument>>4))%5]|byte(i%4))
+		})
+	case 'K':
+		return w.holdSlice(p, between(p.log.LogStart(), p.end))
 	case 'g':
 		return w.append(p, w.build(p, 0, argument), 1+int64(argument%3), true)
 	case 'l': // a stream without a flush
@@ -38,8 +62,10 @@ func (w *world) do(p *partition, op, argument byte) error {
 	case 'e':
 		p.leaderEpoch++
 	case 'N': // more logs than the engine syncs in one job, or one by one at a stop
-		if argument == 40 || argument == 70 {
-			w.addPartitions(int(argument))
+		if w.isSeed {
+			w.addPartitions(min(int(argument), 70))
+		} else {
+			w.addPartitions(min(int(argument), 9)) // that is enough for small thresholds
 		}
 	case 'j': // bit 0: with the other logs; bit 1: without new marks in the table; bit 2: Log.Commit
 		if argument&4 != 0 {
@@ -52,8 +78,10 @@ func (w *world) do(p *partition, op, argument byte) error {
 	case 'b':
 		return w.burst(p, argument)
 	case 'B': // an append to each log, and one commit
-		if err := w.repeat(len(w.partitions), func(i int) error { return w.produce(w.partitions[i], 0, argument) }); err != nil {
-			return err
+		for _, p := range w.partitions {
+			if err := w.produce(p, 0, argument); err != nil {
+				return err
+			}
 		}
 		return w.commit(w.partitions, true)
 	case 's', 'f':
@@ -67,6 +95,10 @@ func (w *world) do(p *partition, op, argument byte) error {
 		p.log.NoteHighWatermark(p.highWatermark)
 	case 't':
 		return w.truncate(p, between(max(p.highWatermark, p.log.LogStart()), p.end-1))
+	case 'Y': // after an unclean election
+		if p.cleanedTo == 0 {
+			return w.truncate(p, between(max(p.start, p.log.LogStart()), p.end-1))
+		}
 	case 'Z':
 		return w.reset(p, between(0, 2*p.end))
 	case 'D':
@@ -100,8 +132,12 @@ func (w *world) do(p *partition, op, argument byte) error {
 	return nil
 }
 
+// repeat calls f several times. A mutation ends early when it has used up its repetitions.
 func (w *world) repeat(times int, f func(i int) error) (err error) {
 	for i := 0; i < times && err == nil; i++ {
+		if w.repetitions++; !w.isSeed && w.repetitions > repetitionsOfMutation && i >= 3 {
+			break
+		}
 		err = f(i)
 	}
 	return err
@@ -164,7 +200,7 @@ func (w *world) build(p *partition, producer int64, argument byte) record.Batch 
 	}
 	for i := range count {
 		w.serial++
-		key, timestamp := []byte(keys[(argument+i)%4]), w.now
+		key, timestamp := []byte(keys[(argument+i)%4]+w.keySuffix), w.now
 		value := fmt.Append(bytes.Repeat([]byte{'v'}, size), w.serial)
 		var headers []record.Header
 		switch variant := argument &^ 31; {
@@ -211,11 +247,9 @@ func (w *world) append(p *partition, b record.Batch, gap int64, awaitsFlush bool
 func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush bool) (err error) {
 	before := p.end
 	b.Stamp(before+gap, p.leaderEpoch)
-	appended := batch{bytes: slices.Clone(b), appendedAt: w.now, size: len(b), horizon: record.NoHorizon}
-	appended.records, err = secondreader.Batch(appended.bytes).Records()
-	w.must(err)
-	p.batches, p.end = append(p.batches, appended), b.NextOffset()
+	w.noteAppend(p, b)
 	if gap > 0 {
+		w.hasGaps = true
 		err = p.log.AppendFollower(b, w.uptime())
 	} else {
 		var a engine.Appended
@@ -237,6 +271,41 @@ func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush b
 		p.isChanging = true
 	}
 	return err
+}
+
+// endBothTransactions appends a marker of each transactional producer with one write. Bits 0 and 1
+// of the argument select the commits.
+func (w *world) endBothTransactions(p *partition, argument byte) error {
+	w.hasJointMarkers = true
+	return w.retry(func() error {
+		before, count := p.end, len(p.batches)
+		var markers []engine.Marker
+		for id := int64(1); id <= 2; id++ {
+			m := record.Marker{Commit: int64(argument)&id != 0, ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now}
+			_, b := record.AppendControl(nil, m)
+			b.Stamp(p.end, p.leaderEpoch)
+			w.noteAppend(p, b)
+			markers = append(markers, engine.Marker{Marker: m})
+		}
+		var refused [2]error
+		_, _, err := p.log.AppendMarkers(markers, p.leaderEpoch, w.uptime(), refused[:])
+		w.must(errors.Join(refused[:]...))
+		if errors.Is(err, engine.ErrWait) || errors.Is(err, engine.ErrDiskFull) {
+			p.batches, p.end = p.batches[:count], before
+		} else if err != nil {
+			p.isChanging = true
+		}
+		return err
+	})
+}
+
+// noteAppend adds a batch to the model, before the engine gets it.
+func (w *world) noteAppend(p *partition, b record.Batch) {
+	b = slices.Clone(b)
+	records, err := secondreader.Batch(b).Records()
+	w.must(err)
+	p.batches = append(p.batches, batch{bytes: b, records: records, appendedAt: w.now, size: len(b), horizon: record.NoHorizon})
+	p.end = b.NextOffset()
 }
 
 // commit makes logs durable as the flusher of a broker does: with the journal, and else one by one.
@@ -434,12 +503,21 @@ func (w *world) deleteRecords(p *partition, offset int64) error {
 }
 
 // move begins to copy the log to the other directory, or ends that move. Bit 0 of the argument does
-// both at once, and the other bits limit the first copy.
+// both at once, and the other bits limit the first copy. During a move, the low bits may instead
+// cancel it (2), copy some more (3), or switch before the copy has caught up (4).
 func (w *world) move(p *partition, argument byte) (err error) {
 	if len(w.dirs) < 2 || len(w.segmentBases(p)) == 0 {
 		return nil
 	}
-	if p.move == nil {
+	switch {
+	case p.move != nil && argument&7 == 2:
+		move := p.move
+		p.move = nil
+		return move.Cancel()
+	case p.move != nil && argument&7 == 3:
+		_, _, err = p.move.Copy(4 * int64(argument))
+		return err
+	case p.move == nil:
 		if p.move, err = engine.BeginMove(p.log, w.dirs[1-slices.Index(w.dirs, p.log.Dir())]); err != nil {
 			return err
 		}
@@ -448,10 +526,12 @@ func (w *world) move(p *partition, argument byte) (err error) {
 		}
 	}
 	var gone *engine.Departure
+	isEarly := argument&7 == 4
 	err = w.retry(func() (err error) {
-		for caughtUp := false; !caughtUp && err == nil; {
+		for caughtUp := isEarly; !caughtUp && err == nil; {
 			_, caughtUp, err = p.move.Copy(1 << 20)
 		}
+		isEarly = false
 		if err == nil {
 			gone, _, err = p.move.Switch(func(handOver func() *engine.Log) { p.log = handOver() })
 		}
@@ -466,5 +546,44 @@ func (w *world) move(p *partition, argument byte) (err error) {
 	if err := gone.Discard(); err != nil {
 		return err
 	}
+	return w.check(p, p.log)
+}
+
+// resumeMove continues the move of a log that the previous process has begun.
+func (w *world) resumeMove(p *partition) (err error) {
+	at := slices.IndexFunc(w.futures, func(f *engine.Future) bool { return f.Topic == p.topic && f.Partition == p.number })
+	if at < 0 {
+		return nil
+	}
+	future := w.futures[at]
+	w.futures = slices.Delete(w.futures, at, at+1)
+	if len(w.segmentBases(p)) == 0 {
+		return future.Discard()
+	}
+	w.reach("a start resumes a move")
+	p.move, err = future.Resume(p.log)
+	return err
+}
+
+// reopen exchanges the partition directory for itself, so the engine forgets all that it knows
+// about the files. A copy with missing offsets would need further marks.
+func (w *world) reopen(p *partition) error {
+	segments := len(w.segmentBases(p))
+	if p.cleanedTo > 0 || w.hasGaps || p.move != nil || segments == 0 {
+		return nil
+	}
+	// The disk in memory cannot map a second page of an index while a reader has its old mapping.
+	if segments > 1 && p.config.SegmentIndexBytes > vfs.Block {
+		return nil
+	}
+	w.releaseSlice(p)
+	w.runJobs()
+	p.deleted, p.isChanging = 0, true
+	if err := p.log.ReplaceFolder(func(string) error { return nil }); err != nil {
+		return err
+	}
+	p.endAt(p.end)
+	p.log.NoteHighWatermark(p.highWatermark)
+	p.promise(p.end)
 	return w.check(p, p.log)
 }

@@ -22,6 +22,7 @@ type partition struct {
 	config engine.Config
 	log    *engine.Log // nil before its first use in this process
 	move   *engine.Move
+	held   *heldSlice // a response that is not sent yet; nil: there is none
 
 	batches       []batch // the appended batches that no truncation or crash has removed
 	end           int64
@@ -40,7 +41,8 @@ type partition struct {
 	removedTo int64 // the end of the last tombstone or marker that has expired
 	// forgotten is the offset below which the engine may take a marker for replicated, whatever the
 	// high watermark is. Producer files do not hold finished transactions.
-	forgotten int64
+	forgotten    int64
+	closesUnused bool // any tick may close the log, which then forgets its finished transactions
 
 	leaderEpoch    int32
 	producerEpochs [4]int16 // epochs by producer ID
@@ -145,7 +147,8 @@ func (p *partition) lastStable() (lowest, highest int64) {
 			continue
 		}
 		lowest = min(lowest, b.bytes.BaseOffset())
-		if endsAt >= p.forgotten && !b.isGone && b.bytes.NextOffset() > p.start {
+		isRemembered := endsAt >= p.forgotten && (!p.closesUnused || marker == len(p.batches))
+		if isRemembered && !b.isGone && b.bytes.NextOffset() > p.start {
 			highest = min(highest, max(b.bytes.BaseOffset(), p.start))
 		}
 	}
@@ -221,7 +224,10 @@ func (w *world) check(p *partition, l *engine.Log) error {
 	}
 	w.checkRemovals(p, after, missing)
 	p.batches = after
-	return w.checkState(p, l, found)
+	if err := w.checkState(p, l, found); err != nil {
+		return err
+	}
+	return w.checkLookups(p, l, found)
 }
 
 // compareBatch compares a batch of the log, or nil, with the appended one. It updates b, and

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 )
@@ -40,6 +41,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			a failed syncdir
 			a failed rename
 			the script continues after a full disk
+			a start resumes a move
 			a move to another directory`},
 		{removalSeeds(), removalOperations, `
 			a crash inside an operation
@@ -70,10 +72,25 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			retention stops at cleanup.policy
 			an append while retention examines the active segment
 			retention deletes the active segment`},
+		{uploadSeeds(), uploadOperations, `
+			a part is full to the last byte
+			a batch is larger than a part
+			a transaction is aborted behind its segment
+			a producer expires
+			a request to the bucket fails
+			a read from the bucket
+			retention.ms drops a segment
+			retention.bytes drops a segment
+			an object is deleted
+			a leader begins at the end of the bucket`},
 	} {
 		reached := map[string]int{}
 		for _, script := range target.seeds {
-			run(t, withoutProbes(script), target.operations, reached)
+			if target.operations == uploadOperations {
+				runUploads(t, script, reached)
+			} else {
+				run(t, asSeed(withoutProbes(script)), target.operations, reached)
+			}
 		}
 		for line := range strings.Lines(strings.TrimSpace(target.situations)) {
 			if situation := strings.TrimSpace(line); reached[situation] == 0 {
@@ -85,8 +102,8 @@ func TestSeedsReachEachPromise(t *testing.T) {
 
 // withoutProbes returns a copy of a script without its probes, which take most of the time.
 func withoutProbes(script []byte) []byte {
-	out := []byte{script[0] &^ probesAlways}
-	for at := 1; at+1 < len(script); at += 2 {
+	out := []byte{script[0] &^ probesAlways, script[1]}
+	for at := 2; at+1 < len(script); at += 2 {
 		if script[at] != 'v' {
 			out = append(out, script[at], script[at+1])
 		}
@@ -97,13 +114,16 @@ func withoutProbes(script []byte) []byte {
 // A seed that is too long would lose its end in silence, and a wrong letter would mean another
 // operation.
 func TestSeedsAreRunAsTheyAreWritten(t *testing.T) {
-	for _, script := range append(durabilitySeeds(), removalSeeds()...) {
-		isKnown := true
-		for at := 1; at < len(script); at += 2 {
-			isKnown = isKnown && strings.IndexByte(allOperations, script[at]) >= 0
-		}
-		if !isKnown || len(script) > 1+2*longestScript {
-			t.Errorf("%q has an unknown operation, or more than %d", script, longestScript)
+	for letters, scripts := range map[string]seeds{allOperations: append(durabilitySeeds(), removalSeeds()...), uploadOperations: uploadSeeds()} {
+		for _, script := range scripts {
+			_, list := parse(asSeed(script), letters, "?")
+			written := script[:2:2]
+			for _, in := range list {
+				written = append(written, in.op, in.argument)
+			}
+			if !bytes.Equal(written, script) || !isSeed(asSeed(script)) {
+				t.Errorf("%q has an unknown operation, or more than %d", script, longestScript)
+			}
 		}
 	}
 }

@@ -269,8 +269,11 @@ func (w *world) compact(p *partition, argument byte) error {
 	w.noteProtected(p)
 	before := p.cleanedTo
 	p.cleanedTo = max(before, slices.MinFunc(c.limits, func(a, b limit) int { return cmp.Compare(a.offset, b.offset) }).offset)
+	dirt, err := p.log.Cleanable(w.uptime(), p.highWatermark)
+	if err != nil {
+		return err
+	}
 	var done engine.Cleaned
-	var err error
 	cleaner := engine.NewCleaner(o)
 	if argument&8 == 0 {
 		done, err = cleaner.Clean(p.log, w.uptime(), p.highWatermark)
@@ -290,8 +293,32 @@ func (w *world) compact(p *partition, argument byte) error {
 	if err := w.check(p, p.log); err != nil {
 		return err
 	}
+	if !w.plan.hasFailed {
+		w.checkCleaned(p, done)
+	}
+	if dirt.Dirty == 0 && done.From < done.To && done.BytesBefore > dirt.Clean && w.plan.overlapFrom == 0 {
+		w.failf("%v counts as clean (%+v), but compaction does %+v", p, dirt, done)
+	}
 	p.cleaning = nil
 	return nil
+}
+
+// checkCleaned checks that a compaction has removed the records that the cleaned range makes
+// obsolete.
+func (w *world) checkCleaned(p *partition, done engine.Cleaned) {
+	markers := p.markers()
+	for i := range p.batches {
+		b := &p.batches[i]
+		for j, r := range b.records {
+			if !b.has(j) || r.Offset < p.start || r.Offset >= done.To || b.bytes.Control() || done.From == done.To {
+				continue
+			}
+			allowed, reason, replacedBy := p.cleaning.judge(p, place{i, j}, markers)
+			if by := max(replacedBy, r.Offset); allowed && by >= done.From && by < done.To && !strings.HasSuffix(reason, "has expired") {
+				w.failf("compaction of the offsets %d to %d has left offset %d of %v, although %s", done.From, done.To, r.Offset, p, reason)
+			}
+		}
+	}
 }
 
 // moveClockBefore moves the clock to the millisecond before one of the given times that lie ahead.
@@ -375,6 +402,9 @@ func (w *world) retain(p *partition, argument byte) error {
 		}
 		allowed = max(allowed, bases[i+1])
 	}
+	isExact := w.plan.overlaps == 0 && !w.hasGaps && p.start <= bases[0] && !slices.ContainsFunc(p.batches, func(b batch) bool {
+		return b.removed != 0 || b.newest(0) < 0
+	})
 	p.start = allowed
 	p.revision++
 	w.plan.isRetaining = true
@@ -382,6 +412,9 @@ func (w *world) retain(p *partition, argument byte) error {
 	w.plan.isRetaining = false
 	if err != nil {
 		return err
+	}
+	if isExact && !w.plan.hasFailed && !w.wasFull && len(p.batches) > 0 && p.log.LogStart() < min(allowed, p.batches[len(p.batches)-1].bytes.NextOffset()) {
+		w.failf("retention has deleted the records of %v below %d, but those below %d have expired", p, p.log.LogStart(), allowed)
 	}
 	if p.start = max(before, min(allowed, p.log.LogStart())); p.start > before && p.start == p.end {
 		w.reach("retention deletes the active segment")

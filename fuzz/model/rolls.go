@@ -23,7 +23,6 @@ func (w *world) flushDuringRoll(p *partition, argument byte) error {
 		pause = yield
 		rollErr = p.log.Roll()
 	})
-	const idempotent = 3 // a roll writes a producer file only if the log has a producer
 	passing := argument >> 1 % 4
 	hasBegun := false
 	hasPaused := false
@@ -35,6 +34,7 @@ func (w *world) flushDuringRoll(p *partition, argument byte) error {
 				return
 			}
 			hasBegun = true
+			// A roll writes a producer file only if the log has a producer.
 			if w.tryAppend(p, w.build(p, idempotent, 0), 0, true) != nil {
 				return
 			}

@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"math/rand/v2"
 	"path"
@@ -17,21 +18,32 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// mostProbes limits the probes of a script. A probe of many partitions counts several times.
-const mostProbes = 200
+// Limits for the probes of a script. A probe of many partitions counts several times.
+const (
+	probesOfSeed     = 200
+	probesOfMutation = 2
+	// probeStride is the distance of the probes that a mutation runs.
+	probeStride = 13
+)
 
 // firstStart is the time at which each script begins, in ms since 1970.
 const firstStart = 1_700_000_000_000
 
 // history is the state that the forks of a world share.
 type history struct {
-	t         T
-	options   byte
-	operation string // the current operation, for messages
-	random    *rand.Rand
-	probes    int
-	serial    int // the number of records so far, which makes each value unique
-	reached   map[string]int
+	t               T
+	options         uint16
+	operation       string // the current operation, for messages
+	random          *rand.Rand
+	isSeed          bool
+	probes          int // the number of probes so far, with the skipped ones, plus a hash of the script
+	probesLeft      int
+	checks          int
+	repetitions     int
+	hasJointMarkers bool // one write has appended two markers
+	hasGaps         bool // an append has left out offsets
+	serial          int  // the number of records so far, which makes each value unique
+	reached         map[string]int
 }
 
 // world is one process of the engine with its disk, and the model of its partitions. Background
@@ -42,16 +54,23 @@ type world struct {
 	partitions []*partition
 	current    int // index of the partition that operations apply to
 	valueSize  int
+	keySuffix  string
 	now        int64 // ms since 1970
 	boot       int
 	past       string // how the previous processes have ended, for messages
 	// lossIsUnreported means that a power cut may have lost records, and that no start has told so.
 	lossIsUnreported bool
+	// mayHaveStaleCaches means that a crash or an error may have left an index or a checkpoint that
+	// the engine has to rebuild.
+	mayHaveStaleCaches bool
+	isAfterCleanStop   bool
+	complaint          string // the first message of the engine about a file that must be right
 
 	dirs       engine.Dirs
-	isRunning  bool     // the directories are open
-	wasFull    bool     // the disk has refused a write of this process
-	jobs, rest []func() // queued jobs of DirOptions.Go and DirOptions.Rest
+	futures    []*engine.Future // the copies of interrupted moves
+	isRunning  bool             // the directories are open
+	wasFull    bool             // the disk has refused a write of this process
+	jobs, rest []func()         // queued jobs of DirOptions.Go and DirOptions.Rest
 	plan       plan
 	promised   int64          // a sum that changes with each promise
 	journals   map[string]int // number of writes to position 0, by file
@@ -81,7 +100,7 @@ type plan struct {
 	isBusy  bool // the present changes come from an overlapping append
 }
 
-func newWorld(t T, options byte, reached map[string]int) *world {
+func newWorld(t T, options uint16, reached map[string]int) *world {
 	h := &history{t: t, options: options, operation: "the first start", random: rand.New(rand.NewPCG(1, 1)), reached: reached}
 	w := &world{history: h, disk: vfs.NewMem(), now: firstStart}
 	w.addPartitions(3)
@@ -94,14 +113,25 @@ func (w *world) addPartitions(count int) {
 		c := engine.Config{SegmentBytes: 40 << 10, SegmentIndexBytes: 4800, IndexInterval: 100, FileDeleteDelayMs: 1000,
 			Durable: w.has(fsync), OS: !w.has(fsync), Compacted: w.has(compacted), KeepAll: w.has(compacted),
 			RetentionMs: 5000, RetentionBytes: -1, DeleteRetentionMs: 2000, MinCleanableRatio: -1}
+		// A mapping of the disk in memory cannot grow, so an index has the pages for a whole segment.
 		if w.has(tinySegments) {
-			c.SegmentBytes = 300
+			c.SegmentBytes, c.SegmentIndexBytes = 300, 240
 		} else if w.has(largeSegments) {
 			c.SegmentBytes, c.IndexInterval = 256<<10, 1000
+		} else if w.has(smallThresholds | tinyThresholds) {
+			c.SegmentBytes, c.SegmentIndexBytes = 32<<10, 4000
+		}
+		if w.has(denseIndex) {
+			c.IndexInterval, c.SegmentIndexBytes = 1, 120
+			c.SegmentBytes = min(c.SegmentBytes, 16<<10)
+		}
+		if w.has(shortTimes) {
+			c.SegmentMs = 1000
 		}
 		// Some partitions share their topic, and some their number.
 		n := len(w.partitions)
-		w.partitions = append(w.partitions, &partition{topic: fmt.Sprint("t", n/2), number: int32(n % 2), id: wire.UUID{1, byte(n / 2)}, config: c})
+		w.partitions = append(w.partitions, &partition{topic: fmt.Sprint("t", n/2), number: int32(n % 2), id: wire.UUID{1, byte(n / 2)}, config: c,
+			closesUnused: w.has(shortTimes)})
 	}
 }
 
@@ -109,7 +139,7 @@ func (w *world) addPartitions(count int) {
 // the two shows.
 func (w *world) uptime() int64 { return w.now - firstStart + 1_000_000 }
 
-func (h *history) has(option byte) bool { return h.options&option != 0 }
+func (h *history) has(option uint16) bool { return h.options&option != 0 }
 
 func (h *history) reach(situation string) {
 	if h.reached != nil {
@@ -213,7 +243,12 @@ func (w *world) runPlanned(op, argument byte) (*world, error) {
 		if err := w.stopCleanly(); err != nil || w.plan.hasFailed || w.plan.crashed != nil {
 			return w, err
 		}
+		// A stop recovers an unused log from the journal with the default interval of the index.
+		wasStale := w.mayHaveStaleCaches || (!w.isAfterCleanStop && slices.ContainsFunc(w.partitions, func(p *partition) bool {
+			return p.log == nil && p.end > 0
+		}))
 		w = w.replaceBy([2]ending{killed, nothingUnsynced}[argument>>2&1])
+		w.mayHaveStaleCaches, w.isAfterCleanStop = wasStale, true
 		return w, w.restart(argument)
 	}
 	p := w.partitions[w.current]
@@ -244,7 +279,7 @@ func (w *world) arm(planned plan, mayAppend bool) {
 		if (change{name: name}).isOfJournal() {
 			w.reach("a failed " + op + " of the journal")
 		}
-		w.plan.hasFailed = true
+		w.plan.hasFailed, w.mayHaveStaleCaches = true, true
 		return planned.failure
 	})
 }
@@ -413,6 +448,7 @@ func (w *world) fork(how ending) *world {
 	w.must(err)
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
 	next.past = ", after " + endingNames[how]
+	next.mayHaveStaleCaches = w.mayHaveStaleCaches || how != killed || w.plan.changes > 0
 	if w.plan.changes > 0 {
 		next.past += fmt.Sprint(" at change ", w.plan.changes, " of an operation")
 	}
@@ -421,6 +457,7 @@ func (w *world) fork(how ending) *world {
 		p.batches = slices.Clone(p.batches)
 		p.log = nil
 		p.move = nil
+		p.held = nil
 		if how == killed && p.written < p.end && !p.isChanging {
 			w.reach("a kill with batches in the buffers")
 		}
@@ -441,7 +478,10 @@ func (w *world) fork(how ending) *world {
 
 // probe checks what a start would find if the process ended now.
 func (w *world) probe(how ending) {
-	if w.probes += 1 + len(w.partitions)/4; w.probes > mostProbes {
+	if w.probes++; !w.isSeed && w.probes%probeStride != 0 {
+		return
+	}
+	if w.probesLeft -= 1 + len(w.partitions)/4; w.probesLeft < 0 {
 		return
 	}
 	next := w.fork(how)
@@ -460,6 +500,15 @@ func (w *world) startAndCheck() {
 	}
 }
 
+// checkRunning checks the open logs without a start, which would replace their state in memory.
+func (w *world) checkRunning() {
+	for _, p := range w.partitions {
+		if p.log != nil && p.end > 0 && !w.wasFull {
+			w.must(w.check(p, p.log))
+		}
+	}
+}
+
 func (w *world) replaceBy(how ending) *world {
 	next := w.fork(how)
 	w.abandon()
@@ -470,6 +519,9 @@ func (w *world) replaceBy(how ending) *world {
 func (w *world) abandon() {
 	w.plan = plan{}
 	w.disk.SetHook(nil)
+	if !w.has(directWrites) { // only their buffers take memory from the kernel
+		return
+	}
 	for _, d := range w.dirs {
 		_ = d.Close(false) // it fails if the directory is offline
 	}
@@ -488,13 +540,21 @@ func (w *world) restart(argument byte) error {
 // start opens the directories. All sizes are tiny, so that a short script fills journal files and
 // buffers. A small journal file takes two writes.
 func (w *world) start(syncsTail bool) error {
-	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed, w.examined}, BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
+	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed, w.examined, w.has(plainDisk)},
+		BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
 		Rand: rand.New(rand.NewPCG(w.random.Uint64(), 1)).Uint64,
 		Wall: func() int64 { return w.now },
+		Log:  slog.New(complaints{w}),
 		Go:   func(job func()) { w.jobs = append(w.jobs, job) },
 		Rest: func(job func()) { w.rest = append(w.rest, job) }}
 	if w.has(largeJournalFiles) {
 		o.JournalBytes = 40 << 10
+	}
+	if w.has(smallThresholds | tinyThresholds) { // a write needs less room
+		o.JournalBytes -= 12 << 10
+	}
+	if w.has(shortTimes) {
+		o.IdleAfter, o.Pause = 5000, func() {}
 	}
 	if w.has(directWrites) {
 		c := segment.CacheOptions{Bytes: 4 << 20, BufferBytes: 48 << 10, BatchBytes: 70, StreamBytes: 160}
@@ -522,6 +582,9 @@ func (w *world) start(syncsTail bool) error {
 	w.isRunning, w.lossIsUnreported = true, false
 	var errs []error
 	futures, departures := w.dirs.FinishMoves()
+	if w.has(resumesMoves) {
+		w.futures, futures = futures, nil
+	}
 	for _, f := range futures {
 		errs = append(errs, f.Discard())
 	}
@@ -557,15 +620,20 @@ func (w *world) open(p *partition) error {
 		_ = w.disk.SyncDir(path.Join(l.Dir().Path(), p.String())) // the partition directory may be missing
 		_ = w.disk.SyncDir(l.Dir().Path())
 	}
+	w.checkStoredHighWatermark(p, l)
 	p.recoveredTo(w, l.LogEnd())
 	l.NoteHighWatermark(p.highWatermark)
+	closed := summaryOf(l, p.highWatermark)
 	if err := w.check(p, l); err != nil {
 		return err
+	}
+	if opened := summaryOf(l, p.highWatermark); w.isAfterCleanStop && !w.mayHaveStaleCaches && opened != closed {
+		w.failf("the table of logs has %+v for %v, and its files have %+v", closed, p, opened)
 	}
 	p.log = l
 	p.isChanging = false
 	p.cleaning = nil
-	return nil
+	return w.resumeMove(p)
 }
 
 func (w *world) stopCleanly() error {

@@ -34,19 +34,21 @@ var targetsOf = [][2]string{
 	{"wire/record/retain", "WriterRemovals | EngineCleaner"},
 	{"wire/record/lz4", "BatchStreams BatchRecords | BatchCheck Iterator"},
 	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
-	{"index/", "FileValues SegmentReads Directory | DirectoryDamage IndexLookup SegmentRecover"},
+	{"index/", "FileValues SegmentReads Directory | WriterDurability DirectoryDamage IndexLookup SegmentRecover"},
 	{"segment/cleaned", "WriterRemovals | Directory EngineCleaner"},
-	{"internal/storage/writepath segment/direct segment/flush segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
+	{"internal/storage/writepath segment/direct segment/flush segment/tail segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
 	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | WriterDurability SegmentRecover EngineLog EngineCleaner"},
 	{"engine/journal_format engine/journal_replay", "DirectoryDamage Directory WriterDurability | JournalGroups JournalReplay"},
 	{"engine/clean engine/compaction_marks engine/keys engine/retain engine/swap", "WriterRemovals | WriterDurability Directory EngineCleaner"},
 	{"engine/append engine/close engine/dir engine/flush engine/journal engine/move engine/reset engine/roll engine/truncate",
 		"WriterDurability | WriterRemovals Directory EngineLog"},
+	{"engine/segments", "WriterUploads |"},
 	{"engine/owner", "OwnerFile |"},
 	{"engine/", "DirectoryDamage Directory FileValues WriterDurability | WriterRemovals EngineFiles EngineLog EngineCleaner"},
-	{"internal/storage/logstate/", "FileValues Directory WriterRemovals | DirectoryDamage EngineFiles EngineLog"},
+	{"internal/storage/logstate/", "FileValues Directory WriterRemovals | WriterDurability WriterUploads DirectoryDamage EngineFiles EngineLog"},
 	{"internal/storage/fields/", "FileValues | DirectoryDamage"},
 	{"internal/storage/direct/", "WriterDurability | Directory"},
+	{"internal/storage/remote/ internal/node/tier/", "WriterUploads | RemoteIndex RemotePart"},
 	{"internal/storage/kraft/", "KraftRecord KraftLog |"},
 	{"internal/storage/topicrecords/", "GroupRecord TxnRecord KraftRecord |"},
 	{"meta/", "MetaRecord MetaSnapshot |"},
@@ -143,7 +145,7 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	selected, err := regexp.Compile(*plant)
 	must(t, err)
 	var planted, found, silent, ofWriter int
-	for _, b := range slices.Concat(bugs, writerBugs) {
+	for _, b := range slices.Concat(bugs, writerBugs, storageBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {

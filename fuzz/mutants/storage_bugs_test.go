@@ -1,0 +1,38 @@
+package mutants
+
+// storageBugs lie behind thresholds, in the state that the engine derives from batches, and in the
+// code that writes for the bucket. The model that wrote the checks for them has chosen them.
+var storageBugs = []bug{
+	{"the second step of a truncation's copy overwrites the first", "segment/truncate.go",
+		`h.WriteAt(buf, at)`, `h.WriteAt(buf, at%int64(cap(buf)))`, false},
+	{"a scan loses the start of a batch at the end of its buffer", "segment/scan.go",
+		`copy(b, sc.buf[sc.from:])`, `copy(b, sc.buf[len(sc.buf):])`, false},
+	{"a cleaned segment begins again after a writeback", "segment/cleaned.go",
+		`c.started = c.written`, `c.written = c.started`, false},
+	{"a time entry names the offset behind its batch", "segment/segment.go",
+		`s.stamps.max, s.stamps.offset = timestamp, last`, `s.stamps.max, s.stamps.offset = timestamp, last+1`, false},
+	{"a table of keys loses neighbours when it grows", "engine/keys.go",
+		"t.slots[at] = s\n\t\tat++", "t.slots[at] = s", false},
+	{"a moved segment loses its age", "engine/move_copy.go",
+		`m.future.dir.fs.SetModTime(m.future.path(name), version.written)`, `error(nil)`, false},
+	{"a move does not sync the small files", "engine/move_copy.go",
+		`errors.Join(dst.Sync(), dst.Close())`, `dst.Close()`, false},
+	{"a truncation keeps the leader epoch that began at its offset", "engine/truncate.go",
+		`n.epochs.TruncateEnd(offset)`, `n.epochs.TruncateEnd(offset + 1)`, false},
+	{"a truncation keeps the producer file behind its offset", "engine/truncate.go",
+		`o.producerFiles.dropOutside(0, offset)`, `o.producerFiles.dropOutside(0, offset+1)`, false},
+	{"a truncation keeps the high watermark", "engine/truncate.go",
+		`l.offsets.highWatermark.Store(min(l.offsets.highWatermark.Load(), offset))`, ``, false},
+	{"a truncation keeps the abort at its offset", "index/txn.go",
+		`t.mu.entries[n-1].LastOffset >= offset`, `t.mu.entries[n-1].LastOffset > offset`, false},
+	{"a full window of a producer forgets its second batch", "internal/storage/logstate/producers.go",
+		`copy(p.window[:], p.window[1:])`, `copy(p.window[1:], p.window[2:])`, false},
+	{"a part has the timestamp of its last batch", "internal/storage/remote/builder.go",
+		`max(b.part.MaxTimestamp, h.MaxTimestamp())`, `h.MaxTimestamp()`, false},
+	{"a producer with an open transaction expires in the bucket", "internal/storage/remote/builder.go",
+		` || p.TxnFirst >= 0 || `, ` || `, false},
+	{"an upload takes the abort of another producer", "internal/node/tier/upload.go",
+		`a.ProducerID == t.ProducerID`, `a.FirstOffset <= t.LastOffset`, false},
+	{"a read of a part begins one mark early", "internal/storage/remote/part.go",
+		`o.marks[i].offset > offset`, `o.marks[i].offset >= offset`, false},
+}
