@@ -25,7 +25,7 @@ func (p *Partition) noteAcknowledgedLocked(c *config.TopicConfig) {
 
 // isAloneLocked reports whether this broker leads, and commits records without another replica.
 func (p *Partition) isAloneLocked(c *config.TopicConfig) bool {
-	return p.leads() && len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(c)
+	return p.leads() && len(p.mu.state.ISR) == 1 && p.hasMinISRLocked(c) && p.mu.leading.recalled() == 0
 }
 
 // WaitUntil parks w until the high watermark has reached end, a result of Acknowledged. w.Parked

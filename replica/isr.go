@@ -46,7 +46,7 @@ func (p *Partition) extendISRLocked(c *config.TopicConfig, wake *woken) {
 		return
 	}
 	need := max(p.highWatermark.Load(), p.mu.epochStart)
-	if isr := l.extendedISR(need, c, p.table.image.Load()); isr != nil {
+	if isr := l.extendedISR(need, c, p.table.image.Load(), p.mu.state); isr != nil {
 		p.proposeLocked(isr, wake)
 	}
 }
@@ -74,6 +74,7 @@ func (p *Partition) tick(now int64) {
 		return
 	}
 	stay := l.tick(now, p.Log().LogEnd(), c, o.LagMax, o.AskMax)
+	p.recallLocked(c, now)
 	switch {
 	case l.change != nil && !l.change.waits:
 		l.change.waits, l.change.unsure = true, true
@@ -115,10 +116,10 @@ func (p *Partition) ISRAnswered(change *ISRChange, code wire.Code, known bool) {
 
 // extendedISR returns the ISR with one more follower that has the records below need, or nil. It adds
 // one follower at a time, so that a refusal concerns only this one.
-func (l *leading) extendedISR(need int64, c *config.TopicConfig, im *meta.Image) []meta.Member {
+func (l *leading) extendedISR(need int64, c *config.TopicConfig, im *meta.Image, m *meta.Partition) []meta.Member {
 	for i := range l.followers {
 		f := &l.followers[i]
-		if f.subscribed && !f.refused && f.sub != nil && f.progress(c) >= need && !l.inSync(f.id) && f.isEligible(im) {
+		if f.subscribed && !f.refused && f.sub != nil && f.progress(c) >= need && !l.inSync(f.id) && f.isEligible(im) && !staysOut(im, m, f.id, c) {
 			return append(slices.Clone(l.isr), meta.Member{ID: f.id, Epoch: f.brokerEpoch})
 		}
 	}

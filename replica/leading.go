@@ -37,6 +37,7 @@ type leading struct {
 	// doubts are refused changes of which an earlier copy may still be accepted. Their members
 	// count as well.
 	doubts []doubt
+	probe  *probe // nil before the first measurement
 }
 
 // follower is the progress of one other replica, as it has reported it.
@@ -57,6 +58,9 @@ type follower struct {
 	lagEnd  int64
 	refused bool // the controller has refused it as a member of the ISR since the last Tick
 	copying bool // the follower has asked for records in this leader epoch: see keepFrom
+	// recalled is set while the high watermark waits for a demoted follower outside the ISR, and
+	// lagging if it was behind for LagMax at the last Tick. See recallLocked.
+	recalled, lagging bool
 	// damagedAt is the offset of the last batch from this broker that it found damaged, or -1.
 	damagedAt int64
 }
@@ -82,6 +86,7 @@ func flushCode(c *config.TopicConfig) wire.Code {
 // update applies the replicas and the ISR of the cluster image. A newer partition epoch shows the
 // outcome of the changes that were asked for: they are part of it, or can never succeed.
 func (l *leading) update(self int32, m *meta.Partition, im *meta.Image, wake *woken) {
+	l.cancelProbe()
 	old := l.followers
 	for i := range old {
 		if !slices.Contains(m.Replicas, old[i].id) {
@@ -119,6 +124,7 @@ func (l *leading) end(wake *woken) {
 	if l == nil {
 		return
 	}
+	l.cancelProbe()
 	for i := range l.followers {
 		l.followers[i].end(wake)
 	}
@@ -162,7 +168,7 @@ func (l *leading) replicatedTo(own int64, c *config.TopicConfig) (to int64, slow
 	}
 	for i := range l.followers {
 		f := &l.followers[i]
-		if !l.inMaximalISR(f.id) {
+		if !l.inMaximalISR(f.id) && !f.recalled {
 			continue
 		}
 		if !f.subscribed {

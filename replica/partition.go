@@ -190,7 +190,7 @@ func (p *Partition) writableLocked(c *config.TopicConfig, all bool) (flush bool,
 	case p.mu.cutting:
 		// This broker was a follower until now, and its log is still being cut.
 		err = wire.NotLeaderOrFollower
-	case all && !p.hasMinISRLocked(c):
+	case all && !p.hasMinISRLocked(c) && !p.awaitsRecalledLocked(c):
 		err = wire.NotEnoughReplicas
 	}
 	return flush, err
@@ -230,6 +230,7 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	if o.All && (a.LastOffset >= p.highWatermark.Load() || (a.Duplicate && a.LastOffset >= p.storedToLocked(c))) {
 		w.end = a.LastOffset + 1
 		p.mu.acks.push(w)
+		p.measureLocked(c)
 		pending = true
 	} else if !o.All {
 		p.noteAcknowledgedLocked(c)
@@ -368,6 +369,7 @@ func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter
 	}
 	done := p.mu.acks.takeBelow(to, p.table.o.Flush.o.Clock)
 	p.mu.acks.slowest = slowest
+	p.measureLocked(c)
 	return done
 }
 
@@ -407,6 +409,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 		p.table.unready.take(p, &wake)
 	}
 	left, entered := p.changeRoleLocked(self, m, im, r, changed, &wake)
+	p.recallLocked(p.Topic.Config(), 0)
 	var flushesTail bool
 	if changed {
 		p.mu.epochStartSet = false
@@ -420,6 +423,9 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 		if !p.leads() || reopens {
 			done = p.mu.acks.takeAll(wire.NotLeaderOrFollower, p.table.o.Flush.o.Clock())
 		}
+	}
+	if p.mu.leading.recalled() > 0 {
+		p.extendISRLocked(p.Topic.Config(), &wake)
 	}
 	flush, more := p.reevaluateLocked(&wake)
 	if done == nil {

@@ -32,6 +32,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -68,6 +69,8 @@ type Options struct {
 	// LogEndsChanged asks for a call of Table.LogEnds on another goroutine, whose result goes to the
 	// controller. It must not block.
 	LogEndsChanged func()
+	// Watch finds the replicas that are slower than the others. nil: nothing is measured.
+	Watch *demotion.Watch
 	// Incarnation identifies this start of the broker. While a broker starts, it sees images that
 	// are older than the logs on its disk. In such an image this broker may be the only replica in
 	// sync, and would commit records that the others never had. Or the image may take a replica

@@ -266,9 +266,9 @@ func (t *Table) Refill(now int64) {
 }
 
 // inMaximalISR reports whether the high watermark waits for a replica, or will wait if a change of
-// the ISR succeeds that was asked for.
+// the ISR succeeds that was asked for. A demoted replica counts, too, because it may be needed at once.
 func (p *Partition) inMaximalISR(replica int32) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.leading != nil && p.mu.leading.inMaximalISR(replica)
+	return p.mu.leading != nil && (p.mu.leading.inMaximalISR(replica) || isDemotedCopy(p.table.image.Load(), p.mu.state, replica))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
@@ -40,6 +41,8 @@ type Broker struct {
 
 	table       *replica.Table
 	replication *replication
+	watch       *demotion.Watch // nil on a node that runs alone
+	controller  controllerChange
 
 	paused      atomic.Bool // no heartbeats are sent
 	heardLeader atomic.Bool // the controller has responded to a heartbeat since the last look
@@ -73,6 +76,8 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 		}
 		p.Incarnation = br.o.Incarnation
 		p.LogEndsChanged = br.reportLogEnds
+		br.watch = br.newWatch()
+		p.Watch = br.watch
 		p.AlterISR = (&isrChanges{client: br.client, epoch: br.start.epoch.Load}).add
 	}
 	br.table = replica.NewTable(o.Partitions)

@@ -36,6 +36,24 @@ func (n *local) demotes() bool {
 	return !n.alone && n.quorumOpen.Load() && n.image().Level() >= meta.DemotionLevel && n.o.Config.Bool(demotion.Setting)
 }
 
+// newWatch returns the watch for the partitions that this broker leads. Broker.tick enables it.
+func (br *Broker) newWatch() *demotion.Watch {
+	var timer *time.Timer // guarded by the lock of the watch
+	return demotion.NewWatch(demotion.WatchOptions{
+		Self:   br.id,
+		Now:    br.o.Now,
+		Report: br.client.Suspect,
+		Later: func(ms int64) {
+			after := time.Duration(ms+1) * time.Millisecond // the clock of the watch has whole ms
+			if timer == nil {
+				timer = time.AfterFunc(after, br.watch.Look)
+			} else {
+				timer.Reset(after)
+			}
+		},
+	})
+}
+
 // Suspect reports a node that is slower than the others, which may be this one. An Epoch of 0 stands for
 // the registration in the image of this node. The call does not block and needs no disk.
 //

@@ -41,7 +41,9 @@ func (br *Broker) tickRegistered(count int, leader int32) {
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
 	br.repeatCordons()
 	br.table.Refill(br.o.Now())
-	if count%ticksEvery == 0 {
+	br.watch.Enable(br.demotes())
+	br.watch.Look()
+	if br.controller.isRecent(leader) || count%ticksEvery == 0 {
 		br.table.Tick(br.o.Now())
 	}
 	if count%contactEvery == 0 {

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )
@@ -79,4 +80,21 @@ func (q *isrChanges) ask() {
 		}
 		q.ask()
 	})
+}
+
+// controllerChange notices a new controller. The broker then repeats the changes that the previous one
+// has left unanswered, without waiting for the next regular check. It belongs to Member.run.
+type controllerChange struct {
+	leader int32
+	ticks  int // heartbeats since the change
+}
+
+// isRecent is called once for each heartbeat. It is true for two of them, because the requests to the
+// previous controller may fail only after the first.
+func (c *controllerChange) isRecent(leader int32) bool {
+	if leader != c.leader {
+		c.leader, c.ticks = leader, 0
+	}
+	c.ticks++
+	return c.ticks <= 2 && leader != quorum.NoLeader
 }
