@@ -33,6 +33,7 @@ func (h *brokerHalf) openReports() {
 		Call:      h.member.Links.Call,
 		Invalid:   func() { h.metrics.unknown.Add(1) },
 		Scrub:     h.scrubber.Begin,
+		Demote:    h.member.Client.Demote,
 		Traffic:   View{h}.reportTraffic,
 		Clients:   func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
 		Groups:    h.lags.report,

@@ -125,7 +125,7 @@ var observedElsewhere = map[string]string{
 	"connections.max.reauth.ms":                                   "broker/TestSessionsEnd",
 	"millrace.controller.allow.plaintext":                         "test/e2e/TestAPlaintextClusterIsSecuredWithoutAStop",
 	"millrace.slow.request.ms":                                    "broker/TestTheLimitOfSlowRequestsIsASetting",
-	"millrace.demotion.enable":                                    "internal/cluster/demotion/TestADemotionEndsWhenTheSettingIsOff",
+	"millrace.demotion.enable":                                    "test/e2e/TestAHangingFollowerIsDemotedAndRecalled",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"millrace.read.validation":                                    "broker/TestOneNodeServesNoDamagedBatch",

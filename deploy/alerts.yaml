@@ -100,11 +100,21 @@ groups:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour."
           description: Read the end of the log of its previous process, and check whether it ran out of memory.
 
+      - alert: MillraceNodeDemoted
+        expr: max by (job, id, cause) (millrace_node_demoted{cause!="operator"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.id }} of {{ $labels.job }} is demoted because it is slow ({{ $labels.cause }})."
+          description: New records have one copy less. `millrace cluster health` shows the evidence and the backlog.
+
       - alert: MillraceUnderReplicated
         # A rolling restart of many nodes has such partitions all the time, so each start resets the alert.
+        # A demoted node has its own alert.
         expr: |
           sum by (job) (millrace_partitions{state="under_replicated"}) > 0
           unless on (job) changes(process_start_time_seconds{job=~".*millrace.*"}[10m]) > 0
+          unless on (job) millrace_node_demoted{cause!="operator"} > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -28,6 +28,7 @@ type StopEffects struct {
 	controller  bool                   // the node is not a broker
 	unseen      error                  // set if the lists may be incomplete
 	allUp       bool                   // each node has responded
+	demoted     []int32                // other nodes that a demotion keeps out of the ISRs
 }
 
 // CheckStop finds the effects of stopping a node. It repeats the check for the time wait, until the
@@ -77,6 +78,14 @@ func checkStopOnce(ctx context.Context, cl *client.Cluster, id int32) (*StopEffe
 	d := s.effectsOfStop(id)
 	if d.controller && d.Running { // before 4.0, Kafka does not list a broker that is down
 		return d, nil
+	}
+	if len(d.Offline)+len(d.UnderMinISR) > 0 {
+		s.readDemotions(ctx, cl)
+		for _, other := range s.Demotions() {
+			if other.Automatic && other.Node != id {
+				d.demoted = append(d.demoted, other.Node)
+			}
+		}
 	}
 	s.Gaps.Topics = cl.HiddenTopics(ctx)
 	unknown := "there may be further effects"
@@ -184,6 +193,9 @@ func (d *StopEffects) remedy() string {
 	}
 	if needs == nil && len(d.DiskFull) > 0 {
 		return "free some space on the disks that millrace cluster health names"
+	}
+	if needs == nil && d.demoted != nil {
+		return fmt.Sprintf("node %s is demoted because it is slow: mend or restart it first; --wait 10m repeats the check", text.JoinNumbers(d.demoted))
 	}
 	if needs == nil {
 		return "start the nodes that are down, and let them catch up; --wait 10m repeats the check"

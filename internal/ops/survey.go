@@ -25,6 +25,7 @@ func Survey(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
 	if err := s.readNodes(ctx, cl); err != nil {
 		return nil, err
 	}
+	s.readDemotions(ctx, cl)
 	for i := range s.Partitions {
 		for _, id := range s.Partitions[i].Replicas {
 			if at, found := slices.BinarySearchFunc(s.Nodes, id, CompareNode); !found {

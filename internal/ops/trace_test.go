@@ -153,6 +153,12 @@ func (c *tracedCluster) breakBroker(id int32, state string) {
 		s.Unlisted = append(s.Unlisted, id)
 	case "outdated":
 		s.Outdated = append(s.Outdated, id)
+	case "demoted":
+		slow := observe.Demotion{Node: id, Automatic: true, Cause: "disk", Evidence: "its own flush was late", Period: time.Minute, Backlog: 600}
+		leader := observe.Node{MetadataOffset: 9, Demotions: []observe.Demotion{slow}}
+		s.Reported = []observe.Node{leader, leader, {ID: id, MetadataOffset: 8}}
+	case "in-maintenance":
+		s.Reported = []observe.Node{{MetadataOffset: 9, Demotions: []observe.Demotion{{Node: id, ByOperator: true}}}}
 	case "keytab":
 		s.Reported = append(s.Reported, observe.Node{ID: id, FailedKeytabs: []string{"SASL_SSL"}})
 	case "listeners":

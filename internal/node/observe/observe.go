@@ -36,6 +36,8 @@ type Query struct {
 	CheckBuckets bool `json:"check_buckets,omitempty"`
 	// Scrub makes each node begin a check of all its records first.
 	Scrub *ScrubOrder `json:"scrub,omitempty"`
+	// Demote is an order for the controller. The report then has only its result.
+	Demote *DemotionOrder `json:"demote,omitempty"`
 
 	// Since limits slow requests, pauses, latency and the history of lags. 0: the last hour.
 	Since time.Duration `json:"since_ns,omitempty"`
@@ -72,6 +74,8 @@ type Report struct {
 	Restricted bool `json:"restricted,omitempty"`
 	// ScrubDenied reports that Query.Scrub had no effect, because the user may not alter the cluster.
 	ScrubDenied bool `json:"scrub_denied,omitempty"`
+	// Demoted is the result of Query.Demote. Releases up to 0.4.0 leave it out.
+	Demoted *DemotionResult `json:"demoted,omitempty"`
 	// GroupsHidden reports that the report lacks a group with members, which the user may not describe.
 	GroupsHidden bool `json:"groups_hidden,omitempty"`
 
@@ -125,6 +129,9 @@ type Node struct {
 	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
 	// Scrub is nil in releases up to 0.4.0.
 	Scrub *Scrub `json:"scrub,omitempty"`
+	// Demotions has the demoted nodes in the metadata of this node, which ends at MetadataOffset.
+	Demotions      []Demotion `json:"demotions,omitempty"`
+	MetadataOffset int64      `json:"metadata_offset,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`

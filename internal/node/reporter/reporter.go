@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
@@ -37,6 +38,7 @@ type Options struct {
 	Call     nodecall.Func
 	Invalid  func() // counts an invalid request
 	Scrub    func(observe.ScrubOrder)
+	Demote   func(order demotion.Order, done func(error))
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)
@@ -139,6 +141,9 @@ func (p *Reporter) Gather(ctx context.Context, q *observe.Query, who *acl.Caller
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
+	if q.Demote != nil {
+		return &observe.Report{At: time.Now(), Demoted: p.order(ctx, q.Demote, user)}
+	}
 	r := p.cluster().Gather(ctx, q, user)
 	if q.Nodes && user.Cluster {
 		p.o.Image().EachController(func(c *meta.Controller) bool {
@@ -198,6 +203,9 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 	}
 	if q.Nodes || q.Topics {
 		p.o.Traffic(q, r)
+	}
+	for i := range r.Nodes {
+		p.addDemotions(&r.Nodes[i])
 	}
 	if q.Slow {
 		r.Slow, r.Pauses = p.o.Recorder.Slow(q.Since), p.o.Recorder.Pauses(q.Since)

@@ -44,6 +44,8 @@ type executor struct {
 	limited  bool  // the copies are throttled
 	rate     int64 // bytes a second; 0 keeps the rate of the throttle in force
 
+	isDemoted func(node int32) bool // the controller elects no such node
+
 	report  progress.Func
 	counter *progress.Counter
 	places  map[copywatch.ReplicaName]string // the planned directories of new replicas
@@ -388,7 +390,7 @@ func (e *executor) electPreferred(ctx context.Context, names []client.PartitionN
 			states, err := statesOf(ctx, e.cl.Newest(ctx), names)
 			due = slices.DeleteFunc(slices.Clone(names), func(name client.PartitionName) bool {
 				p := states[name]
-				return p == nil || p.Leader == p.Replicas[0] || !slices.Contains(p.ISR, p.Replicas[0])
+				return p == nil || p.Leader == p.Replicas[0] || !slices.Contains(p.ISR, p.Replicas[0]) || e.isDemoted(p.Replicas[0])
 			})
 			return err
 		}); err != nil || len(due) == 0 {

@@ -65,7 +65,7 @@ func Elect(ctx context.Context, cl *client.Cluster, topics client.Selection, dry
 // electionRefusal returns the reason why a preferred replica was not elected.
 func electionRefusal(r kadm.ElectLeadersResult) string {
 	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) {
-		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down, its disk is full, or the replica is not in sync"
+		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down or demoted, its disk is full, or the replica is not in sync"
 	}
 	return client.KafkaError(r.Err, r.ErrMessage)
 }

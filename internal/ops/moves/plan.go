@@ -154,7 +154,7 @@ func (p *Plan) compare(s *ops.Snapshot, before, after []balance.Partition, leavi
 			}
 		}
 		leader := state.Leader
-		if _, moving := s.Moving[name]; len(is.Replicas) > 0 && (changes || moving || leaving == NoNode) {
+		if _, moving := s.Moving[name]; len(is.Replicas) > 0 && (changes || moving || leaving == NoNode) && !s.IsDemoted(is.Replicas[0]) {
 			p.preferred = append(p.preferred, name)
 			if first := is.Replicas[0]; s.IsUp(first) && (slices.Contains(state.ISR, first) || moving || changes) {
 				leader = first

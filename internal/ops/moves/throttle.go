@@ -3,6 +3,7 @@ package moves
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
@@ -26,7 +27,10 @@ func newExecutor(ctx context.Context, cl *client.Cluster, s *ops.Snapshot, p *Pl
 	if err != nil {
 		return nil, err
 	}
-	e := &executor{cl: cl, throttle: t, limited: asked.Rate > 0, rate: asked.Rate, report: report}
+	e := &executor{cl: cl, throttle: t, limited: asked.Rate > 0, rate: asked.Rate, report: report, isDemoted: s.IsDemoted}
+	for _, d := range s.Demotions() {
+		p.Notes = append(p.Notes, fmt.Sprintf("node %d is demoted, so it gets no leaderships until that ends", d.Node))
+	}
 	if !asked.Given && t.IsSet() {
 		e.limited, e.rate = true, t.Rate
 		if p.Copies > 0 {

@@ -80,7 +80,7 @@ func checkRemoval(s *ops.Snapshot, id int32, successors []int32) error {
 // findCandidates returns the observers that can take the vote of a leaving node.
 func findCandidates(ctx context.Context, cl *client.Cluster, s *ops.Snapshot, leaving int32) (ids []int32) {
 	for _, m := range s.Quorum.Observers {
-		if n := s.Node(m.ID); m.ID != leaving && s.TakesPart(m) && (n == nil || (!n.Cordoned && mayVote(ctx, cl, m.ID))) {
+		if n := s.Node(m.ID); m.ID != leaving && s.TakesPart(m) && !s.IsDemoted(m.ID) && (n == nil || (!n.Cordoned && mayVote(ctx, cl, m.ID))) {
 			ids = append(ids, m.ID)
 		}
 	}

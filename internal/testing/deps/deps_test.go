@@ -93,7 +93,7 @@ var packages = []rule{
 	{5, "internal/node/fetchsession", ""},
 	{5, "internal/node/logdirs", "quorum engine meta"},
 	{5, "internal/node/logends", "replica meta"},
-	{5, "internal/node/reporter", "internal/node/timestamps internal/node/observe internal/security/acl replica meta netio"},
+	{5, "internal/node/reporter", "internal/cluster/demotion internal/node/timestamps internal/node/observe internal/security/acl replica meta netio"},
 	{5, "internal/node/telemetry", "internal/node/observe meta"},
 	{5, "internal/node/quotas", "internal/security/quota meta netio"},
 	{5, "internal/node/tier", "replica engine segment meta internal/storage/remote internal/storage/objstore"},

@@ -194,7 +194,7 @@ func (c *controller) register(n *node) {
 	if c.w.quorum != nil {
 		r.Level = meta.NewestLevel
 		c.w.quorum.admit(n)
-	} else if c.w.tiering != nil || c.w.hasOutages() {
+	} else if c.w.tiering != nil || c.w.hasOutages() || c.w.demotions != nil {
 		r.Level = meta.NewestLevel
 	}
 	r.Copied = n.dir.JournalWasDamaged()

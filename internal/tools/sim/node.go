@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/vfs"
@@ -48,7 +49,8 @@ type node struct {
 	known     *meta.Image // the newest image in which this life is registered
 	dir       *engine.Dir
 	table     *replica.Table
-	jobs      []func() // background work, run in any order
+	watch     *demotion.Watch // nil without demotions
+	jobs      []func()        // background work, run in any order
 	receivers []*replica.Receiver
 	requests  []*request // requests on their way to the controller
 
@@ -124,8 +126,9 @@ func (n *node) start() {
 		n.tier = newTierNode(n, c, log)
 		remote = n.tier
 	}
+	n.watch = n.w.demotions.newWatch(n)
 	n.table = replica.NewTable(replica.Options{
-		Dirs: engine.Dirs{dir}, NodeID: n.id, Go: later, Log: log, LagMax: lagMax, Remote: remote,
+		Dirs: engine.Dirs{dir}, NodeID: n.id, Go: later, Log: log, LagMax: lagMax, Remote: remote, Watch: n.watch,
 		Config: func(set map[string]string) (config.TopicConfig, error) {
 			t, err := c.TopicConfig(set)
 			t.SegmentBytes = 4096 // so that logs roll; a direct write needs a whole block

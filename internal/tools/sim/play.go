@@ -58,6 +58,7 @@ func (s *Sum) add(r *Result) {
 	s.OnlyInJournal += r.OnlyInJournal
 	s.ModeChanges += r.ModeChanges
 	s.Outages += r.Outages
+	s.Demotions += r.Demotions
 	s.TxnsCommitted += r.TxnsCommitted
 	s.TxnsAborted += r.TxnsAborted
 	s.TxnsLeft += r.TxnsLeft

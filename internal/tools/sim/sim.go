@@ -90,7 +90,8 @@ type Result struct {
 	OnlyInJournal int `json:"only_in_journal"`
 	ModeChanges   int `json:"mode_changes"` // changes of millrace.durability
 	// Outages counts the times that all brokers have ended, and one has lost the end of its log.
-	Outages int `json:"outages"`
+	Outages   int `json:"outages"`
+	Demotions int `json:"demotions"`
 	// Committed and aborted transactions, and those whose producer has died or was fenced.
 	TxnsCommitted int `json:"transactions_committed"`
 	TxnsAborted   int `json:"transactions_aborted"`
@@ -138,6 +139,7 @@ type world struct {
 	tiering      *tiering    // nil without a bucket
 	quorum       *quorum     // nil without separate controllers
 	forwarding   *forwarding // nil without separate controllers
+	demotions    *demotions  // nil if no broker is demoted
 	policy       policy
 	outage       outage
 	healing      bool
@@ -215,6 +217,9 @@ func Run(o Options) (Result, error) {
 	if isSeparate(o.Seed) {
 		w.quorum = newQuorum(w)
 		w.forwarding = &forwarding{w: w, senders: map[wire.UUID]*forward.Sender{}}
+	}
+	if demotes(o.Seed) {
+		w.demotions = newDemotions(w)
 	}
 	w.meet()
 	if o.Transactions {
@@ -319,6 +324,9 @@ func (w *world) pick(n int, hasWork func(i int) bool) int {
 
 // step runs one random event. An event that is impossible now is skipped.
 func (w *world) step() {
+	if w.demotions != nil {
+		w.demotions.step()
+	}
 	if w.quorum != nil && w.r.IntN(100) < 4 {
 		w.quorum.step()
 		return

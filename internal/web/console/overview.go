@@ -57,16 +57,17 @@ const (
 )
 
 type brokerCard struct {
-	ID         int32         `json:"id"`
-	Address    string        `json:"address"`
-	State      string        `json:"state"`
-	Controller bool          `json:"controller"`
-	Rate       *observe.Rate `json:"rate"`
-	ProduceP99 time.Duration `json:"produce_p99_ns"` // 0 without requests
-	DiskFree   int64         `json:"disk_free"`
-	DiskSize   int64         `json:"disk_size"` // 0: unknown
-	Cordons    *cordons      `json:"cordons"`   // null without a cordon
-	Others     roles         `json:"others"`    // roles in the topics that the picture leaves out
+	ID         int32             `json:"id"`
+	Address    string            `json:"address"`
+	State      string            `json:"state"`
+	Controller bool              `json:"controller"`
+	Rate       *observe.Rate     `json:"rate"`
+	ProduceP99 time.Duration     `json:"produce_p99_ns"` // 0 without requests
+	DiskFree   int64             `json:"disk_free"`
+	DiskSize   int64             `json:"disk_size"` // 0: unknown
+	Cordons    *cordons          `json:"cordons"`   // null without a cordon
+	Demotion   *observe.Demotion `json:"demotion"`  // null unless the broker is demoted
+	Others     roles             `json:"others"`    // roles in the topics that the picture leaves out
 }
 
 // cordons has the log directories of a broker that get no new replicas.
@@ -157,6 +158,11 @@ func (c *call) overview() (any, error) {
 		}
 		if i := slices.IndexFunc(report.Nodes, func(n observe.Node) bool { return n.ID == b.ID && n.DiskFree >= 0 }); i >= 0 {
 			card.DiskFree, card.DiskSize = report.Nodes[i].DiskFree, report.Nodes[i].DiskSize
+		}
+		for _, d := range s.Demotions() {
+			if d.Node == b.ID {
+				card.Demotion = &d
+			}
 		}
 		o.Brokers = append(o.Brokers, card)
 	}

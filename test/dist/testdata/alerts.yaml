@@ -60,6 +60,23 @@ tests:
               summary: 7 partitions of millrace-a have a replica that is not in sync.
               description: Run `millrace cluster health`, and check the disk and the network of the brokers that it names.
 
+  - name: a slow node stays demoted, and an operator has demoted another one
+    interval: 1m
+    input_series:
+      - {series: 'millrace_node_demoted{job="millrace", instance="n0", id="2", cause="disk"}', values: 2+0x30}
+      - {series: 'millrace_node_demoted{job="millrace", instance="n0", id="1", cause="operator"}', values: 2+0x30}
+      - {series: 'millrace_partitions{job="millrace", instance="n0", state="under_replicated"}', values: 7+0x30}
+    alert_rule_test:
+      - {alertname: MillraceUnderReplicated, eval_time: 30m}
+      - {alertname: MillraceNodeDemoted, eval_time: 4m}
+      - alertname: MillraceNodeDemoted
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: millrace, id: "2", cause: disk, severity: warning}
+            exp_annotations:
+              summary: Node 2 of millrace is demoted because it is slow (disk).
+              description: New records have one copy less. `millrace cluster health` shows the evidence and the backlog.
+
   - name: all targets of a cluster disappear
     interval: 1m
     input_series:

@@ -89,7 +89,7 @@ function brokerCard(b, o, controls) {
   return html`<div class=${`card broker ${b.state}`} data-card=${name} key=${b.id}>
     <div class="title"><h3>Broker ${b.id}</h3>
       ${b.controller && badge("", "controller")}${b.state === "down" && badge("bad", "down")}${b.state === "silent" && badge("warn", "does not respond")}
-      ${b.cordons?.all && badge("warn", "cordoned")}
+      ${b.cordons?.all && badge("warn", "cordoned")}${b.demotion && badge("warn", "demoted")}
       ${controls && html`<span class="buttons">
         ${running && demoButton(controls, "Pause", name, { action: "pause", broker: b.id })}
         ${demoButton(controls, running ? "Kill" : "Start", name, { action: running ? "kill" : "start", broker: b.id })}</span>`}
@@ -98,6 +98,7 @@ function brokerCard(b, o, controls) {
       ${b.rate && html`<span>${byteRate(b.rate.bytes_in)} in</span><span>${byteRate(b.rate.bytes_out)} out</span>`}
       ${b.produce_p99_ns > 0 && html`<span>p99 ${duration(b.produce_p99_ns)}</span>`}
       ${Number(b.disk_size) > 0 && html`<span>${bytes(b.disk_free)} free</span>`}
+      ${b.demotion?.automatic && html`<span>${b.demotion.cause}: ${b.demotion.evidence}</span>`}
       ${b.cordons && !b.cordons.all && b.cordons.dirs.map((dir) => html`<span>${visible(dir)} cordoned</span>`)}</p>
     ${o.topics.map((t) => {
       const roles = t.roles[b.id];

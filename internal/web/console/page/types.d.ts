@@ -18,6 +18,7 @@ interface BrokerCard {
   id: number; address: string; state: "up" | "silent" | "down"; controller: boolean; rate: Rate | null;
   produce_p99_ns: number; disk_free: Int; disk_size: Int; others: Roles;
   cordons: { dirs: string[]; all: boolean } | null;
+  demotion: { automatic: boolean; cause?: string; evidence?: string; backlog?: Int } | null;
 }
 interface ControllerCard { id: number; address: string; leader: boolean; votes: boolean; state: "up" | "down" | "unknown"; lag: Int }
 interface TopicCard { name: string; partitions: Partition[] | null; roles: Record<number, Roles | undefined> }
