@@ -36,6 +36,9 @@ type (
 	Report             = observe.Report
 	ReportNode         = observe.Node
 	ReportDirectory    = observe.Directory
+	ReportDemotion     = observe.Demotion
+	DemotionOrder      = observe.DemotionOrder
+	DemotionResult     = observe.DemotionResult
 	ReportScrub        = observe.Scrub
 	ReportScrubFinding = observe.ScrubFinding
 	ReportScrubOrder   = observe.ScrubOrder

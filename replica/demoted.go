@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/cluster/demotion"
@@ -16,7 +17,8 @@ type probe struct {
 	demotion.Probe
 	watch   *demotion.Watch
 	end     int64   // the offset after the record
-	missing []int32 // the measured replicas that lack it
+	nodes   []int32 // the measured replicas; the first reached of them have the record
+	reached int
 }
 
 // measureLocked reports the progress of the replicas to the open probe, and begins the next one if a
@@ -36,16 +38,24 @@ func (p *Partition) measureLocked(c *config.TopicConfig) {
 
 func (p *Partition) noteReachedLocked(c *config.TopicConfig) {
 	l := p.mu.leading
-	l.probe.missing = slices.DeleteFunc(l.probe.missing, func(id int32) bool {
+	m := l.probe
+	least := int64(math.MaxInt64)
+	for i, id := range m.nodes {
 		has := p.ownLocked(c)
 		if f := l.follower(id); f != nil {
 			has = f.progress(c)
 		}
-		if has >= l.probe.end {
-			l.probe.watch.Reached(&l.probe.Probe, id)
+		if has < m.end {
+			continue
 		}
-		return has >= l.probe.end
-	})
+		least = min(least, has)
+		if i >= m.reached {
+			m.nodes[i], m.nodes[m.reached] = m.nodes[m.reached], id
+			m.reached++
+			m.watch.Reached(&m.Probe, id)
+		}
+	}
+	m.NoteOthers(least, least < p.Log().LogEnd())
 }
 
 // beginProbeLocked measures the newest record for which a request waits. It leaves out the first records
@@ -75,9 +85,9 @@ func (p *Partition) beginProbeLocked() bool {
 		return false
 	}
 	l.probe.end = p.mu.acks.last.end
-	l.probe.missing = l.probe.missing[:0]
+	l.probe.nodes, l.probe.reached = l.probe.nodes[:0], 0
 	for _, r := range replicas {
-		l.probe.missing = append(l.probe.missing, r.Node)
+		l.probe.nodes = append(l.probe.nodes, r.Node)
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 )
@@ -16,3 +17,10 @@ type FrameKind = peer.Kind
 
 // PeerIdentity says which broker is at the other end of a connection.
 type PeerIdentity = peer.Identity
+
+// These types measure which replica is slower than the others. See Options.Watch.
+type (
+	Watch        = demotion.Watch
+	WatchProbe   = demotion.Probe
+	WatchReplica = demotion.Replica
+)

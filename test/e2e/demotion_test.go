@@ -72,7 +72,7 @@ func TestAnOperatorDemotesAndPromotesABroker(t *testing.T) {
 	c.AwaitPartitions(admin, "t", "other leaders", func(p kadm.PartitionDetail) bool { return p.Leader != 2 && len(p.ISR) == 3 })
 	tool.Until(0, "cluster health", "an operator has demoted node 2")
 	wait.For(t, "the metric", func() bool {
-		return strings.Contains(c.Nodes[0].Page("/metrics"), `millrace_node_demoted{id="2",cause="operator"} 2`)
+		return strings.Contains(c.Nodes[0].Page("/metrics"), `millrace_node_demoted{cause="operator",id="2"} 2`)
 	})
 	tool.Until(0, "cluster rebalance --yes")
 	tool.Until(0, "cluster promote 2", "node 2 is not demoted, and leads 1 partition")

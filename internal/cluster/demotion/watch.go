@@ -55,10 +55,13 @@ type Watch struct {
 type Probe struct {
 	open      atomic.Bool
 	restUntil int64 // guarded by the lock of the partition
+	// others is the argument of NoteOthers, or its negative if they are behind.
+	others atomic.Int64
 
 	// The following fields are guarded by Watch.mu.
-	began    int64
-	replicas []Replica
+	seen, seenAt int64 // the value of others at the last look, and the first look with that value
+	began        int64
+	replicas     []Replica
 }
 
 // Replica is one of the replicas that a Probe compares.
@@ -77,6 +80,35 @@ const missing = -1
 
 // Open reports whether the probe is measuring.
 func (p *Probe) Open() bool { return p.open.Load() }
+
+// NoteOthers notes the smallest progress of the replicas that have the record, and whether they lack later
+// ones. A stall of all nodes may begin when only one lacks the record, and then only later records show it.
+func (p *Probe) NoteOthers(progress int64, behind bool) {
+	if behind {
+		progress = -progress
+	}
+	p.others.Store(progress)
+}
+
+// stalledFor returns for how long more than one replica has made no progress, or 0.
+func (p *Probe) stalledFor(now int64) int64 {
+	lacking := 0
+	for _, r := range p.replicas {
+		if r.Awaited && r.took == missing {
+			lacking++
+		}
+	}
+	if others := p.others.Load(); others != p.seen {
+		p.seen, p.seenAt = others, now
+	}
+	switch {
+	case lacking > 1:
+		return now - p.began
+	case p.seen < 0:
+		return now - p.seenAt
+	}
+	return 0
+}
 
 // NewWatch returns a watch that is not enabled yet.
 func NewWatch(o WatchOptions) *Watch { return &Watch{o: o} }
@@ -104,6 +136,8 @@ func (w *Watch) Begin(p *Probe, replicas []Replica) bool {
 		p.restUntil = now + w.begun*197%maxRest // the factor spreads the rests evenly
 	}
 	p.began = now
+	p.seen = 0
+	p.others.Store(0)
 	p.replicas = append(p.replicas[:0], replicas...)
 	for i := range p.replicas {
 		p.replicas[i].took = missing
@@ -166,6 +200,11 @@ func (w *Watch) Look() {
 		w.history.noise.add(now-w.lookAt, now) // this node is late itself
 	}
 	w.lookAt = 0
+	for _, p := range w.open {
+		if stalled := p.stalledFor(now); stalled >= 2*nextLook {
+			w.history.noise.add(min(stalled+firstLook, now-p.began), now)
+		}
+	}
 	for i := len(w.open) - 1; i >= 0; i-- {
 		p := w.open[i]
 		w.examineLocked(p, now)
@@ -220,7 +259,8 @@ func (w *Watch) examineLocked(p *Probe, now int64) {
 		}
 		r.looks++
 		late := now - p.began - others
-		if (r.looks >= minLooks || (!r.Awaited && r.looks > 1)) && late >= w.history.limit(r, w.rulesFor(r).once, others, now) {
+		seenLate := r.looks >= minLooks || (!r.Awaited && r.looks > 1)
+		if seenLate && p.stalledFor(now) == 0 && late >= w.history.limit(r, w.rulesFor(r).once, others, now) {
 			w.reportLocked(r, late, others, 1, now)
 		}
 	}

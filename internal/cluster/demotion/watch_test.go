@@ -154,6 +154,25 @@ func TestNobodyIsReportedUnderOverload(t *testing.T) {
 	b.expectNone()
 }
 
+// The disk that all nodes share stalls at a moment at which one replica alone lacks the record.
+func TestLaterRecordsShowAStallOfAllNodes(t *testing.T) {
+	for stall := int64(60); stall < 600; stall += 7 {
+		for last := range int32(3) {
+			b := newBench(t)
+			b.writeFor(2000, 1, 2, 2)
+			b.watch.Begin(&b.probe, []Replica{{Node: 1, Epoch: 1, Awaited: true}, {Node: 2, Epoch: 1, Awaited: true}, {Node: 3, Epoch: 1, Awaited: true}})
+			b.watch.Reached(&b.probe, (last+1)%3+1)
+			b.watch.Reached(&b.probe, (last+2)%3+1)
+			for ms := range stall + 5 { // the others continue 5 ms sooner
+				b.probe.NoteOthers(10+ms/stall, ms < stall)
+				b.tick()
+			}
+			b.watch.Reached(&b.probe, last+1)
+			b.expectNone()
+		}
+	}
+}
+
 func TestAPausedLeaderBlamesNoFollower(t *testing.T) {
 	for pause := int64(50); pause < 400; pause += 7 {
 		b := newBench(t)

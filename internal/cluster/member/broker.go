@@ -39,10 +39,10 @@ type Broker struct {
 	address func() (host string, port int, ok bool) // locator.address
 	session time.Duration                           // broker.session.timeout.ms
 
-	table       *replica.Table
-	replication *replication
-	watch       *demotion.Watch // nil on a node that runs alone
-	controller  controllerChange
+	table        *replica.Table
+	replication  *replication
+	replicaWatch *demotion.Watch // nil on a node that runs alone
+	controller   controllerChange
 
 	paused      atomic.Bool // no heartbeats are sent
 	heardLeader atomic.Bool // the controller has responded to a heartbeat since the last look
@@ -76,8 +76,8 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 		}
 		p.Incarnation = br.o.Incarnation
 		p.LogEndsChanged = br.reportLogEnds
-		br.watch = br.newWatch()
-		p.Watch = br.watch
+		br.replicaWatch = br.newWatch()
+		p.Watch = br.replicaWatch
 		p.AlterISR = (&isrChanges{client: br.client, epoch: br.start.epoch.Load}).add
 	}
 	br.table = replica.NewTable(o.Partitions)

@@ -46,7 +46,7 @@ func (br *Broker) newWatch() *demotion.Watch {
 		Later: func(ms int64) {
 			after := time.Duration(ms+1) * time.Millisecond // the clock of the watch has whole ms
 			if timer == nil {
-				timer = time.AfterFunc(after, br.watch.Look)
+				timer = time.AfterFunc(after, br.replicaWatch.Look)
 			} else {
 				timer.Reset(after)
 			}

@@ -41,8 +41,8 @@ func (br *Broker) tickRegistered(count int, leader int32) {
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
 	br.repeatCordons()
 	br.table.Refill(br.o.Now())
-	br.watch.Enable(br.demotes())
-	br.watch.Look()
+	br.replicaWatch.Enable(br.demotes())
+	br.replicaWatch.Look()
 	if br.controller.isRecent(leader) || count%ticksEvery == 0 {
 		br.table.Tick(br.o.Now())
 	}

@@ -259,7 +259,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue

@@ -10,7 +10,7 @@ import (
 )
 
 // demotes reports whether the cluster of a seed demotes slow brokers.
-func demotes(seed uint64) bool { return seed%13%4 == 2 && !isTiered(seed) }
+func demotes(seed uint64) bool { return seed%13%4 == 2 && !isTiered(seed) && !isSeparate(seed) }
 
 // demotions runs the watches of the brokers and the judge of the controller. It adds suspicions without
 // evidence and orders of an operator, because no demotion may lose a record.
@@ -52,9 +52,6 @@ func (d *demotions) step() {
 		if n.runs() {
 			n.watch.Look()
 		}
-	}
-	if !w.quorum.decides() {
-		return
 	}
 	at, node := demotion.Time{Now: w.now, Wall: w.now}, int32(1+d.r.IntN(len(w.nodes)))
 	switch x := d.r.IntN(1000); {
