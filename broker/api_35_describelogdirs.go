@@ -20,7 +20,7 @@ import (
 //   - Null means every topic. An empty list means none, so the response has only the sizes of the
 //     volumes. Partitions that this broker lacks are ignored.
 //   - The offset lag of a damaged partition is -1, which Kafka uses for an unknown lag. `millrace
-//     cluster health` reports the damage.
+//     cluster health` reports the damage. A loss that no operator has accepted counts as damage.
 //   - The size of a partition is that of its segments, open or not. The metadata log is not
 //     listed, as in Kafka.
 
@@ -43,6 +43,9 @@ func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) 
 	// The request reads the file system and may list very many partitions, so it is not processed
 	// on the event loop.
 	n.workers.Cold.Go(func() {
+		if req.Topics == nil {
+			n.broker.losses.Search()
+		}
 		add := func(path string) *wire.DescribeLogDirsResponseResult {
 			d := resp.AddResult()
 			d.LogDir, d.IsCordoned = cordon.Absolute(path), n.broker.cordons.Has(path)
@@ -133,7 +136,7 @@ func (s *dirSizes) add(rt *wire.DescribeLogDirsResponseTopic, tp *replica.Topic,
 	case !current:
 		rp.IsFutureKey = true
 		rp.PartitionSize, rp.OffsetLag = move.Progress()
-	case log.Damaged():
+	case log.Damaged() || len(engine.Losses(log)) > 0:
 		rp.OffsetLag = -1
 	}
 	return rt

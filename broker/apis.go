@@ -41,6 +41,7 @@ var ownAPIs = map[int16]struct {
 	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
 }{
 	nodecall.KeySchemas: {forNodes: true, handle: (*Node).handleSchemas},
+	nodecall.KeyLosses:  {handle: (*Node).handleLosses},
 	nodecall.KeyBackup:  {handle: (*Node).handleExport},
 	nodecall.KeyReport:  {forNodes: true, handle: (*Node).handleObserve},
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/listen"
+	"github.com/millrace/millrace/internal/node/losses"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/internal/node/reporter"
 	"github.com/millrace/millrace/internal/node/scrub"
@@ -66,6 +67,7 @@ type brokerHalf struct {
 	limits         limits
 	reporter       *reporter.Reporter
 	lags           *groupLags
+	losses         *losses.Finder
 
 	background struct {
 		stop chan struct{}
@@ -190,6 +192,7 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.transactions = h.newTransactions()
 	h.shares.open(h)
 	h.openReports()
+	h.losses = losses.New(losses.Options{NodeID: h.id, Table: h.table, Image: h.image, Log: h.log})
 	h.schemas.open(h)
 }
 

@@ -89,7 +89,7 @@ func TestAShareGroupReadsAPartitionWhoseFolderWasLost(t *testing.T) {
 	n = startNodeIn(t, dir, fewShards...)
 	w = newWorker(t, n, "w", id)
 	fetch := w.waits(n, w.next(10))
-	wait.For(t, "the load of the share partition", func() bool { return shareStartOf(t, n) == 0 })
+	wait.For(t, "the load of the share partition", func() bool { return shareStartOf(t, n) == 2 })
 	addBatch(t, n, "jobs", "x", "y", "z")
 	w.expect(fetch, "x/1 y/1 z/1")
 }

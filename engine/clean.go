@@ -170,6 +170,9 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if !l.files.config.Load().Compacted {
 		return nil, nil
 	}
+	if err := l.checkFiles(); err != nil {
+		return nil, err
+	}
 	o, err := l.openExisting()
 	if o == nil {
 		return nil, err
@@ -252,6 +255,9 @@ func (l *Log) offsetGapsJob() {
 // disk may take the log or the directory offline.
 func (l *Log) cleanFailed(err error) error {
 	switch {
+	case isReplaced(err):
+		_ = l.request(jobCompare)
+		return errChanged
 	case isCorrupt(err):
 		l.files.suspect(err)
 		return err

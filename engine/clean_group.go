@@ -23,6 +23,7 @@ type sink struct {
 	to        *segment.Cleaned
 	final     *segment.Segment // the last segment of the group that is not empty
 	unchanged bool             // everything was copied without a change so far
+	end       int64            // end offset of the last batch that was written
 	marker    int64            // offset of the last removed transaction marker; -1: none
 }
 
@@ -170,6 +171,7 @@ func (k *sink) write(b record.Batch) error {
 	if err := k.to.Append(b); err != nil {
 		return err
 	}
+	k.end = b.NextOffset()
 	return k.p.pace(len(b))
 }
 
@@ -226,7 +228,7 @@ func (k *sink) replace(group []*segment.Segment) error {
 		return err
 	}
 	removed := CompactionMarks{RemovedTo: p.removedTo, CompactedTo: min(p.removedTo, p.done.To)}
-	if err := p.l.swap(p.o, group, k.to, k.marker, removed, p.now); err != nil {
+	if err := p.l.swap(p.o, group, k.to, k.end, k.marker, removed, p.now); err != nil {
 		return err
 	}
 	p.done.Segments += len(group)

@@ -153,6 +153,8 @@ func (l *Log) closeFiles(how closing) error {
 	complete, err := o.closeSegments(how)
 	if err == nil && complete {
 		err = o.writeDown(&l.offsets, how == closeClean)
+		// With a size that the files lack, the next start opens the log and finds its holes again.
+		l.slot.record.size += int64(len(l.holes()))
 		if err == nil && how == closeClean {
 			err = l.finishLocked()
 		}
@@ -359,7 +361,7 @@ func (l *Log) Remove() error {
 		}
 		_, _ = l.Sync()
 	}
-	onDisk := l.mu.hasDir()
+	onDisk := l.mu.hasDir() || l.slot.isTaken()
 	o := l.takeOpen(phaseGone)
 	defer l.flushing.Unlock()
 	if o != nil {
@@ -435,7 +437,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		}
 	}
 	l.slot.clear(&l.files)
-	if err := l.files.dir.forgetCleaned(l.files.dirName); err != nil {
+	if err := errors.Join(l.files.forgetLosses(-1), l.files.dir.forgetCleaned(l.files.dirName)); err != nil {
 		return name, err
 	}
 	// The marks must not apply to a new topic with the same name.

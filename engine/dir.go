@@ -58,6 +58,7 @@ type Dir struct {
 	producerExpiry    atomic.Int64 // ms
 	cleaned           cleanOffsets
 	space             space
+	losses            lossFile
 	journal           journal
 	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
@@ -184,6 +185,9 @@ func (d *Dir) Tick(now int64) error {
 		}
 	}
 	if err := d.syncTable(); err != nil {
+		return err
+	}
+	if err := d.saveLosses(); err != nil {
 		return err
 	}
 	d.journal.tick(now)

@@ -106,7 +106,17 @@ func (d *Dir) start() error {
 			return err
 		}
 	}
+	if wasUsedByOthers(d.how, h) {
+		if err := d.dropManifests(entries); err != nil {
+			return err
+		}
+	}
+	if err := d.readLosses(entries); err != nil {
+		return err
+	}
+	note := tableNote{h.starts + 1, d.keepOldStarts(h)}
 	h = tableHeader{starts: h.starts + 1, directoryID: d.meta.directoryID, running: true, lost: d.tailLost, bootID: d.o.BootID, mount: mount}
+	h.note = note
 	if err := t.writeHeader(h); err != nil {
 		return err
 	}
@@ -207,6 +217,9 @@ func (d *Dir) SyncTail() error {
 // Until then every start reports the loss again, because a process may end before it has reported
 // it. It blocks.
 func (d *Dir) MarkLossReported() error {
+	if err := d.saveLosses(); err != nil {
+		return err
+	}
 	if !d.tailLost {
 		return nil
 	}

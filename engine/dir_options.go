@@ -13,6 +13,8 @@ import (
 type DirOptions struct {
 	FS   vfs.FS // nil: the file system of the operating system
 	Path string // created if it is missing
+	// Siblings are the paths of the node's other log directories; see Dirs.ReplayMoved.
+	Siblings []string
 	// Go runs a job on another goroutine. It must run several jobs at a time, and must drop none.
 	// Required.
 	Go func(job func())

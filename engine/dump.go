@@ -46,6 +46,13 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 			dst = fmt.Appendf(dst, "offsets %d to %d: hash of aborted transactions %016x\n", sum.from, sum.to-1, sum.hash)
 		}
 		return dst, nil
+	case name == ManifestName:
+		if _, ok := parseManifest(content); !ok {
+			return dst, fmt.Errorf("%s: not its format, or the checksum is wrong", name)
+		}
+		return append(dst, content...), nil
+	case name == lossesName:
+		return append(dst, encodeLosses(parseLosses(content))...), nil
 	case name == cleanName:
 		starts, ours := parseCleanMarker(content)
 		return fmt.Appendf(dst, "clean stop, ours %v, start %d\n", ours, starts), nil

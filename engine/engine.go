@@ -26,7 +26,8 @@
 // about five seconds before they are needed.
 //
 // Retention. Log.Retain moves LogStart, renames the files of old segments, and removes them after a
-// delay.
+// delay. Each deletion is first durable in the manifest (manifest.go), so that an open can tell it
+// from a loss (holes.go). A log without other replicas remembers its losses (lost_alone.go).
 //
 // Compaction. Cleaner reads the new part of a log into a table of keys. Then it writes the records
 // that stay into new segments. Each new segment replaces a group of old ones in steps, and each

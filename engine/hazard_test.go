@@ -129,7 +129,7 @@ func TestFolderRemovedByHandAndTheTableFails(t *testing.T) {
 	w.kill()
 }
 
-// A log without its first segments can still be used, and it reports the missing records. Records
+// A log without its first segments keeps its start, and it reports the missing records. Records
 // that retention has deleted are not reported, even if the table did not get the new start before a
 // power failure.
 func TestFirstSegmentsRemovedByHand(t *testing.T) {
@@ -140,7 +140,7 @@ func TestFirstSegmentsRemovedByHand(t *testing.T) {
 	}{
 		{"stopped", (*world).close, false, true},
 		{"killed", (*world).kill, false, true},
-		{"power cut", func(w *world) { w.kill(); w.boot = "boot-2" }, false, false},
+		{"power cut", func(w *world) { w.kill(); w.boot = "boot-2" }, false, true},
 		{"stopped, retention", (*world).close, true, false},
 		{"killed, retention", (*world).kill, true, false},
 	} {
@@ -166,7 +166,7 @@ func TestFirstSegmentsRemovedByHand(t *testing.T) {
 			}
 			l = w.open().d.Log("t", testID, 0, Config{})
 			w.mustAppend(l, batch(1, 10, w.now), 0)
-			if told := strings.Contains(said.String(), "topic=t partition=0 from=0 to=1"); told != c.told || l.Damaged() != c.told || l.LogStart() != 2 {
+			if told := strings.Contains(said.String(), "topic=t partition=0 from=0 to=1"); told != c.told || l.Damaged() != c.told || (l.LogStart() == 2) != c.retained {
 				t.Errorf("damaged %v, the log starts at %d, and the broker says\n%s", l.Damaged(), l.LogStart(), said.String())
 			}
 			w.close()

@@ -192,6 +192,7 @@ type marks struct {
 	boot    uint32
 	kafka   kafkaCheckpoints
 	cleaned logstate.OffsetCheckpoint
+	fs      vfs.FS // for the manifests; nil if they do not count
 }
 
 func readMarks(fsys vfs.FS, path, bootID string) marks {
@@ -218,6 +219,9 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 	}
 	h, records, _, known := parseTable(read(tableName))
 	how := howItStopped(false, err == nil, marker, h, known && h.directoryID == meta.directoryID)
+	if !wasUsedByOthers(how, h) {
+		m.fs = fsys
+	}
 	m.stopped = how == stopClean
 	m.ours, m.records = how == stopClean || how == stopCrash, records
 	entries, _ := fsys.ReadDir(path) // without them the mount differs, or there are no links
@@ -229,6 +233,7 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 
 // tell copies the marks of a partition directory into f.
 func (m marks) tell(f *Folder) {
+	defer m.tellStart(f)
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping
 	f.Unclean, f.MarksErr = m.unclean, m.err
@@ -246,4 +251,15 @@ func (m marks) tell(f *Folder) {
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]
+}
+
+// tellStart applies the start in the manifest of a log.
+func (m marks) tellStart(f *Folder) {
+	if m.fs == nil {
+		return
+	}
+	b, _ := readFile(m.fs, filepath.Join(f.Path, ManifestName)) // without the file, the other marks count
+	if listed, ok := parseManifest(b); ok {
+		f.LogStart, f.StartIsExact = max(f.LogStart, listed.start), true
+	}
 }

@@ -43,6 +43,8 @@ type redo struct {
 	// lacksDir means that the name of the partition directory did not get to the disk, and that the
 	// disk has had no room for it since.
 	lacksDir bool
+	// from is the log directory of the journal if the partition directory was moved out of it.
+	from *Dir
 }
 
 // span is the place of an entry's batches.
@@ -264,9 +266,16 @@ func (d *Dir) needsRedo(dirName string, x *redo) bool {
 	if _, found := d.mu.partitionDirs[dirName]; found {
 		return true
 	}
+	if d.isInSibling(dirName, x.id) {
+		x.from = d // see Dirs.ReplayMoved
+		return true
+	}
 	first := x.spans[0]
 	if durable > 0 || first.synced != first.base || first.from != first.base {
 		d.o.Log.Warn("the directory of a partition was removed; its last records in the journal are not used", "topic", x.topic, "partition", x.number)
+		if err := d.keepEndOfRemoved(dirName, x); err != nil {
+			_ = d.fail(err) // each call on a log returns the error
+		}
 		d.journal.owe(&Log{files: partitionFiles{topic: x.topic, dirName: dirName, id: x.id, partition: x.number}})
 		return false
 	}
@@ -325,13 +334,22 @@ func (l *Log) redone() error {
 	if l.redo == nil {
 		return nil
 	}
-	d, j := l.files.dir, &l.files.dir.journal
+	x := l.redo
+	l.redo = nil
+	if x.from != nil {
+		return x.from.releaseMoved(l, x)
+	}
+	return l.files.dir.releaseRedo(l.files.dirName, x)
+}
+
+// releaseRedo removes the old journal files if no other log needs them.
+func (d *Dir) releaseRedo(dirName string, x *redo) error {
+	j := &d.journal
 	d.mu.Lock()
-	if j.old.logs[l.files.dirName] == l.redo {
-		delete(j.old.logs, l.files.dirName)
+	if j.old.logs[dirName] == x {
+		delete(j.old.logs, dirName)
 	}
 	d.mu.Unlock()
-	l.redo = nil
 	j.writing.Lock()
 	defer j.writing.Unlock()
 	j.old.left--
@@ -512,7 +530,7 @@ func (x *redo) keep(pf *partitionFiles) error {
 	if err != nil {
 		return err
 	}
-	r, at := redoReader{dir: pf.dir}, int64(0)
+	r, at := redoReader{dir: x.journalDir(pf)}, int64(0)
 	for _, s := range x.spans {
 		if err = r.read(s); err != nil {
 			break

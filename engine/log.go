@@ -73,6 +73,9 @@ func (l *Log) initialize(d *Dir) {
 		return
 	}
 	readable, found := d.mu.partitionDirs[l.files.dirName]
+	if !found && l.files.config.Load().Alone && l.continueRemovedLocked(d) {
+		return
+	}
 	if !found {
 		if f, ok := d.mu.records[l.slot.record.key]; ok {
 			// The partition directory was removed by hand. Its marks do not apply to the records
@@ -191,9 +194,15 @@ func (l *Log) Ready() error {
 // are unknown.
 func (l *Log) compareJob() {
 	l.work.Lock()
+	if l.mu.current() != nil { // a read has found that the file of a segment was replaced
+		err := l.checkFiles()
+		l.work.Unlock()
+		l.mu.endJob(jobCompare, err)
+		return
+	}
 	r := l.slot.recordCopy()
 	info, err := l.files.dir.fs.Stat(l.files.path(offsetName(r.activeBase, logSuffix)))
-	same := err == nil && info.Size() == r.activeSize
+	same := err == nil && info.Size() == r.activeSize && !l.files.sealedSizeDiffers(r)
 	if same && l.files.dir.how != stopClean && r.written > r.activeBase {
 		// A volume that was mounted again may have lost the record of a roll.
 		_, err = l.files.dir.fs.Stat(l.files.path(offsetName(r.written, logSuffix)))

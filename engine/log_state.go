@@ -18,8 +18,9 @@ type logState struct {
 	trusted bool
 	jobs    job // jobs that were given to Go and have not ended
 	create  bool
-	moved   bool  // a Log in another directory has replaced this one
-	keep    bool  // KeepFiles was called
+	moved   bool // a Log in another directory has replaced this one
+	keep    bool // KeepFiles was called
+	start   startOrigin
 	err     error // error of the last job, returned once by the next call that needs the job
 	waiters []func()
 	o       *opened // nil unless the phase is phaseOpen

@@ -287,7 +287,10 @@ func (m *Move) register(next *Log) error {
 	next.slot.record = r
 	next.slot.index = to.table.allocate()
 	next.slot.notedEnd = -1
-	if err := next.slot.write(to.table); err != nil {
+	for _, loss := range l.files.recordedLosses() {
+		next.files.noteLoss(loss)
+	}
+	if err := errors.Join(to.saveLosses(), next.slot.write(to.table)); err != nil {
 		return err
 	}
 	if err := to.syncTable(); err != nil {
@@ -404,7 +407,7 @@ func (m *Move) retireSource() {
 	err := from.table.release(l.slot.index)
 	l.slot.clear(&l.files)
 	l.slot.mu.Unlock()
-	if err = errors.Join(err, from.forgetCleaned(l.files.dirName), from.table.sync()); err != nil {
+	if err = errors.Join(err, l.files.forgetLosses(-1), from.forgetCleaned(l.files.dirName), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
 	forget(l)

@@ -111,6 +111,7 @@ func (l *Log) open(create bool) error {
 	}
 	if err != nil {
 		if isCorrupt(err) {
+			l.keepEndOfRedo()
 			keepErr := l.redo.keep(&l.files)
 			if keepErr == nil {
 				keepErr = l.redone()
@@ -184,6 +185,9 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 // create makes the partition directory and the first segment. They are durable after the first
 // flush.
 func (l *Log) create() (*opened, error) {
+	if err := l.recordRemoved(); err != nil {
+		return nil, err
+	}
 	if err := l.files.dir.finishRemovals(); err != nil {
 		return nil, err
 	}
@@ -292,7 +296,9 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	r := &l.slot.record
-	l.slot.checkMissingStart(&l.files, l.LogStart(), o.list.segments[0].Base())
+	if err := l.compareSegments(o, gaps); err != nil {
+		return err
+	}
 	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.durable, r.written = min(l.offsets.syncedTo.Load(), end), end
 	o.noteStateLocked()

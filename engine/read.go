@@ -48,6 +48,8 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 			continue
 		case errors.Is(err, segment.ErrClosed):
 			return vfs.Slice{}, ErrClosed
+		case isReplaced(err) && l.files.hasManifest():
+			return vfs.Slice{}, l.request(jobCompare)
 		}
 		return vfs.Slice{}, l.files.readFailed(err)
 	}
@@ -133,11 +135,14 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		return -1, -1, -1, err
 	}
 	start := l.offsets.logStart.Load()
-	for _, s := range v.segments {
+	for i, s := range v.segments {
 		if s.NextOffset() <= start {
 			continue
 		}
 		f, ok, err := s.OffsetForTime(ts, start, block)
+		if hole := l.holes().in(v, i); err == nil && hole != nil && (!ok || f.Offset >= hole.From) {
+			return hole.From, -1, -1, nil // a missing record may be the first match
+		}
 		if err != nil {
 			return -1, -1, -1, l.readError(v, s, err)
 		}
@@ -215,6 +220,8 @@ func (l *Log) readError(v *view, s *segment.Segment, err error) error {
 	case l.view.Load() != v:
 		// The list of segments has changed. No job is running, so WhenReady calls back at once.
 		return ErrWait
+	case isReplaced(err) && l.files.hasManifest():
+		return l.request(jobCompare)
 	}
 	return l.files.readFailed(err)
 }

@@ -214,7 +214,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 	} else if unmarked {
 		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.dirName])
 	}
-	redo := redoReader{dir: rc.files.dir}
+	redo := redoReader{dir: rc.redo.journalDir(rc.files)}
 	defer redo.close()
 	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
 	for ; i < len(ls.bases); i++ {

@@ -53,6 +53,12 @@ func (l *Log) resetWith(offset int64, producers []logstate.Producer) error {
 	if err := l.reset(o, offset, producers); err != nil {
 		return l.invalidate(o, err)
 	}
+	l.mu.setStartOrigin(false)
+	if offset > 0 {
+		if err := l.decideStart(l.mu.current(), offset); err != nil {
+			return err
+		}
+	}
 	if err := l.note(noteForce); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	first, last := ls.bases[0], ls.bases[len(ls.bases)-1]
-	end, whole, err := segment.ExtentWith(rc.files.path(""), last, rc.files.segmentOptions())
+	end, whole, err := rc.files.extentOf(last)
 	if err != nil {
 		return false, err
 	}
@@ -48,6 +48,12 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	}
 	if end <= first || end >= r.written {
 		return false, nil
+	}
+	if err := rc.files.recordLoss(Loss{end, r.written}); err != nil {
+		return false, err
+	}
+	if rc.files.lacksLastSegments(last, &r) {
+		return rc.skipRemovedSegments(end, r.written)
 	}
 	// The new marks will say that the copy is durable.
 	if err := rc.files.dir.fs.SyncFS(rc.files.path("")); err != nil {
@@ -66,4 +72,19 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	rc.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. "+
 		"Consumers and producers go on at its end", "ended", r.written, "ends", end)
 	return true, nil
+}
+
+// skipRemovedSegments makes a log whose last segments were removed go on at its old end. It returns
+// false if the journal has later records, which the log cannot take.
+func (rc *recovery) skipRemovedSegments(ends, ended int64) (bool, error) {
+	if rc.redo != nil {
+		return false, nil
+	}
+	rc.files.logError("the last segment files of the log were removed; it goes on at its old end", "from", ends, "logEnd", ended)
+	return true, rc.skipTo(ended)
+}
+
+// extentOf reads a segment, and returns the end of its valid batches and whether they fill the file.
+func (pf *partitionFiles) extentOf(base int64) (end int64, whole bool, err error) {
+	return segment.ExtentWith(pf.path(""), base, pf.segmentOptions())
 }

@@ -19,6 +19,9 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted int, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
+	if err := l.checkFiles(); err != nil {
+		return 0, err
+	}
 	if l.nothingToRetain(now, c, hasCopy) {
 		return 0, l.files.offline()
 	}
@@ -115,7 +118,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 			over = total-s.Size() >= c.RetentionBytes
 		}
 		if !over && !c.KeepAll && c.RetentionMs >= 0 {
-			timestamp, err := s.LargestTimestamp()
+			timestamp, err := l.holes().ageOf(&o.list.view, i).LargestTimestamp()
 			if err != nil {
 				return 0, err
 			}
@@ -163,12 +166,15 @@ func (pf *partitionFiles) warnOfFuture(base, timestamp, now int64) {
 		"baseOffset", base, "aheadMs", timestamp-now)
 }
 
-// deleteSegments removes the first n segments from the log. First it moves LogStart. Then it
-// renames the files, so that a start ignores them, and later they are deleted. Slices of them stay
-// valid. The caller holds work.
+// deleteSegments removes the first n segments from the log. First it moves LogStart durably. Then
+// it renames the files, so that a start ignores them, and later they are deleted. Slices of them
+// stay valid. The caller holds work.
 func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	if n == 0 {
 		return nil
+	}
+	if err := l.decideStart(o, o.list.nextBase(n-1)); err != nil {
+		return err
 	}
 	l.flushing.Lock()
 	defer l.flushing.Unlock()
@@ -237,6 +243,13 @@ func (l *Log) DeleteBefore(offset int64) error {
 		l.mu.Unlock()
 		return nil // there is no partition directory, so there are no records
 	}
+	l.mu.Unlock()
+	if offset > l.offsets.logStart.Load() {
+		if err := l.decideStart(o, offset); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
 	if offset > l.offsets.logStart.Load() {
 		l.offsets.logStart.Store(offset)
 		l.slot.startMoved.Store(true)

@@ -78,7 +78,12 @@ func (l *Log) roll() (*rolled, error) {
 	base := l.offsets.logEnd.Load()
 	l.mu.Unlock()
 
-	s, t, err := o.roller.nextSegment(o.list.active(), base)
+	var s *segment.Segment
+	var t *index.Txn
+	err := l.beforeRoll(o)
+	if err == nil {
+		s, t, err = o.roller.nextSegment(o.list.active(), base)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.roller.rolling = false
@@ -100,6 +105,9 @@ func (l *Log) afterRoll(r *rolled) {
 	err := l.saveAfterRollIfCurrent(r)
 	if err == nil || errors.Is(err, ErrDiskFull) {
 		_, err = l.Flush()
+	}
+	if err == nil {
+		err = l.listAfterRoll(r)
 	}
 	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrOffline) {
 		l.files.logError("writing files after a roll failed", "err", err)

@@ -96,6 +96,10 @@ func (ss Segments) Scan(scanner *segment.Scanner, offset int64, f func(h record.
 	if err != nil {
 		return err
 	}
+	hole := ss.l.holes().in(v, i)
+	if hole != nil && hole.From <= offset {
+		return ss.l.files.damageError(*hole)
+	}
 	s, epochs := v.segments[i], ss.l.epochsForReads()
 	before := batchcheck.Header{Next: offset}
 	err = scanner.Scan(s, offset, func(h record.Batch, _ int64) error {
@@ -106,7 +110,7 @@ func (ss Segments) Scan(scanner *segment.Scanner, offset int64, f func(h record.
 			}
 		}
 		before = batchcheck.HeaderOf(h)
-		if !f(h, scanner.Legacy()) {
+		if (hole != nil && h.BaseOffset() >= hole.From) || !f(h, scanner.Legacy()) {
 			return io.EOF
 		}
 		return nil

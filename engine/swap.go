@@ -22,9 +22,10 @@ var errChanged = errors.New("the log changed while it was cleaned")
 // point, a start finds either all old segments or the complete new one (see segment.Cleaned and
 // resumeSwaps).
 //
-// marker is the offset of the last transaction marker that the new segment does not contain any
-// more; -1: none. removed describes the removed tombstones and markers; zero: none.
-func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, marker int64, removed CompactionMarks, now int64) error {
+// end is the end of the last batch in the new segment. marker is the offset of the last transaction
+// marker that it does not contain any more; -1: none. removed describes the removed tombstones and
+// markers; zero: none.
+func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, end, marker int64, removed CompactionMarks, now int64) error {
 	l.work.Lock()
 	defer l.work.Unlock()
 	at, err := l.findGroup(o, group)
@@ -48,13 +49,17 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 			return err
 		}
 	}
+	next := o.list.segments[at+len(group)].Base()
+	pending := listedSegment{base: group[0].Base(), end: next, size: c.Size(), checkEnd: end == next}
+	if err := l.updateManifest(o, func(m *manifest) { m.pending = pending }); err != nil {
+		return err
+	}
 	if err := c.Commit(); errors.Is(err, fs.ErrNotExist) {
 		return errChanged // the new files were removed, and the log is unchanged
 	} else if err != nil {
 		return l.files.dir.failUnlessFull(err) // a rename that finds no room changes nothing
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
-	next := o.list.segments[at+len(group)].Base()
 	s, t, err := l.files.installCleaned(group, next)
 	if err != nil {
 		return l.files.dir.fail(err)
@@ -78,7 +83,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, mark
 		}
 		l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
 	}
-	return nil
+	return l.updateManifest(o, nil)
 }
 
 // findGroup returns the index of a group in the list of segments. The list may only have grown

@@ -167,6 +167,7 @@ type tableHeader struct {
 	lost        bool // unsynced records may be lost, and the cluster was not told yet
 	bootID      string
 	mount       uint64 // see mountOf; 0: unknown
+	note        tableNote
 }
 
 func (h *tableHeader) encode() []byte {
@@ -227,6 +228,7 @@ func parseTable(b []byte) (h tableHeader, records map[uint64]found, sequences []
 	if !ok {
 		return h, nil, nil, false
 	}
+	h.note = newestNote(b)
 	b = b[tableSlots:]
 	n := min((len(b)+slotSize-1)/slotSize, math.MaxInt32)
 	sequences = make([]uint32, n)
@@ -354,7 +356,7 @@ func (t *table) writeHeader(h tableHeader) error {
 	t.mu.header = h
 	t.mu.Unlock()
 	err := t.withReserve(func() error {
-		_, err := t.file.WriteAt(h.encode(), int64(h.sequence%2)*tableHeaderSize)
+		_, err := t.file.WriteAt(h.note.append(h.encode()), int64(h.sequence%2)*tableHeaderSize)
 		return err
 	})
 	if err != nil {

@@ -33,6 +33,12 @@ func (ts *tableSlot) recordCopy() logRecord {
 	return ts.record
 }
 
+func (ts *tableSlot) isTaken() bool {
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.index >= 0
+}
+
 // isTrusted reports whether the table has a valid record of this log after this kind of stop.
 func (ts *tableSlot) isTrusted(how previousStop) bool {
 	ts.mu.Lock()
@@ -60,15 +66,10 @@ func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo
 	return cleaned || pf.config.Load().Compacted || ts.recordCopy().hasOffsetGaps, cleanedTo, err
 }
 
-// checkMissingStart reports first segments that were deleted by hand. As in Kafka, the remaining
-// records can still be read. In a cluster, the log is replaced by a copy of a complete replica.
-// After a power failure the table may not know about the last retention, so nothing is reported.
-// The caller holds mu.
-func (ts *tableSlot) checkMissingStart(pf *partitionFiles, start, base int64) {
+// hasExactStart reports whether the log had records from start on, and no deletion can have passed
+// it. After a power failure the table may not know about the last retention. The caller holds mu.
+func (ts *tableSlot) hasExactStart(pf *partitionFiles, start int64) bool {
 	r := &ts.record
 	exact := pf.dir.how == stopClean || (pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot)
-	if exact && start < min(base, r.written) {
-		pf.damaged.Store(true)
-		pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", base-1)
-	}
+	return exact && start < r.written
 }

@@ -49,6 +49,9 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.truncate(o, offset, mark); err != nil {
 		return l.invalidate(o, err)
 	}
+	if mark < offset {
+		return l.updateManifest(l.mu.current(), nil)
+	}
 	return nil
 }
 
@@ -87,6 +90,9 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	defer l.slot.mu.Unlock()
 	if err := l.files.dir.lowerCleaned(l.files.dirName, offset); err != nil {
 		return l.files.dir.failUnlessFull(err)
+	}
+	if err := l.files.lowerManifest(offset, mark); err != nil {
+		return err
 	}
 	r := &l.slot.record
 	r.durable, r.written = min(r.durable, mark), min(r.written, mark)

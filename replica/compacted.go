@@ -127,7 +127,7 @@ func (p *Partition) addCompactionLocked(f *follower, c *compactionCheck, respons
 	case c.outdated:
 		response.Kind = peer.Compacted
 		response.Code = wire.OffsetOutOfRange
-		response.BaseOffset = response.LogStart
+		response.BaseOffset = p.LogStart()
 	case c.change:
 		response.Kind = peer.Compacted
 		response.LogStart = c.marks.RemovedTo

@@ -94,6 +94,7 @@ func (f *following) ask() {
 	at := peer.Position{TopicID: p.Topic.ID, Partition: p.Index, LastFetchedEpoch: -1}
 	if err == nil {
 		at.LogEnd, at.FlushedTo = p.Log().LogEnd(), min(p.Log().FlushedTo(), p.Log().LogEnd())
+		at.LogStart, at.HasLogStart = p.Log().LogStart(), true
 		// An empty log has no last record, even if it remembers epochs.
 		if p.Log().LogStart() < at.LogEnd {
 			at.LastFetchedEpoch, err = p.Log().LatestEpoch()

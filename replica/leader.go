@@ -121,7 +121,7 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	// Its earlier reports are void: its log may have been cut or lost since.
 	f.end(wake)
 	f.subscribed = false
-	response.LogStart = logStartOf(p.RemoteList(), start)
+	response.LogStart = p.startForFollowers(start)
 	response.HighWatermark = p.highWatermark.Load()
 	empty := at.LastFetchedEpoch < 0
 	found := at.LastFetchedEpoch

@@ -38,6 +38,11 @@ func (p *Partition) OffsetFor(timestamp int64, currentLeaderEpoch int32, committ
 	if committed {
 		end = p.Log().LastStable(end)
 	}
+	if timestamp == EarliestTimestamp || timestamp >= 0 {
+		if err := p.awaitStart(); err != nil {
+			return nowhere, err
+		}
+	}
 	at := nowhere
 	var err error
 	switch timestamp {

@@ -81,6 +81,11 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 			return nil
 		}
 	}
+	if o.Offset < r.LogStart && o.Offset >= list.End() {
+		if err := p.awaitStart(); err != nil {
+			return err
+		}
+	}
 	if o.Offset < r.LogStart || o.Offset > p.Log().LogEnd() {
 		return wire.OffsetOutOfRange
 	}

@@ -58,6 +58,7 @@ type remoteState struct {
 	list      atomic.Pointer[meta.RemoteList]
 	downloads atomic.Int64 // calls of Downloaded; written under Partition.mu
 	waiters   []func()     // guarded by Partition.mu
+	sameStart []int32      // followers without records below an inherited start; guarded by Partition.mu
 }
 
 // errNoBucket is the error of a broker without Options.Remote in a cluster that has a bucket.

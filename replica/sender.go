@@ -146,6 +146,7 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 			return err
 		}
 		at.Compaction = peer.CompactionOf(h)
+		at.LogStart, at.HasLogStart = peer.LogStartOf(h)
 		s.subscribe(h, &at, now)
 	case peer.Ack:
 		var err error
@@ -187,7 +188,11 @@ func (s *Sender) subscribe(h *peer.Header, at *peer.Position, now int64) {
 // trySubscribe asks the partition for the response to a subscription. It runs again after
 // background work of the log.
 func (s *Sender) trySubscribe(sub *subscription, at *peer.Position, now int64) {
-	start, first, err := firstBatch(sub.p.Log(), at)
+	var start, first int64
+	err := sub.p.compareStart(s.o.Follower, at)
+	if err == nil {
+		start, first, err = firstBatch(sub.p.Log(), at)
+	}
 	var response peer.Header
 	var ok bool
 	if err == nil {
@@ -492,7 +497,7 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 // markLocked sends a high watermark, or a start of the log, that no records carry.
 func (s *Sender) markLocked(sub *subscription) {
 	highWatermark := sub.p.highWatermark.Load()
-	logStart := min(sub.p.LogStart(), highWatermark)
+	logStart := min(sub.p.startForFollowers(sub.p.Log().LogStart()), highWatermark)
 	if epoch, leads := sub.p.Leads(); !leads || epoch != sub.leaderEpoch || (highWatermark <= sub.sentHighWatermark && logStart <= sub.sentLogStart) {
 		return
 	}
@@ -579,7 +584,7 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		h.Length, h.Detail = length, int32(next-from)
 	}
 	h.HighWatermark = p.highWatermark.Load()
-	h.LogStart = min(p.LogStart(), h.HighWatermark)
+	h.LogStart = min(p.startForFollowers(p.Log().LogStart()), h.HighWatermark)
 	// The records belong to this leader epoch if it has not changed since, because only a follower
 	// cuts its log.
 	if epoch, leads := p.Leads(); !leads || epoch != sub.leaderEpoch {

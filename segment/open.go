@@ -74,6 +74,19 @@ func (s *Segment) sizeOnDisk() (int64, error) {
 	return info.Size(), nil
 }
 
+// checkSameFile returns a *CorruptError with os.ErrNotExist in its chain if the file of a sealed and
+// trimmed segment was removed or has another size. The caller holds s.files.
+func (s *Segment) checkSameFile() error {
+	if !s.sealed.Load() {
+		return nil
+	}
+	size, err := s.sizeOnDisk()
+	if errors.Is(err, os.ErrNotExist) || (err == nil && size != s.size.Load()) {
+		return &CorruptError{s.name(), size, fmt.Errorf("the segment had %d bytes, and that %w", s.size.Load(), os.ErrNotExist)}
+	}
+	return err
+}
+
 // withLog runs do with a reader of the log file that uses pread.
 func (s *Segment) withLog(do func(r *reader) error) error {
 	h, err := s.o.FS.OpenFile(s.path(logSuffix), os.O_RDONLY, 0)

@@ -211,6 +211,9 @@ func (s *Segment) openLocked() (*files, error) {
 	mode := forAppending
 	if s.files.trimmed {
 		mode = forReading
+		if err := s.checkSameFile(); err != nil {
+			return nil, err
+		}
 		if err := s.checkIndexes(); err != nil {
 			return nil, err
 		}

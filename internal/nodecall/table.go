@@ -43,6 +43,7 @@ const (
 	KeyBackup     int16 = 32001
 	KeyReport     int16 = 32002
 	KeySchemas    int16 = 32010
+	KeyLosses     int16 = 32040
 )
 
 // These are the requests that Kafka lacks.
@@ -62,6 +63,8 @@ var (
 	Greeting = bare(KeyGreeting, NoLane)
 	// Backup reads the metadata of a cluster (package backupapi).
 	Backup = API{Header: wire.Header{Key: KeyBackup, CorrelationID: 1}}
+	// Losses lists and accepts the lost records of a broker (package lossapi).
+	Losses = API{Header: wire.Header{Key: KeyLosses, CorrelationID: 1}}
 	// Report asks for a report of package observe, from level 3 on.
 	Report = kafka(KeyReport, 0, LaneReports)
 )

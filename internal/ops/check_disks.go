@@ -15,19 +15,30 @@ type DiskProblem struct {
 	Path   string `json:"path"`
 	What   string `json:"what"`
 
-	headline string
+	headline, remedy string
 }
+
+const (
+	diskRemedy = "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"
+	lossRemedy = "no other replica is in sync: millrace cluster accept-loss shows lost records and gives them up; " +
+		"the log of the broker tells about other damage"
+)
 
 // DiskProblems lists the problems of all log directories.
 func (s *Snapshot) DiskProblems() (found []DiskProblem) {
 	for _, n := range s.Nodes {
 		damaged := slices.SortedFunc(maps.Keys(n.Damaged), client.PartitionName.Compare)
 		for _, d := range n.All {
-			add := func(what, headline string) { found = append(found, DiskProblem{n.ID, d.Path, what, headline}) }
+			add := func(what, headline string) {
+				found = append(found, DiskProblem{n.ID, d.Path, what, headline, diskRemedy})
+			}
 			for _, name := range damaged {
 				if n.Replicas[name].Dir == d.Path {
 					add(fmt.Sprintf("has a damaged partition: %s-%d", name.Topic, name.Partition),
 						fmt.Sprintf("replica %s on broker %d is damaged", name, n.ID))
+					if s.isLastCopy(name, n.ID) {
+						found[len(found)-1].remedy = lossRemedy
+					}
 				}
 			}
 			disk := fmt.Sprintf("disk %s of broker %d", d.Path, n.ID)
@@ -49,7 +60,7 @@ func checkDisks(s *Snapshot) Result {
 		r.add(Finding{
 			Severity: Failing,
 			Text:     fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What),
-			Remedy:   "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems",
+			Remedy:   d.remedy,
 			Headline: d.headline,
 		})
 	}

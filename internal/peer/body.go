@@ -68,6 +68,10 @@ type Position struct {
 	LogEnd           int64
 	FlushedTo        int64 // end of the flushed records; at most LogEnd
 	Compaction       Compaction
+	// LogStart is the start of the follower's log, if HasLogStart is set. The header has it plus one
+	// in the place of an unused Compaction.OpenFrom.
+	LogStart    int64
+	HasLogStart bool
 }
 
 // Compaction tells the leader whether the follower can have missed a tombstone or a transaction
@@ -92,6 +96,11 @@ func CompactionOf(h *Header) Compaction {
 	return Compaction{Reported: true, RemovedTo: h.LogStart, CompactedTo: h.HighWatermark, OpenTxns: h.Detail - 1, OpenFrom: h.BaseOffset}
 }
 
+// LogStartOf returns the start of the follower's log from the header of a Subscribe.
+func LogStartOf(h *Header) (start int64, ok bool) {
+	return h.BaseOffset - 1, h.Detail == 1 && h.BaseOffset > 0
+}
+
 const positionSize = 40
 
 // AppendSubscribe appends a Subscribe frame.
@@ -102,6 +111,9 @@ func AppendSubscribe(dst []byte, handle uint32, leaderEpoch int32, p *Position) 
 		h.HighWatermark = c.CompactedTo
 		h.LogStart = c.RemovedTo
 		h.Detail = 1 + c.OpenTxns
+		if p.HasLogStart && c.OpenTxns == 0 {
+			h.BaseOffset = 1 + p.LogStart
+		}
 	}
 	dst = h.Append(dst)
 	at := len(dst)

@@ -20,7 +20,7 @@ func New(more ...*cobra.Command) *cobra.Command {
   millrace cluster rebalance --throttle 50MB/s
   millrace cluster decommission 2`,
 	}, status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewPartitions(),
-		newMove(), newRebalance(), newDecommission(), newDemote(), newPromote(), disks.New(), newVoter(), newRestartCheck(), newVerify())
+		newMove(), newRebalance(), newDecommission(), newDemote(), newPromote(), disks.New(), newVoter(), newRestartCheck(), newVerify(), newAcceptLoss())
 	c.AddCommand(more...)
 	return c
 }

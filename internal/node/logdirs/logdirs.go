@@ -98,7 +98,10 @@ func (s *Set) open(paths []string, metadata string) error {
 			return err
 		}
 	}
-	return s.Data.Check()
+	if err := s.Data.Check(); err != nil {
+		return err
+	}
+	return s.Data.ReplayMoved()
 }
 
 // sameDir returns the open directory to which a path leads, possibly through a link. It returns nil
@@ -121,6 +124,7 @@ func (s *Set) openDir(path string) (*engine.Dir, error) {
 	s.o.Opening()
 	o := s.o.Dir
 	o.Path, o.OnOffline = path, func(err error) { s.o.Offline(path, err) }
+	o.Siblings = s.o.Paths
 	d, err := engine.OpenDir(o)
 	if err == nil && d.TailLost() {
 		o.Log.Warn("the last run did not stop cleanly, and its page cache may be lost: "+

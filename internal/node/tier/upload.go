@@ -131,6 +131,10 @@ func (u *upload) plan() (o outcome, ok bool) {
 		return outcome{problem: fmt.Sprintf("the leader lacks the offsets %d to %d, so their consumers wait; let a replica that has them lead, "+
 			"or give up the older records with millrace topic trim %s:%d --before %d", u.base, start-1, m.Name, u.p.Index, start)}, false
 	}
+	if followers := replica.UnconfirmedStart(u.p); len(followers) > 0 {
+		return outcome{problem: fmt.Sprintf("the brokers %v may have records below offset %d, and have not said so yet; start or upgrade them",
+			followers, start), pause: retryAfter}, false
+	}
 	var after int64
 	var err error
 	switch u.local, after, err = engine.SegmentsOf(log).From(u.next); {

@@ -88,7 +88,8 @@ func KindOf(path string) Kind {
 		return Space
 	case "client.properties", "client.librdkafka", "client.env":
 		return Secret
-	case "meta.properties", ".kafka_cleanshutdown", "partition.metadata", "leader-epoch-checkpoint", "millrace-compaction", "millrace-owner", "quorum-state":
+	case "meta.properties", ".kafka_cleanshutdown", "partition.metadata", "leader-epoch-checkpoint", "millrace-compaction", "millrace-owner", "quorum-state",
+		"millrace-segments", "millrace-losses":
 		return Text
 	}
 	switch {

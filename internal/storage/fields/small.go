@@ -93,6 +93,8 @@ func (w *walker) table() {
 				w.padding(start + tableHeaderUsed - 8)
 				w.read(hex64("mount"))
 			}
+			w.padding(start + tableHeaderUsed)
+			w.read(hex32("noteCrc"), flags(4, "oldStarts"), u64("noteStarts"))
 			w.padding(w.end)
 		})
 	}

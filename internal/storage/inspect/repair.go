@@ -56,6 +56,10 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 	if err := r.small(smallFile{name: engine.AbortSumsName}); err != nil {
 		return err
 	}
+	// Without this file a broker accepts the segments as they are.
+	if err := r.small(smallFile{name: engine.ManifestName}); err != nil {
+		return err
+	}
 	if c.noLogFile {
 		if err := write(fsys, segment.Path(r.dir, c.segments[0].base, ".log"), nil); err != nil {
 			return err

@@ -37,8 +37,8 @@ type Topic struct {
 type Log struct {
 	Start, End int64
 	Batches    []Batch
-	// HasUnseenDamage means that a part of the log that a start does not verify is damaged.
-	// Readers may then get an error instead of some batches.
+	// HasUnseenDamage means that a part of the log that a start does not verify is damaged, or
+	// lacks records. Readers may then get an error instead of some batches.
 	HasUnseenDamage bool
 
 	inherited []transaction // transactions that began before the first segment
@@ -86,6 +86,9 @@ func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 	} else if err := r.takeBatches(bases); err != nil && !r.mayAcceptMore {
 		return nil, err
 	}
+	if err := r.compareManifest(bases[0]); err != nil && !r.mayAcceptMore {
+		return nil, err
+	}
 	r.log.Start = min(max(r.log.Start, bases[0]), r.log.End)
 	r.log.inherited = r.inheritedTransactions(bases[0])
 	return r.log, nil
@@ -107,6 +110,8 @@ func (r *recovery) findMarks() bool {
 	} else if !r.slotsCount() {
 		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.dirName]
 		r.synced = OffsetCheckpoint(r.read("recovery-point-offset-checkpoint"))[r.dirName]
+	} else if _, oldStarts := note(r.read("millrace-logs")); oldStarts && !found {
+		r.log.Start = OffsetCheckpoint(r.read("log-start-offset-checkpoint"))[r.dirName]
 	}
 	for _, e := range r.journal[r.dirName] {
 		if idsMatch(e.topic, r.topic.ID) && e.to > r.synced {

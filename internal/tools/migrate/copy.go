@@ -90,7 +90,7 @@ func contents(path string, unclean bool) (f partitionDir, kept int, err error) {
 // be written again, or belongs to the operating system.
 func isLeftOut(name string) bool {
 	return slices.Contains([]string{".deleted", ".cleaned", ".tmp", ".torn", ".producers"}, filepath.Ext(name)) ||
-		slices.Contains([]string{"millrace-compaction", "lost+found", ".DS_Store", "Thumbs.db", "desktop.ini", engine.OwnerName}, name) ||
+		slices.Contains([]string{"millrace-compaction", "lost+found", ".DS_Store", "Thumbs.db", "desktop.ini", engine.OwnerName, engine.ManifestName}, name) ||
 		strings.HasPrefix(name, "._") || strings.HasPrefix(name, ".nfs")
 }
 

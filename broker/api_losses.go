@@ -1,0 +1,41 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/internal/node/lossapi"
+	"github.com/millrace/millrace/internal/security/acl"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/wire"
+)
+
+// Losses, a request of Millrace (package lossapi): the records that this broker has lost for good.
+//
+//   - The list needs the right to describe the cluster. To accept a loss needs the right to alter it.
+//   - The request is not served on the controller listener, and is never forwarded.
+
+func (n *Node) handleLosses(conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte) {
+	request, err := lossapi.DecodeRequest(body)
+	if err != nil {
+		n.metrics.unknown.Add(1)
+		reply.Abort(err)
+		return
+	}
+	reply.Buf = wire.AppendResponseHeader(reply.Buf, header.Key, header.Version, header.CorrelationID)
+	op := meta.OpDescribe
+	if len(request.Accept) > 0 {
+		op = meta.OpAlter
+	}
+	if rules := n.permissions.rules; rules != nil {
+		caller := &acl.Caller{Principal: conn.Context.(*client).auth.Principal.String(), Host: conn.RemoteAddr().Addr().Unmap()}
+		if ok, _ := rules.Allowed(n.image(), caller, op, meta.ACLCluster, meta.ClusterName); !ok {
+			reply.Buf = (&lossapi.Response{Code: wire.ClusterAuthorizationFailed}).Append(reply.Buf)
+			reply.Send()
+			return
+		}
+	}
+	n.workers.Cold.Go(func() {
+		response := n.broker.losses.Serve(request)
+		reply.Buf = response.Append(reply.Buf)
+		reply.Send()
+	})
+}

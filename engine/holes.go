@@ -1,0 +1,290 @@
+package engine
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+	"sort"
+
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// A hole is a range of offsets whose records another program or the disk has taken from an old
+// segment: its file was removed, emptied, cut or replaced. The range ends at the next segment. Each
+// open of a log finds its holes, and adds them to its damage as missing.
+type holeList []batchcheck.Range
+
+// holes returns the holes that were not repaired or deleted since.
+func (l *Log) holes() (list holeList) {
+	for _, r := range l.damagedRanges() {
+		if r.kind == missing {
+			list = append(list, r.Range)
+		}
+	}
+	return list
+}
+
+// in returns the first hole in the segment with index i, or nil.
+func (hs holeList) in(v *view, i int) *batchcheck.Range {
+	for j := range hs {
+		if hs[j].From < v.nextBase(i) && hs[j].To > v.segments[i].Base() {
+			return &hs[j]
+		}
+	}
+	return nil
+}
+
+var errHole = errors.New("a segment file was removed, cut or replaced")
+
+// compareSegments compares the segments of a log that is being opened with its manifest. It sets
+// LogStart and the holes, and updates the manifest. The caller holds work and slot.mu.
+func (l *Log) compareSegments(o *opened, gaps bool) error {
+	pf, end := &l.files, o.list.active().NextOffset()
+	m, listed, err := pf.readManifest()
+	if err != nil {
+		return err
+	}
+	if m.end() > end {
+		return &segment.CorruptError{Path: pf.path(""), Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, end, m.end())}
+	}
+	if m.start > l.LogStart() { // the table is older than the deletion
+		l.offsets.logStart.Store(m.start)
+		l.slot.startMoved.Store(true)
+	}
+	start, first := l.LogStart(), o.list.segments[0].Base()
+	var holes holeList
+	if start < first && (listed || l.slot.hasExactStart(pf, start)) {
+		if holes, err = l.noteMissingStart(o, &m, start); err != nil {
+			return err
+		}
+	}
+	start = min(max(start, o.list.segments[0].Base()), end)
+	for i := len(holes); listed && i+1 < len(o.list.segments); i++ {
+		if next := o.list.nextBase(i); next > start {
+			from, err := m.missingFrom(&o.list.view, i, gaps)
+			if err != nil {
+				return err
+			}
+			if from < next {
+				holes = append(holes, batchcheck.Range{From: max(from, start), To: next})
+			}
+		}
+	}
+	for _, h := range holes {
+		pf.noteMissing(h.From, h.To, errHole)
+	}
+	next := m.relist(&o.list.view, holes, start, l.offsets.syncedTo.Load())
+	next.start = start
+	next.inherited = (!listed && start > 0) || (m.inherited && m.start == start)
+	l.mu.setStartOrigin(next.inherited)
+	if synced, active := max(next.end(), o.list.segments[0].Base()), o.list.active().Base(); !listed && max(synced, start) < active {
+		next.pending = listedSegment{base: synced, end: active, size: anySize}
+	}
+	switch {
+	case listed && !bytes.Equal(next.encode(), m.encode()):
+		return pf.writeManifest(&next)
+	case !listed && pf.hasManifest() && (start > 0 || len(o.list.segments) > 1):
+		// The file holds no decision yet, so the open does not wait for a sync.
+		return unlessFull(replaceFile(pf.dir.fs, pf.path(ManifestName), next.encode(), false))
+	}
+	return nil
+}
+
+// noteMissingStart handles first segments that were removed by hand. A log with other replicas
+// keeps its start, and an empty segment takes their place. Any other log begins later, as in Kafka.
+func (l *Log) noteMissingStart(o *opened, m *manifest, start int64) (holeList, error) {
+	pf, first := &l.files, o.list.segments[0].Base()
+	pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", first-1)
+	if !pf.hasManifest() {
+		pf.damaged.Store(true)
+		return nil, nil
+	}
+	if pf.config.Load().Alone {
+		return nil, pf.recordLoss(Loss{From: start, To: first})
+	}
+	base := start
+	if rest := m.from(start); len(rest) > 0 {
+		base = min(start, rest[0].base)
+	}
+	err := o.addEmptyFirst(base)
+	if isFull(err) {
+		err = &segment.CorruptError{Path: pf.path(""), Err: fmt.Errorf("%w: offsets %d to %d", errGone, start, first-1)}
+	}
+	return holeList{{From: start, To: first}}, err
+}
+
+// addEmptyFirst puts an empty sealed segment before the first one.
+func (o *opened) addEmptyFirst(base int64) error {
+	pf, next := o.files, o.list.segments[0].Base()
+	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
+		if err := pf.unlink(offsetName(base, suffix)); err != nil {
+			return err
+		}
+	}
+	if err := replaceFile(pf.dir.fs, pf.path(offsetName(base, logSuffix)), nil, false); err != nil {
+		return err
+	}
+	s, err := segment.OpenSealed(pf.path(""), base, next, pf.segmentOptions())
+	if err != nil {
+		return err
+	}
+	ls := listing{sums: o.sums.list, txns: map[int64]bool{}}
+	_, err = pf.dir.fs.Stat(pf.path(offsetName(base, txnIndexSuffix)))
+	ls.txns[base] = err == nil
+	o.list.replace(0, 0, s, ls.txnIndex(base, next))
+	return nil
+}
+
+// missingFrom returns the offset from which the sealed segment with index i cannot be trusted. That
+// is the base offset of the next segment if it is whole. It reads only segments that compaction has
+// written, and those that differ from the manifest.
+func (m *manifest) missingFrom(v *view, i int, gaps bool) (int64, error) {
+	s, next := v.segments[i], v.nextBase(i)
+	want, listed := m.find(s.Base())
+	same := listed && want.size == s.Size() && want.end == next
+	if p := m.pending; !same && p.base <= s.Base() && next <= p.end {
+		if p.size == anySize {
+			return next, nil
+		}
+		if p.base == s.Base() && p.size == s.Size() {
+			want, same = p, true
+		}
+	}
+	switch {
+	case same && !want.checkEnd:
+		return next, nil
+	case !same && gaps && listed && want.size == s.Size() && want.end < next && !want.checkEnd:
+		return want.end, nil
+	case !same && gaps && s.Base() < m.end():
+		return s.Base(), nil
+	}
+	end, err := endOfBatches(s, next)
+	if end < next && same {
+		end = s.Base() // it is an older copy, which may have records that were removed since
+	}
+	return end, err
+}
+
+// endOfBatches returns the end of the last batch that can be read in a sealed segment. It blocks.
+func endOfBatches(s *segment.Segment, next int64) (end int64, err error) {
+	defer s.Idle()
+	reaches := func(offset int64) bool {
+		slice, readErr := s.Slice(offset, math.MaxInt64, record.HeaderSize, true, true)
+		if readErr != nil && !isCorrupt(readErr) {
+			err = readErr
+		}
+		defer slice.Release()
+		return readErr == nil && slice.Length > 0
+	}
+	if s.Size() == 0 {
+		return s.Base(), nil
+	}
+	if reaches(next - 1) {
+		return next, nil
+	}
+	n := sort.Search(int(min(next-1-s.Base(), math.MaxInt32)), func(i int) bool { return !reaches(s.Base() + int64(i)) })
+	return s.Base() + int64(n), err
+}
+
+// CheckFiles looks whether segment files were removed or replaced since the log was opened or
+// closed. The log is then opened again, which finds the damage. It reads no records. It blocks.
+func CheckFiles(l *Log) {
+	if l.work.TryLock() { // a job may hold the lock for long
+		defer l.work.Unlock()
+		_ = l.checkFiles() // the log reports its failure
+	}
+}
+
+// checkFiles does the work of CheckFiles. The caller holds work.
+func (l *Log) checkFiles() error {
+	if l.files.offline() != nil || !l.files.hasManifest() {
+		return nil
+	}
+	o := l.mu.current()
+	if o == nil {
+		if l.mu.currentPhase() == phaseClosed && l.files.sealedSizeDiffers(l.slot.recordCopy()) {
+			return l.open(false)
+		}
+		return nil
+	}
+	l.mu.Lock()
+	unflushed := slices.Clone(o.list.unflushed)
+	l.mu.Unlock()
+	changed := false
+	for _, s := range o.list.segments {
+		path := l.files.path(offsetName(s.Base(), logSuffix))
+		info, err := l.files.dir.fs.Stat(path)
+		removed := errors.Is(err, fs.ErrNotExist)
+		switch {
+		case s == o.list.active() && removed: // further records would go to a file without a name
+			return l.files.fail(&segment.CorruptError{Path: path, Err: fmt.Errorf("%w: the last segment was removed", errGone)})
+		case s == o.list.active():
+		case removed:
+			changed = true
+		case err == nil && info.Size() != s.Size():
+			changed = changed || info.Size() < s.Size() || !slices.Contains(unflushed, s)
+		}
+	}
+	if !changed {
+		return nil
+	}
+	return l.reopen(func() error { return nil })
+}
+
+// reopen closes the files of a log, calls between, and opens them again. The caller holds work.
+func (l *Log) reopen(between func() error) error {
+	l.mu.Lock()
+	o := l.mu.o
+	if o == nil {
+		l.mu.Unlock()
+		return errors.Join(between(), l.open(false))
+	}
+	o.roller.rolling = true // appends wait from here on
+	unsettled, unstable := slices.Clone(o.producers.Done), l.offsets.unstable.Load()
+	l.mu.Unlock()
+	if err := l.closeFiles(closeClean); err != nil {
+		return err
+	}
+	l.offsets.unstable.Store(unstable)
+	err := between()
+	openWithUnsettled(l, unsettled, l.HighWatermark())
+	l.measured.Store(nil)
+	return errors.Join(err, l.files.offline())
+}
+
+// sealedSizeDiffers reports whether a closed log with several segments has another size than its
+// record in the table.
+func (pf *partitionFiles) sealedSizeDiffers(r logRecord) bool {
+	if !r.clean || r.size == r.activeSize {
+		return false
+	}
+	entries, err := pf.dir.fs.ReadDir(pf.path(""))
+	size := int64(0)
+	for _, e := range entries {
+		if _, ok := parseOffsetName(e.Name(), logSuffix); !ok {
+			continue
+		}
+		if info, err := pf.dir.fs.Stat(pf.path(e.Name())); err == nil {
+			size += info.Size()
+		}
+	}
+	return err != nil || size != r.size
+}
+
+// isReplaced reports whether a read has failed because the file of a segment is not the one that
+// the log has opened.
+func isReplaced(err error) bool { return isCorrupt(err) && errors.Is(err, fs.ErrNotExist) }
+
+// ageOf returns the segment whose timestamps count for retention by time of the one with index i.
+// Missing records may be younger than the rest of their segment, so the next whole one counts.
+func (hs holeList) ageOf(v *view, i int) *segment.Segment {
+	for i+1 < len(v.segments) && hs.in(v, i) != nil {
+		i++
+	}
+	return v.segments[i]
+}

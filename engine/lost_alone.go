@@ -1,0 +1,271 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"slices"
+)
+
+// A log without other replicas cannot get lost records back. It never gives their offsets to new
+// records, and it reports the loss until AcceptLoss is called.
+
+// continueRemovedLocked handles a log without other replicas and without a partition directory. If
+// it has had one, it goes on at its old end. The slot stays as it is until the first append, so the
+// directory can still be put back. The caller holds dir.mu.
+func (l *Log) continueRemovedLocked(d *Dir) bool {
+	pf := &l.files
+	f, known := d.mu.records[l.slot.record.key]
+	if !known {
+		return l.continueFromCheckpointsLocked(d)
+	}
+	// A power cut may take a directory that was never synced. That is no loss of durable records.
+	if f.id != pf.id || pf.id.IsZero() || (f.durable == 0 && d.tailLost) {
+		return false
+	}
+	delete(d.mu.records, l.slot.record.key)
+	l.slot.index, l.slot.record = f.slot, f.logRecord
+	end := max(f.written, f.logStart)
+	l.offsets.resetLocked(end)
+	if end > f.logStart {
+		l.noteRemoved(Loss{f.logStart, end})
+	}
+	return true
+}
+
+// continueFromCheckpointsLocked is continueRemovedLocked after the table was lost, too.
+func (l *Log) continueFromCheckpointsLocked(d *Dir) bool {
+	k, name := &d.mu.kafka, l.files.dirName
+	start, end := max(0, k.logStarts[name]), max(k.recoveryPoints[name], k.highWatermarks[name])
+	if d.how != stopUnknown || end <= start || d.mu.logs[name] != nil {
+		return false
+	}
+	delete(k.recoveryPoints, name) // they do not apply to a later topic with this name
+	delete(k.highWatermarks, name)
+	r := &l.slot.record
+	r.logStart, r.written = start, end
+	l.slot.index = d.table.allocate()
+	if err := unlessFull(l.slot.write(d.table)); err != nil {
+		_ = d.fail(err) // each call on the log returns the error
+	}
+	l.offsets.resetLocked(end)
+	l.noteRemoved(Loss{start, end})
+	return true
+}
+
+func (l *Log) noteRemoved(loss Loss) {
+	l.files.setRemovedDir(loss)
+	l.files.logError("the partition directory was removed; the log goes on at its old end", "from", loss.From, "logEnd", loss.To,
+		"remedy", "put the directory back before the next append, or run millrace cluster accept-loss")
+}
+
+// recordRemoved makes the loss of the partition directory durable, before the log gets a new one.
+func (l *Log) recordRemoved() error {
+	if loss, ok := l.files.removedDir(); ok {
+		if err := l.files.recordLoss(loss); err != nil {
+			return err
+		}
+		l.files.setRemovedDir(Loss{})
+	}
+	return nil
+}
+
+// keepEndOfRemoved durably notes in the slot of a removed partition directory where its records in
+// the journal end. Without a boot tag, a recovery ignores that mark.
+func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
+	f, known := d.mu.records[keyOf(dirName)]
+	end := x.spans[len(x.spans)-1].to
+	if !known || f.id != x.id || f.written >= end {
+		return nil
+	}
+	f.written, f.boot = end, 0
+	f.durable, f.clean = max(f.durable, x.spans[0].synced), false
+	d.mu.records[f.key] = f
+	if err := d.withReserve(func() error { return d.table.write(f.slot, &f.logRecord) }); err != nil {
+		return unlessFull(err)
+	}
+	return d.table.sync()
+}
+
+// keepEndOfRedo notes in the slot of a damaged log where its records in the journal end, so that
+// AcceptLoss does not reuse their offsets.
+func (l *Log) keepEndOfRedo() {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	if l.redo == nil || len(l.redo.spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
+		return
+	}
+	r := &l.slot.record
+	r.written, r.boot = max(r.written, l.redo.spans[len(l.redo.spans)-1].to), 0
+	r.clean = false
+	_ = l.slot.write(l.files.dir.table) // the next sync of the table meets a failed disk, too
+}
+
+// noteLostJournal runs when a log is created after a start that has found the journal damaged.
+func (l *Log) noteLostJournal() {
+	c, r := l.files.config.Load(), &l.slot.record
+	if l.files.dir.journalDamaged && c.Alone && c.Durable && l.mu.phase == phaseUnknown && !r.clean {
+		l.files.noteLoss(Loss{l.offsets.syncedTo.Load(), -1})
+	}
+}
+
+// lacksLastSegments reports whether segments behind the one at last were removed. An older copy of
+// the whole directory has no trace of them.
+func (pf *partitionFiles) lacksLastSegments(last int64, r *logRecord) bool {
+	if m, ok, _ := pf.readManifest(); ok && m.end() > last {
+		return true
+	}
+	_, err := pf.dir.fs.Stat(pf.path(offsetName(r.activeBase, indexSuffix)))
+	return err == nil && r.activeBase > last
+}
+
+// skipTo makes a closed log that lacks its end go on at end, behind a gap. The next recovery accepts
+// the gap, and all others. The caller holds work.
+func (rc *recovery) skipTo(end int64) error {
+	pf := rc.files
+	if err := pf.dir.fs.MkdirAll(pf.path(""), 0o755); err != nil {
+		return err
+	}
+	ls, err := pf.list()
+	if err != nil {
+		return err
+	}
+	if err := pf.removeManifest(); err != nil {
+		return err
+	}
+	rc.slot.mu.Lock()
+	defer rc.slot.mu.Unlock()
+	if rc.slot.index < 0 {
+		rc.slot.index = pf.dir.table.allocate()
+	}
+	r := &rc.slot.record
+	r.durable, r.written = end, end
+	r.through, r.snapshot = -1, -1
+	r.clean, r.hasOffsetGaps = false, true
+	if len(ls.bases) == 0 {
+		rc.offsets.logStart.Store(end)
+	}
+	r.logStart = rc.offsets.logStart.Load()
+	if err := errors.Join(rc.slot.write(pf.dir.table), pf.dir.syncTable()); err != nil {
+		return err
+	}
+	rc.offsets.setDurable(end)
+	rc.offsets.logEnd.Store(end)
+	if slices.Contains(ls.bases, end) {
+		return nil
+	}
+	return errors.Join(writeFile(pf.dir.fs, pf.path(offsetName(end, logSuffix)), nil), pf.syncDir())
+}
+
+// AcceptLoss gives up the records that Losses returns, and those whose absence has taken the log
+// offline. Readers then pass over their offsets. It does not mend changed bytes, so the error may
+// be a *segment.CorruptError. It blocks.
+func AcceptLoss(l *Log) error {
+	l.work.Lock()
+	defer l.work.Unlock()
+	_, removed := l.files.removedDir()
+	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil {
+		if err := l.acceptMissingEnd(err); err != nil {
+			return err
+		}
+	} else if err != nil {
+		return err
+	}
+	if o := l.mu.current(); o != nil && len(l.holes()) > 0 {
+		if err := l.acceptHoles(o); err != nil {
+			return err
+		}
+	}
+	if _, err := l.Flush(); err != nil {
+		return err
+	}
+	if err := l.files.dir.syncTable(); err != nil {
+		return err
+	}
+	return l.files.forgetLosses(-1)
+}
+
+// acceptMissingEnd opens a log that is offline because synced records are missing. It returns
+// damage if the last segment has invalid bytes instead.
+func (l *Log) acceptMissingEnd(damage error) error {
+	end := max(l.LogEnd(), l.slot.recordCopy().written)
+	if err := l.closeFiles(closeAway); err != nil {
+		return err
+	}
+	m, _, err := l.files.readManifest()
+	if err != nil {
+		return err
+	}
+	ls, err := l.files.list()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	end = max(end, m.end())
+	if err := l.files.dir.journal.void(l); err != nil {
+		return err
+	}
+	if n := len(ls.bases); n > 0 {
+		last, whole, err := l.files.extentOf(ls.bases[n-1])
+		if err != nil {
+			return err
+		}
+		if !whole && !errors.Is(damage, errGone) {
+			return damage
+		}
+		end = max(end, last)
+	}
+	l.files.share.Load().Forget()
+	if err := l.newRecovery().skipTo(end); err != nil {
+		return l.files.dir.failUnlessFull(err)
+	}
+	l.mu.Lock()
+	l.mu.phase, l.mu.err = phaseUnknown, nil
+	l.mu.Unlock()
+	l.clearDamage()
+	l.files.failed.Store(nil)
+	return l.open(false)
+}
+
+// acceptHoles turns the holes of an open log into gaps. A hole at the start moves the start.
+func (l *Log) acceptHoles(o *opened) error {
+	start, isInside := l.LogStart(), false
+	for _, h := range l.holes() {
+		s := o.list.segments[o.list.findOrFirst(h.To-1)]
+		if _, whole, err := l.files.extentOf(s.Base()); err != nil {
+			return err
+		} else if !whole {
+			return fmt.Errorf("a segment ends inside a batch: %w", l.files.damageError(h))
+		}
+		if h.From == start && s.Size() == 0 {
+			start = h.To
+		} else {
+			isInside = true
+		}
+	}
+	if isInside {
+		if err := l.noteOffsetGaps(); err != nil {
+			return err
+		}
+	}
+	if err := l.decideStart(o, start); err != nil {
+		return err
+	}
+	return l.reopen(func() error {
+		l.slot.mu.Lock()
+		defer l.slot.mu.Unlock()
+		m, _, err := l.files.readManifest()
+		if err != nil {
+			return err
+		}
+		m = (&manifest{start: m.start}).relist(&o.list.view, nil, start, math.MaxInt64)
+		l.clearDamage()
+		return l.files.writeManifest(&m)
+	})
+}
+
+// clearDamage forgets all damage. A later open or read finds what is left of it.
+func (l *Log) clearDamage() {
+	l.files.forgetAllDamage()
+	l.files.damaged.Store(false)
+}

@@ -1,0 +1,104 @@
+package clustercmd
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops"
+)
+
+func newAcceptLoss() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "accept-loss [TOPIC[:PARTITION,...]]... [--yes]",
+		Short: "Show the records that are lost for good, and give them up",
+		Long: `A partition without another replica in sync cannot get records back whose files were removed. The command lists these offsets, of all
+topics unless you name some. cluster health fails until you accept the loss. Consumers then pass over the offsets.
+
+` + cli.ConsentHelp,
+		Example: `  millrace cluster accept-loss --dry-run
+  millrace cluster accept-loss orders:0 --yes`,
+		ValidArgsFunction: connect.Complete(connect.EveryTopic),
+	}
+	flags := connect.AddFlags(c, 30*time.Second)
+	output := cli.AddOutput(c, "text", "json")
+	agreed := cli.AddConsent(c)
+	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
+		chosen, err := (&connect.TopicFilter{Texts: names}).Parse(c)
+		if err != nil {
+			return err
+		}
+		losses, err := ops.FindLosses(c.Context(), cl, chosen)
+		if err != nil {
+			return err
+		}
+		if *output == "text" {
+			if err := printLosses(losses); err != nil {
+				return err
+			}
+		}
+		given := false
+		if len(losses.Partitions) > 0 {
+			given, err = agreed.Given(*output, "accepted")
+		}
+		if given {
+			err = losses.Accept(c.Context(), cl)
+		}
+		if err != nil {
+			return err
+		}
+		return reportLosses(losses, *output)
+	})
+	return c
+}
+
+func printLosses(losses *ops.Losses) error {
+	for _, p := range losses.Partitions {
+		var parts []string
+		for _, r := range p.Lost {
+			parts = append(parts, r.String())
+		}
+		if p.Offline {
+			parts = append(parts, "records without which its log is offline")
+		}
+		if err := cli.PrintLine(fmt.Sprintf("%s-%d on broker %d has lost %s", cli.Printable(p.Topic), p.Partition, p.Broker, strings.Join(parts, "; "))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportLosses prints the outcome, and returns an error unless it is complete.
+func reportLosses(losses *ops.Losses, output string) (err error) {
+	switch {
+	case output == "json":
+		err = cli.PrintJSON(os.Stdout, struct {
+			Schema string `json:"schema"`
+			*ops.Losses
+		}{"millrace.cluster.accept-loss/v1", losses})
+	case losses.Accepted:
+		err = cli.PrintLine("accepted the loss of " + cli.Counted(len(losses.Partitions), "partition"))
+	case len(losses.Partitions) == 0 && len(losses.Unseen) == 0:
+		err = cli.PrintLine("there is no loss to accept")
+	}
+	if err != nil {
+		return err
+	}
+	for _, p := range losses.Partitions {
+		if p.Error != "" {
+			return cli.NewFailure(cli.ExitFailed, "not_accepted", fmt.Sprintf("the loss of %s-%d was not accepted: %s", p.Topic, p.Partition, p.Error), "")
+		}
+	}
+	if len(losses.Unseen) > 0 {
+		return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("broker %s does not respond, so its losses are unknown", text.JoinNumbers(losses.Unseen)),
+			"run the command again when it is back")
+	}
+	return nil
+}

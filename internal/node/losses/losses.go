@@ -1,0 +1,161 @@
+// Package losses finds the records that a broker has lost and cannot get from another replica, and
+// gives them up when an operator accepts the loss.
+package losses
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/node/lossapi"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/segment"
+)
+
+// Options has the parts of a broker that a Finder uses.
+type Options struct {
+	NodeID int32
+	Table  *replica.Table
+	Image  func() *meta.Image
+	Log    *slog.Logger
+}
+
+// Finder looks for lost records. Its methods block, and any goroutine may call them.
+type Finder struct {
+	o Options
+
+	mu     sync.Mutex // held during a search
+	nextAt time.Time  // earliest time of the next search
+	skip   int        // partitions that the last search has seen before its time ran out
+}
+
+// New returns a Finder.
+func New(o Options) *Finder { return &Finder{o: o} }
+
+const (
+	// searchTime limits a search, because a request waits for it.
+	searchTime = time.Second
+	// pauseFactor is the pause after a search, as a multiple of its duration. Tools may ask each
+	// second, and a broker may have a million segments.
+	pauseFactor = 50
+	// cheapSearch is the duration of a search after which no pause is needed.
+	cheapSearch = 20 * time.Millisecond
+)
+
+// Search looks at the names and sizes of the segment files, so that a log that no client has used
+// shows its losses, too. It does nothing during another search, or soon after a long one.
+func (f *Finder) Search() {
+	if !f.mu.TryLock() {
+		return
+	}
+	defer f.mu.Unlock()
+	began := time.Now()
+	if began.Before(f.nextAt) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), searchTime)
+	defer cancel()
+	var all []*replica.Partition
+	f.o.Table.Each(func(p *replica.Partition) bool {
+		all = append(all, p)
+		return true
+	})
+	slices.SortFunc(all, compare)
+	seen := 0
+	for ; seen < len(all) && ctx.Err() == nil; seen++ {
+		check(ctx, all[(f.skip+seen)%len(all)])
+	}
+	f.skip = (f.skip + seen) % max(len(all), 1)
+	if took := time.Since(began); took > cheapSearch {
+		f.nextAt = time.Now().Add(min(pauseFactor*took, 10*time.Second))
+	}
+}
+
+func compare(a, b *replica.Partition) int {
+	if c := slices.Compare(a.Topic.ID[:], b.Topic.ID[:]); c != 0 {
+		return c
+	}
+	return int(a.Index - b.Index)
+}
+
+func check(ctx context.Context, p *replica.Partition) {
+	log := p.Log()
+	for errors.Is(log.Ready(), engine.ErrWait) {
+		if !log.Await(ctx.Done()) || ctx.Err() != nil || p.Removed() {
+			return
+		}
+	}
+	engine.CheckFiles(log)
+	if list := p.RemoteList(); list.Len() > 0 {
+		_ = engine.ForgetLossesBelow(log, list.End()) // an error takes the log directory offline
+	}
+}
+
+// isLastCopy reports whether no other replica in sync can supply the records of a partition.
+func (f *Finder) isLastCopy(p *replica.Partition) bool {
+	t := f.o.Image().TopicByID(p.Topic.ID)
+	if t == nil || t.Partition(p.Index) == nil {
+		return false
+	}
+	m := t.Partition(p.Index)
+	return len(m.Replicas) == 1 || (m.Leader == f.o.NodeID && len(m.ISR) == 1)
+}
+
+// describe returns the losses of a partition. ok is false if it has none that can be accepted.
+func (f *Finder) describe(p *replica.Partition) (d lossapi.Partition, ok bool) {
+	log := p.Log()
+	d = lossapi.Partition{Name: lossapi.Name{Topic: p.Topic.Name, Partition: p.Index}, Broker: f.o.NodeID, Lost: []lossapi.Range{}}
+	if log.Damaged() && !f.isLastCopy(p) {
+		return d, false
+	}
+	for _, loss := range engine.Losses(log) {
+		d.Lost = append(d.Lost, lossapi.Range(loss))
+	}
+	d.Offline = log.Damaged() && log.Failed()
+	return d, d.Offline || len(d.Lost) > 0
+}
+
+// Serve returns the response to a request.
+func (f *Finder) Serve(request lossapi.Request) (r lossapi.Response) {
+	if len(request.Accept) == 0 {
+		f.Search()
+		f.o.Table.Each(func(p *replica.Partition) bool {
+			if d, ok := f.describe(p); ok {
+				r.Partitions = append(r.Partitions, d)
+			}
+			return len(r.Partitions) < lossapi.MaxPartitions
+		})
+	}
+	for _, name := range request.Accept {
+		r.Partitions = append(r.Partitions, f.accept(name))
+	}
+	return r
+}
+
+func (f *Finder) accept(name lossapi.Name) lossapi.Partition {
+	p := f.o.Table.Lookup(name.Topic, name.Partition)
+	if p == nil {
+		return lossapi.Partition{Name: name, Broker: f.o.NodeID, Error: "the broker has no replica of it"}
+	}
+	d, ok := f.describe(p)
+	if !ok {
+		if p.Log().Damaged() && !f.isLastCopy(p) {
+			d.Error = "another replica is in sync, and repairs this one"
+		}
+		return d
+	}
+	err := engine.AcceptLoss(p.Log())
+	if _, corrupt := errors.AsType[*segment.CorruptError](err); corrupt {
+		d.Error = err.Error() + "; stop the broker and run millrace log repair"
+	} else if err != nil {
+		d.Error = err.Error()
+	} else {
+		f.o.Log.Warn("an operator has accepted the loss of records", "topic", name.Topic, "partition", name.Partition, "lost", d.Lost)
+	}
+	return d
+}
