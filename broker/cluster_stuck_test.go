@@ -89,7 +89,7 @@ func newSickCluster(t *testing.T, isController bool) *sickCluster {
 	for i := range disks {
 		disks[i] = newStoppableFS()
 		c.fs[i] = disks[i]
-		c.more[i] = []string{demotion.Setting + "=false"}
+		c.more[i] = []string{demotion.Setting + "=false", "transaction.state.log.num.partitions=6"}
 		t.Cleanup(disks[i].release)
 	}
 	c.start(0, 1, 2)
@@ -117,6 +117,10 @@ func (c *sickCluster) untilAll(what string, ready func(im *meta.Image) bool) {
 func (c *sickCluster) createLed(topic string) int32 {
 	mustCreateCopies(c.t, c.sick, copies(topic, 3))
 	c.untilAll("the topic "+topic, inSyncEverywhere(topic))
+	return c.ledPartition(topic)
+}
+
+func (c *sickCluster) ledPartition(topic string) int32 {
 	return int32(slices.IndexFunc(c.sick.image().TopicByName(topic).Partitions, func(p meta.Partition) bool { return p.Leader == c.sick.id }))
 }
 
@@ -167,6 +171,21 @@ func (c *sickCluster) groupOnSickNode() (name string) {
 	return name
 }
 
+// initOnSickNode returns a request that the sick node has decided once as the transaction coordinator.
+func (c *sickCluster) initOnSickNode() *kmsg.InitProducerIDRequest {
+	client, attempt := dial(c.t, c.sick), 0
+	request := kmsg.NewPtrInitProducerIDRequest()
+	request.Version, request.TransactionTimeoutMillis = 4, 60_000
+	wait.For(c.t, "a transactional id on the sick node", func() bool {
+		request.TransactionalID = new(fmt.Sprint("id-", attempt%50))
+		attempt++
+		found := ask[*kmsg.FindCoordinatorResponse](client, findRequest(4, 1, *request.TransactionalID)).Coordinators[0]
+		return found.ErrorCode == 0 && found.NodeID == c.sick.id && ask[*kmsg.InitProducerIDResponse](client, request).ErrorCode == 0
+	})
+	c.untilAll("the transactions", inSyncEverywhere(meta.TransactionsTopic))
+	return request
+}
+
 // untilOthersServe waits until a well node is the controller and another leader has acknowledged a record.
 func (c *sickCluster) untilOthersServe() {
 	c.t.Helper()
@@ -196,6 +215,9 @@ func forBothRoles(t *testing.T, test func(t *testing.T, c *sickCluster)) {
 func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 	forBothRoles(t, func(t *testing.T, c *sickCluster) {
 		group, fresh := c.groupOnSickNode(), c.createLed("fresh")
+		initRequest, transactor := c.initOnSickNode(), dial(t, c.sick)
+		mustCreate(t, c.sick, "single", 3)
+		single := c.ledPartition("single")
 		producer, opener := dial(t, c.sick), dial(t, c.sick)
 		committer, consumer := dial(t, c.sick), dial(t, c.sick)
 		fetch := fetchRequest(12, "t", wire.UUID{}, c.partition, 1)
@@ -211,6 +233,8 @@ func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 			c.produce(producer, "t", c.partition), c.produce(producer, "t", c.partition), c.produce(opener, "fresh", fresh), c.produce(opener, "t", c.partition),
 		}
 		committed := committer.send(commitRequest(8, group, "t", 1))
+		initialized := transactor.send(initRequest)
+		onlyCopy := c.produce(dial(t, c.sick), "single", single)
 
 		for i, result := range results {
 			if code := wire.Code(result().ErrorCode); code != wire.NotLeaderOrFollower {
@@ -222,6 +246,11 @@ func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 		if code := wire.Code(commit.Topics[0].Partitions[0].ErrorCode); code != wire.NotCoordinator {
 			t.Errorf("the commit: %v", code)
 		}
+		identity := kmsg.NewPtrInitProducerIDResponse()
+		transactor.receive(identity, 4, initialized)
+		if code := wire.Code(identity.ErrorCode); code != wire.NotCoordinator {
+			t.Errorf("the transactional producer: %v", code)
+		}
 		records := kmsg.NewPtrFetchResponse()
 		consumer.receive(records, 12, fetched)
 		if p := records.Topics[0].Partitions[0]; wire.Code(p.ErrorCode) != wire.FencedLeaderEpoch || p.CurrentLeader.LeaderID == c.sick.id {
@@ -230,6 +259,11 @@ func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 		c.untilOthersServe()
 		mustCreate(t, c.nodes[c.other(int(c.sick.id-1))], "later", 1)
 		untilImage(t, c.sick, "a topic that is younger than the fault", func(im *meta.Image) bool { return im.TopicByName("later") != nil })
+
+		c.disk.release()
+		if code := wire.Code(onlyCopy().ErrorCode); code != wire.None {
+			t.Errorf("the record for a partition without another replica: %v", code)
+		}
 	})
 }
 

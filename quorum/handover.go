@@ -64,8 +64,9 @@ func (v *voter) handOverIfSick() bool {
 	v.resigning = true
 	v.resignAt = v.now + resignBeats*v.heartbeat
 	v.raft.TransferLeader(next)
-	if match == v.last {
-		// Raft sends this message with its next work, and the caller may block before that.
+	if match == v.last || b != nil {
+		// Raft sends this message with its next work, and the caller may block before that. The entries
+		// that the successor has not acknowledged yet are on their way.
 		v.sendMessage(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), From: new(v.id), To: new(next), Term: new(v.term)})
 	}
 	return true
