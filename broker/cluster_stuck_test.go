@@ -277,6 +277,9 @@ func TestAFrozenNodeSendsItsClientsAway(t *testing.T) {
 		c.produce(producer, "t", c.partition)
 		idle.mustClose()
 		dial(t, c.sick).mustClose()
+		if c.sick.View().Unready() == "" {
+			t.Error("the frozen node is ready")
+		}
 		c.untilOthersServe()
 
 		c.disk.release()

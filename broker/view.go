@@ -34,6 +34,9 @@ func (v View) Unready() string {
 	if v.n.registration.Stale() {
 		return "this broker gets no metadata from the controller"
 	}
+	if v.n.registration.RefusesClients() {
+		return "this broker stands still, and other brokers have taken over"
+	}
 	return ""
 }
 

@@ -52,6 +52,7 @@ type heardStanding struct {
 // selfWatch is the state of the looks of a broker.
 type selfWatch struct {
 	noHeartbeats atomic.Bool
+	refusing     atomic.Bool // written under mu
 	guard        *time.Timer // continues the looks while the goroutine of the heartbeats is blocked
 	guarding     atomic.Bool
 
@@ -62,7 +63,6 @@ type selfWatch struct {
 	loops    []staleness.Timer
 	image    staleness.Timer
 	disks    []watchedDisk // by index in Options.All
-	refusing bool
 	heard    map[int32]*heardStanding
 
 	known struct { // the last result of standingIn
@@ -82,6 +82,9 @@ func (br *Broker) Oversee(c Clients) {
 	defer br.watch.mu.Unlock()
 	br.watch.clients = c
 }
+
+// RefusesClients reports whether the broker stands still, and closes all connections of clients.
+func (br *Broker) RefusesClients() bool { return br.watch.refusing.Load() }
 
 // watchDuring looks at this broker, and then runs work. That may wait for the lock of a partition, so
 // a timer continues the looks meanwhile.
@@ -204,12 +207,11 @@ func (br *Broker) sendClientsAwayLocked(steps staleness.Steps, signs staleness.S
 		w.closedAt = now
 		w.clients.CloseWaiting(staleness.CloseAfter * time.Millisecond)
 	}
-	if steps.RefuseClients == w.refusing {
+	if w.refusing.Swap(steps.RefuseClients) == steps.RefuseClients {
 		return
 	}
-	w.refusing = steps.RefuseClients
-	w.clients.Refuse(w.refusing)
-	if !w.refusing {
+	w.clients.Refuse(steps.RefuseClients)
+	if !steps.RefuseClients {
 		br.o.Log.Info("this broker accepts clients again")
 		return
 	}
