@@ -88,13 +88,15 @@ func (c *three) roll(topic string) {
 }
 
 // startWithSegments starts a cluster whose topic t has the segments 0, 4, 8 and 12 and the active one
-// 16. Each has four batches of one record.
+// 16. Each has four batches of one record. The cleaner leaves them alone.
 func startWithSegments(t *testing.T, settings ...string) (c *three, sent []int) {
 	c = newThree(t)
 	c.start(0, 1, 2)
-	mustCreateCopies(t, c.nodes[1], copies("t", 1, settings...))
+	mustCreateCopies(t, c.nodes[1], copies("t", 1, append(settings, "min.compaction.lag.ms", "86400000")...))
 	for _, n := range c.nodes {
-		untilImage(t, n, "the level of pieces, and all in sync", func(im *meta.Image) bool { return im.Level() >= meta.PieceLevel && inSyncEverywhere("t")(im) })
+		untilImage(t, n, "the level of pieces, and all in sync", func(im *meta.Image) bool {
+			return im.Level() >= meta.PieceLevel && inSyncEverywhere("t")(im)
+		})
 	}
 	p, _ := c.administer("t")
 	defer p.Close()
@@ -211,7 +213,9 @@ func TestDamagedOffsetsGetACoordinator(t *testing.T) {
 		})
 	}
 	c.sameCopies("__consumer_offsets")
-	index := slices.IndexFunc([]int32{0, 1, 2, 3, 4, 5}, func(i int32) bool { return c.nodes[0].broker.table.Lookup("__consumer_offsets", i).Log().LogEnd() >= 5 })
+	index := slices.IndexFunc([]int32{0, 1, 2, 3, 4, 5}, func(i int32) bool {
+		return c.nodes[0].broker.table.Lookup("__consumer_offsets", i).Log().LogEnd() >= 5
+	})
 	for i, dir := range c.dirs {
 		stopNode(t, c.nodes[i])
 		flipBit(t, dir, fmt.Sprint("__consumer_offsets-", index), 0, i, inRecords)

@@ -25,7 +25,8 @@ func (d Damage) Piece(r batchcheck.Range, maxBytes int, checkOnly bool) (p batch
 			p.From = max(p.From, min(known.To, l.LogStart()))
 		}
 	}
-	if p.To = p.From; p.From >= r.To {
+	p.To = p.From
+	if p.From >= r.To {
 		return p, nil
 	}
 	bytes, damaged := 0, false
@@ -34,7 +35,8 @@ func (d Damage) Piece(r batchcheck.Range, maxBytes int, checkOnly bool) (p batch
 		if damaged = skipped.From < skipped.To && (l.isDamage(s, s.Skipped.To <= v.active().Base()) || l.files.isMissing(skipped)); damaged {
 			return false
 		}
-		if p.To = max(p.To, min(s.Skipped.To, r.To)); !s.Header.Known || s.Header.Next > r.To {
+		p.To = max(p.To, min(s.Skipped.To, r.To))
+		if !s.Header.Known || s.Header.Next > r.To {
 			return false
 		}
 		if !checkOnly {

@@ -116,13 +116,14 @@ func (p *Partition) readPiece(from int32, want *peer.Header) (batchcheck.Piece, 
 	log, role := p.Log(), p.role.Load()
 	p.mu.Lock()
 	m, cutting := p.mu.state, p.mu.cutting
+	isPrefix := p.mu.following != nil && p.mu.following.state == streaming
 	p.mu.Unlock()
 	if cutting || m.LeaderEpoch != want.LeaderEpoch || !slices.Contains(m.Replicas, from) || log.Ready() != nil {
 		return batchcheck.Piece{}, wire.ReplicaNotAvailable
 	}
 	// The end of a replica that is out of sync may belong to another history.
 	r := batchcheck.Range{From: want.BaseOffset, To: min(want.HighWatermark, log.HighWatermark())}
-	if slices.Contains(m.ISR, p.table.o.NodeID) {
+	if isPrefix || slices.Contains(m.ISR, p.table.o.NodeID) {
 		r.To = min(want.HighWatermark, log.LogEnd())
 	}
 	if r.From >= r.To {

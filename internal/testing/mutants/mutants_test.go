@@ -41,7 +41,7 @@ const tieredSimulator = "internal/tools/sim TestTieredSeeds -sim.tiered 200"
 // and its flags. The text with occurs once in file, and without replaces it.
 var guards = []struct{ name, killer, file, with, without string }{
 	{"a batch whose checksum is wrong ends the log", "segment TestTornTailIsCutAtEveryByte", "segment/recover.go",
-		"	case checkSum(raw) != nil:\n",
+		"	case batchcheck.Sum(raw) != nil:\n",
 		"	case b == nil:\n"},
 	{"a removed listener serves no late connection", "netio TestALateConnectionOfARemovedListenerIsNotServed", "netio/conn.go",
 		"l.draining || c.listener.removed.Load()",
