@@ -117,10 +117,11 @@ func staysOut(im *meta.Image, m *meta.Partition, id int32, c *config.TopicConfig
 // them. So a demotion never leaves a record with fewer copies than it would have had. A follower that
 // lags for LagMax would have left the ISR anyway. now is in ms, or 0 if it is unknown.
 func (p *Partition) recallLocked(c *config.TopicConfig, now int64) {
-	l, im, m := p.mu.leading, p.table.image.Load(), p.mu.state
+	l := p.mu.leading
 	if l == nil {
 		return
 	}
+	im, m := p.table.image.Load(), p.mu.state
 	short := len(m.ISR) < m.ISRFloor(int(c.MinInsyncReplicas))
 	for i := range l.followers {
 		f := &l.followers[i]

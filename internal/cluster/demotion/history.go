@@ -4,12 +4,15 @@ package demotion
 type rules struct {
 	once     int64 // one delay
 	repeated int64 // the sum of manyDelays or more within delaysWithin
+	// One delay must also be this multiple of the largest harmless delay of the last half minute, or
+	// reach enough. A busy disk delays single flushes by hundreds of ms.
+	multiple, enough int64
 }
 
 // The loss of a follower is invisible to clients. A move of leaders makes them retry, so it needs more.
 var (
-	followerRules = rules{once: 70, repeated: 400}
-	leaderRules   = rules{once: 120, repeated: 800}
+	followerRules = rules{once: 70, repeated: 400, multiple: 2, enough: 300}
+	leaderRules   = rules{once: 120, repeated: 800, multiple: 4, enough: 800}
 )
 
 // All times are in ms.
@@ -25,7 +28,9 @@ const (
 	enoughSamples = 16
 	farthest      = 100 // the largest usual delay that is excused
 
-	peakFor = 2000 // a peak is remembered for one to two of these
+	// A peak is remembered for one to two of these times.
+	noiseFor = 2000
+	worstFor = 15_000
 )
 
 // history is what a Watch has seen recently.
@@ -33,6 +38,7 @@ type history struct {
 	nodes  map[int32]*past
 	common mean // the time in which all replicas but one have a record
 	noise  peak // the largest such time, or delay of this node's timer
+	worst  peak // the same for a longer time, with the harmless delays of all nodes
 }
 
 // past is the history of one start of a broker.
@@ -63,16 +69,36 @@ func (h *history) of(r *Replica) *past {
 
 func (h *history) noteCommon(took, now int64) {
 	h.common.add(took, now)
-	h.noise.add(took, now)
+	h.noteNoise(took, now)
+}
+
+// noteNoise notes a delay that is not the fault of a single other node.
+func (h *history) noteNoise(delay, now int64) {
+	h.noise.add(delay, now/noiseFor)
+	h.worst.add(delay, now/worstFor)
+}
+
+// limitOfOne returns the limit from which a single delay makes a replica suspect.
+func (h *history) limitOfOne(r *Replica, rules *rules, others, now int64) int64 {
+	worst := max(h.worst.at(now/worstFor), others) - h.largestUsual()
+	return h.limit(r, max(rules.once, min(rules.multiple*worst, rules.enough)), others, now)
+}
+
+// largestUsual returns the usual delay of the farthest node.
+func (h *history) largestUsual() (usual int64) {
+	for _, p := range h.nodes {
+		usual = max(usual, int64(p.value))
+	}
+	return usual
 }
 
 // limit returns the delay from which a replica is late, if the others took so long. It is above least if
 // the cluster is busy, if other nodes have been late recently, or if this one is always later.
 func (h *history) limit(r *Replica, least, others, now int64) int64 {
-	noise := h.noise.at(now)
+	noise := h.noise.at(now / noiseFor)
 	for node, p := range h.nodes {
 		if node != r.Node {
-			noise = max(noise, p.noise.at(now))
+			noise = max(noise, p.noise.at(now/noiseFor))
 		}
 	}
 	usual := int64(farthest)
@@ -83,9 +109,10 @@ func (h *history) limit(r *Replica, least, others, now int64) int64 {
 }
 
 // learn takes a delay that is no evidence. A demoted node cannot make its delays the usual ones.
-func (p *past) learn(late int64, awaited bool, now int64) {
+func (h *history) learn(p *past, late int64, awaited bool, now int64) {
 	if awaited && p.samples >= enoughSamples {
-		p.noise.add(late-int64(p.value), now)
+		p.noise.add(late-int64(p.value), now/noiseFor)
+		h.worst.add(late, now/worstFor)
 	}
 	if awaited || p.samples < enoughSamples {
 		p.add(min(late, farthest), now)
@@ -123,19 +150,19 @@ func (m *mean) add(sample, now int64) {
 	m.value += (float64(sample) - m.value) / float64(m.samples)
 }
 
-// peak is the largest recent value.
+// peak is the largest value of the current and the previous period.
 type peak struct {
 	period            int64
 	current, previous int64
 }
 
-func (p *peak) add(value, now int64) {
-	p.at(now)
+func (p *peak) add(value, period int64) {
+	p.at(period)
 	p.current = max(p.current, value)
 }
 
-func (p *peak) at(now int64) int64 {
-	switch period := now / peakFor; period - p.period {
+func (p *peak) at(period int64) int64 {
+	switch period - p.period {
 	case 0:
 	case 1:
 		*p = peak{period: period, previous: p.current}

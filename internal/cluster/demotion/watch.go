@@ -197,12 +197,12 @@ func (w *Watch) Look() {
 		return
 	}
 	if w.lookAt > 0 {
-		w.history.noise.add(now-w.lookAt, now) // this node is late itself
+		w.history.noteNoise(now-w.lookAt, now) // this node is late itself
 	}
 	w.lookAt = 0
 	for _, p := range w.open {
 		if stalled := p.stalledFor(now); stalled >= 2*nextLook {
-			w.history.noise.add(min(stalled+firstLook, now-p.began), now)
+			w.history.noteNoise(min(stalled+firstLook, now-p.began), now)
 		}
 	}
 	for i := len(w.open) - 1; i >= 0; i-- {
@@ -260,7 +260,7 @@ func (w *Watch) examineLocked(p *Probe, now int64) {
 		r.looks++
 		late := now - p.began - others
 		seenLate := r.looks >= minLooks || (!r.Awaited && r.looks > 1)
-		if seenLate && p.stalledFor(now) == 0 && late >= w.history.limit(r, w.rulesFor(r).once, others, now) {
+		if seenLate && p.stalledFor(now) == 0 && late >= w.history.limitOfOne(r, w.rulesFor(r), others, now) {
 			w.reportLocked(r, late, others, 1, now)
 		}
 	}
@@ -287,12 +287,13 @@ func (w *Watch) finishLocked(p *Probe, now int64) {
 
 // assessLocked judges a replica that has got the record.
 func (w *Watch) assessLocked(r *Replica, began, others, now int64) {
-	h, rules, late := &w.history, w.rulesFor(r), max(r.took-others, 0)
+	h, rules := &w.history, w.rulesFor(r)
+	late := max(r.took-others, 0)
 	past := h.of(r)
 	switch {
 	case late < slightlyLate || past.samples < enoughSamples || late < h.limit(r, slightlyLate, others, now):
-		past.learn(late, r.Awaited, now)
-	case !r.Awaited && r.looks > 0 && late >= h.limit(r, rules.once, others, now):
+		h.learn(past, late, r.Awaited, now)
+	case !r.Awaited && r.looks > 0 && late >= h.limitOfOne(r, rules, others, now):
 		w.reportLocked(r, late, others, 1, now)
 	default:
 		if count, total := past.addDelay(began+others, began+r.took); count >= manyDelays && total >= rules.repeated {

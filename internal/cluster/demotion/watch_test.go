@@ -111,6 +111,18 @@ func TestALeaderNeedsMoreEvidence(t *testing.T) {
 	b.expectOnly(1, meta.DemotedFromLeading)
 }
 
+func TestOneDelayMustStandOutFromThoseOfABusyDisk(t *testing.T) {
+	b := newBench(t)
+	b.writeFor(2000, 1, 2, 2)
+	b.write(90, 100, 95)
+	b.writeFor(10_000, 1, 2, 2)
+	b.write(260, 2, 2)
+	b.write(1, 2, 150)
+	b.expectNone()
+	b.write(500, 2, 2)
+	b.expectOnly(1, meta.DemotedFromLeading)
+}
+
 func TestManySmallDelaysAddUp(t *testing.T) {
 	b := newBench(t)
 	b.writeFor(2000, 1, 2, 2)
