@@ -154,11 +154,14 @@ func (x *contest) rank(a, b *report) int {
 	return compareEnds(x.counted(a), x.counted(b))
 }
 
-// leadsBetter reports whether witness a is a better leader than b. Among equal logs, it prefers the
-// one with more records of acks=1, then a disk with room, and then a node that is not demoted.
+// leadsBetter reports whether witness a is a better leader than b. Among equal logs it prefers, in
+// this order: no damage, more records of acks=1, a disk with room, and a node that is not demoted.
 func (x *contest) leadsBetter(a, b *report) bool {
 	if order := x.rank(a, b); order != 0 {
 		return order > 0
+	}
+	if damaged := b.StoredTo < 0; damaged != (a.StoredTo < 0) {
+		return damaged
 	}
 	if order := compareEnds(a.endBefore(0), b.endBefore(0)); order != 0 {
 		return order > 0

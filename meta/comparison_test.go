@@ -147,6 +147,7 @@ func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 		"later epoch":            {logOf(0, 12), logOf(1, 9, 0, 5)},
 		"directory removed":      {LogEnd{}, logOf(0, 9)},
 		"emptied by retention":   {logOf(1, 5), LogEnd{Start: 9}},
+		"undamaged":              {LogEnd{StoredTo: -1, Epochs: []EpochEnd{{0, 9}}}, logOf(0, 9)},
 		"unreadable":             {LogEnd{Unreadable: true}, LogEnd{}},
 		"below a high watermark": {logOf(1, 6, 0, 5), committed},
 	} {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -107,34 +108,43 @@ func (c *lostEnd) each(pattern string, change func(path string) error) {
 	}
 }
 
-// putBack replaces a file of node 1 by its older copy.
-func (c *lostEnd) putBack(path string) error {
-	b, err := os.ReadFile(filepath.Join(c.older, strings.TrimPrefix(path, c.dirs[0])))
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(path, b, 0o644)
-}
-
-// rollBack takes the logs of node 1 back to the copy, as if the later writes had never reached the
-// disk. Nothing on the node shows that.
-func (c *lostEnd) rollBack() {
-	for _, pattern := range []string{"t-0", "__consumer_offsets-*", journalFiles, "millrace-needed-*", "millrace-logs"} {
-		for _, dir := range []string{c.dirs[0], c.older} {
-			paths, _ := filepath.Glob(filepath.Join(dir, pattern)) // the patterns are valid
-			for _, path := range paths {
-				var err error
-				if dir == c.older {
-					err = os.Rename(path, filepath.Join(c.dirs[0], filepath.Base(path)))
-				} else {
-					err = os.RemoveAll(path)
-				}
-				if err != nil {
-					c.T.Fatal(err)
-				}
+// takeBack replaces the matching files and directories of node 1 by those of the copy.
+func (c *lostEnd) takeBack(patterns ...string) {
+	c.T.Helper()
+	for _, pattern := range patterns {
+		c.each(pattern, os.RemoveAll)
+		paths, _ := filepath.Glob(filepath.Join(c.older, pattern)) // the patterns are valid
+		for _, path := range paths {
+			if err := os.Rename(path, filepath.Join(c.dirs[0], filepath.Base(path))); err != nil {
+				c.T.Fatal(err)
 			}
 		}
 	}
+}
+
+// rollBack takes the logs of node 1 back to the copy, as a power cut does with records that only the
+// journal has made durable.
+func (c *lostEnd) rollBack() { c.takeBack("t-0", "__consumer_offsets-*", "millrace-logs") }
+
+// damageJournal returns a fault that leaves the last records only in the journal, and changes that.
+func damageJournal(change func(path string) error) func(*lostEnd) {
+	return func(c *lostEnd) {
+		c.rollBack()
+		c.each(journalFiles, change)
+	}
+}
+
+func (c *lostEnd) rollBackWithJournal() {
+	c.rollBack()
+	c.takeBack(journalFiles, "millrace-needed-*")
+}
+
+// startInTurn starts node 2 when the others have made their elections without it.
+func (c *lostEnd) startInTurn() {
+	c.T.Helper()
+	c.Start(0, 2)
+	c.AwaitPartitions(kadm.NewClient(c.Client()), "t", "node 2 outside the ISR", func(p kadm.PartitionDetail) bool { return !slices.Contains(p.ISR, 2) })
+	c.Start(1)
 }
 
 func (c *lostEnd) removePartitions() {
@@ -180,16 +190,15 @@ func TestTheBestLogLeadsAfterAllNodesHaveEnded(t *testing.T) {
 		end    func(*brokertest.Node)
 		damage func(c *lostEnd)
 	}{
-		{"killed with older logs", true, kill, (*lostEnd).rollBack},
-		{"killed with older journal", false, kill, func(c *lostEnd) { c.each(journalFiles, c.putBack) }},
-		{"killed with journal cut", false, kill, func(c *lostEnd) { c.each(journalFiles, func(path string) error { return os.Truncate(path, 4096) }) }},
-		{"killed with zeros in the journal", false, kill, func(c *lostEnd) { c.each(journalFiles, zeroAfterFirstBlock) }},
+		{"killed with older journal", true, kill, (*lostEnd).rollBackWithJournal},
+		{"killed with journal cut", false, kill, damageJournal(func(path string) error { return os.Truncate(path, 4096) })},
+		{"killed with zeros in the journal", false, kill, damageJournal(zeroAfterFirstBlock)},
 		{"killed with journal and markers removed", false, kill, func(c *lostEnd) {
-			c.each(journalFiles, os.Remove)
+			damageJournal(os.Remove)(c)
 			c.each("millrace-needed-*", os.Remove)
 		}},
 		{"killed with partitions removed", false, kill, (*lostEnd).removePartitions},
-		{"killed with older table", false, kill, func(c *lostEnd) { c.each("millrace-logs", c.putBack) }},
+		{"killed with older table", false, kill, func(c *lostEnd) { c.takeBack("millrace-logs") }},
 		{"killed with older volume", false, kill, func(c *lostEnd) { restoreDir(c.T, c.older, c.dirs[0]) }},
 		{"stopped with partitions removed", true, stop, (*lostEnd).removePartitions},
 		{"stopped with older logs", false, stop, (*lostEnd).rollBack},
@@ -211,8 +220,7 @@ func TestTheBestLogLeadsAfterAllNodesHaveEnded(t *testing.T) {
 			if strings.HasSuffix(row.name, "volume") { // a copy votes only when all voters have responded
 				c.Start(0, 2, 1)
 			} else {
-				c.Start(0, 2)
-				c.Start(1)
+				c.startInTurn()
 			}
 			c.expectAll()
 		})
@@ -227,7 +235,7 @@ func TestTwoNodesRestoreEachOtherAfterACrashOfAll(t *testing.T) {
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
-	c.rollBack()
+	c.rollBackWithJournal()
 	c.Start(0, 1)
 	c.write("t", "new")
 	c.expect("t", append(c.values, "new")...)
@@ -251,15 +259,14 @@ func TestALoneWitnessYieldsToABetterLog(t *testing.T) {
 // The first start without its journal ends before the node has registered.
 func TestALostJournalIsRememberedUntilItIsReported(t *testing.T) {
 	t.Parallel()
+	effort.OnlyFull(t, "it starts a cluster twice")
 	c := newLostEnd(t)
 	c.leaveInTurn((*brokertest.Node).Kill)
-	c.each(journalFiles, os.Remove)
+	damageJournal(os.Remove)(c)
 	first := c.Nodes[0]
 	first.Start()
 	first.Await(wait.Limit, func() bool { return strings.Contains(first.Log(), "waiting for a majority") })
 	first.Kill()
-	c.Start(0, 2)
-	c.AwaitPartitions(kadm.NewClient(c.Client()), "t", "node 1 outside the ISR", func(p kadm.PartitionDetail) bool { return p.Leader != 1 })
-	c.Start(1)
+	c.startInTurn()
 	c.expectAll()
 }

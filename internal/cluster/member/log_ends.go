@@ -66,10 +66,41 @@ func (br *Broker) sendLogEnds() {
 
 // decideLogEnds decides the comparisons that the reports complete, if this node is the controller.
 func (c *Controller) decideLogEnds(a *logEnds, done func(*meta.Image, error)) {
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	var records []meta.Record
+	c.quorum.Propose(func(im *meta.Image, _ int64) (_ []meta.Record, err error) {
 		if c.logEnds == nil {
 			c.logEnds = meta.NewLogEnds(witnessPatience)
 		}
-		return c.logEnds.Decide(im, a.Broker, a.Epoch, a.Ends, c.o.Now(), c.Rules())
-	}, done)
+		records, err = c.logEnds.Decide(im, a.Broker, a.Epoch, a.Ends, c.o.Now(), c.Rules())
+		return records, err
+	}, func(im *meta.Image, err error) {
+		if err == nil {
+			c.warnOfLoneWitnesses(im, records)
+		}
+		done(im, err)
+	})
+}
+
+// warnOfLoneWitnesses logs the elections that have not waited any longer for an eligible replica.
+func (c *Controller) warnOfLoneWitnesses(im *meta.Image, records []meta.Record) {
+	var absent []int32
+	count := 0
+	for _, r := range records {
+		change, ok := r.(meta.PartitionChangeRecord)
+		t := im.TopicByID(change.TopicID)
+		if !ok || t == nil || change.Leader < 0 || change.Comparison == nil {
+			continue
+		}
+		eligible := t.Partition(change.Number).ELR
+		awaited := slices.DeleteFunc(slices.Clone(change.Comparison.Pending), func(id int32) bool { return !slices.Contains(eligible, id) })
+		if len(awaited) > 0 {
+			absent = append(absent, awaited...)
+			count++
+		}
+	}
+	if count > 0 {
+		slices.Sort(absent)
+		c.o.Log.Warn("restarted replicas lead, although no second replica has confirmed their logs", "partitions", count,
+			"absentBrokers", slices.Compact(absent), "remedy", "start these brokers")
+	}
 }
