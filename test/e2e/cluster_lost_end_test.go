@@ -264,8 +264,9 @@ func TestALostJournalIsRememberedUntilItIsReported(t *testing.T) {
 	c.leaveInTurn((*brokertest.Node).Kill)
 	damageJournal(os.Remove)(c)
 	first := c.Nodes[0]
+	earlier := len(first.Log())
 	first.Start()
-	first.Await(wait.Limit, func() bool { return strings.Contains(first.Log(), "waiting for a majority") })
+	first.Await(wait.Limit, func() bool { return strings.Contains(first.Log()[earlier:], "waiting for a majority") })
 	first.Kill()
 	c.startInTurn()
 	c.expectAll()
