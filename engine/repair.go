@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -110,7 +111,7 @@ func (r *Repair) begin() error {
 	}
 	r.o = l.mu.current()
 	r.old, r.end = v.segments[i], v.segments[i+1].Base()
-	if r.to, err = segment.CreateCleaned(l.files.path(""), r.old.Base(), l.files.segmentOptions(), 256<<10); err != nil {
+	if r.to, err = segment.CreateCleaned(l.files.path(""), r.old.Base(), l.files.segmentOptions(), threshold.Count(256<<10)); err != nil {
 		l.files.endRewrite()
 		return err
 	}

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/secondreader"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -39,6 +41,8 @@ func (w *world) do(p *partition, op, argument byte) error {
 		return w.repeat(2+int(argument&7), func(int) error { return w.produce(p, idempotent, argument>>3&15) })
 	case 'Q':
 		return w.checkRefusals(p)
+	case 'W':
+		return w.damageAndRepair(p, between(p.log.LogStart(), p.end-1), argument)
 	case 'O':
 		return w.reopen(p)
 	case 'y': // timestamps that rise and fall, and with bit 7 many keys
@@ -527,6 +531,7 @@ func (w *world) move(p *partition, argument byte) (err error) {
 	}
 	var gone *engine.Departure
 	isEarly := argument&7 == 4
+	age := w.ageOfFirstSegment(p)
 	err = w.retry(func() (err error) {
 		for caughtUp := isEarly; !caughtUp && err == nil; {
 			_, caughtUp, err = p.move.Copy(1 << 20)
@@ -541,6 +546,9 @@ func (w *world) move(p *partition, argument byte) (err error) {
 		return err
 	}
 	w.reach("a move to another directory")
+	if moved := w.ageOfFirstSegment(p); !w.has(directWrites) && !w.plan.hasFailed && age >= 0 && moved != age {
+		w.failf("the first segment of %v has the age %d after its move, want %d", p, moved, age)
+	}
 	p.move = nil
 	p.revision++
 	if err := gone.Discard(); err != nil {
@@ -586,4 +594,19 @@ func (w *world) reopen(p *partition) error {
 	p.log.NoteHighWatermark(p.highWatermark)
 	p.promise(p.end)
 	return w.check(p, p.log)
+}
+
+// ageOfFirstSegment returns the ms since the last write to that file, or -1 unless it is sealed.
+// Retention uses this age for records without timestamps.
+func (w *world) ageOfFirstSegment(p *partition) int64 {
+	bases := w.segmentBases(p)
+	if len(bases) < 2 {
+		return -1
+	}
+	info, err := w.disk.Stat(segment.Path(path.Join(p.log.Dir().Path(), p.String()), bases[0], ".log"))
+	w.must(err)
+	if info.ModTime().IsZero() { // the file has no batch
+		return -1
+	}
+	return w.now - info.ModTime().UnixMilli()
 }

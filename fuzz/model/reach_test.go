@@ -41,6 +41,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			a failed syncdir
 			a failed rename
 			the script continues after a full disk
+			a repair
 			a start resumes a move
 			a move to another directory`},
 		{removalSeeds(), removalOperations, `

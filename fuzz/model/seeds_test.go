@@ -190,12 +190,16 @@ func durabilitySeeds() (s seeds) {
 	s.add(smallThresholds, "T y5 r C2 T U e I1 y9 r A3 y9 r A * Q", "q|O|v O|H255 d20 O q")
 
 	// A truncation goes below the high watermark, or just below a producer file. The log grows again.
-	s.add(smallThresholds, "i T r H255 Y* a a k a r p", "0|255")
-	s.add(smallThresholds, "i i r t255 a * a", "k|f p|q|r t255|O")
+	s.add(smallThresholds, "i T r H255 Y* a a", "0|255 a k a r p")
+	s.add(smallThresholds, "i i * t255 a a t255 a k", "q|f")
 
 	// The target of a move fails before the copy has its name.
 	s.add(twoDirectories|shortTimes, "C62 x221 a26 r m254 y117 E* m47", "56|57|58")
 	s.add(twoDirectories|shortTimes, "C62 x221 a26 r m254 y117 E57 m46", "")
+
+	// A batch is damaged and repaired: the first one, one of a transaction, a marker, or the last one.
+	s.add(smallThresholds|probesAlways, "y3 e T4 A I1 r e y3 W* a q W200", "0|1|110|125|255")
+	s.add(fsync|tinySegments|tinyThresholds, journaled+"T j A j l5 j W* p a j", "40|130")
 
 	// A gap follows the recovery of a directory that the table does not know.
 	s.add(fsync|smallThresholds, "a O g f p", "")
@@ -347,8 +351,7 @@ func removalSeeds() (s seeds) {
 	s.add(compacted|smallThresholds|tinyThresholds|denseIndex, "y143 e I3 T U r V1 e y157 a16 r H255 K0 c u y3 r H255 x100 c q", "")
 
 	// The table of keys grows after it has got replaced keys.
-	s.add(compacted|tinyThresholds, "y133 y133 y143 r H255 c", "")
-	s.add(compacted|smallThresholds|tinyThresholds, "a0 a1 a2 a0 a1 a2 y143 r H255 c", "")
+	s.add(compacted|tinyThresholds, strings.Repeat("a8 a3 y133 r H255 c ", 8), "")
 
 	// A moved segment keeps its age and its indexes.
 	s.add(twoDirectories|smallThresholds, "a160 r x30 a160 l3 r a m1 q4 H255 R1 R1", "")

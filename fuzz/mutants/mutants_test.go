@@ -40,7 +40,7 @@ var targetsOf = [][2]string{
 	{"segment/", "SegmentReads DirectoryDamage Directory SegmentBatches | WriterDurability SegmentRecover EngineLog EngineCleaner"},
 	{"engine/journal_format engine/journal_replay", "DirectoryDamage Directory WriterDurability | JournalGroups JournalReplay"},
 	{"engine/clean engine/compaction_marks engine/keys engine/retain engine/swap", "WriterRemovals | WriterDurability Directory EngineCleaner"},
-	{"engine/append engine/close engine/dir engine/flush engine/journal engine/move engine/reset engine/roll engine/truncate",
+	{"engine/append engine/close engine/dir engine/flush engine/journal engine/move engine/repair engine/reset engine/roll engine/truncate",
 		"WriterDurability | WriterRemovals Directory EngineLog"},
 	{"engine/segments", "WriterUploads |"},
 	{"engine/owner", "OwnerFile |"},
