@@ -37,6 +37,9 @@ func (w *world) checkLookups(p *partition, l *engine.Log, found map[int64]second
 	if total := l.Size(); total < size || (total > size && l.LogStart() == 0) {
 		w.failf("%v has the size %d, but %d bytes in its batches", p, total, size)
 	}
+	if l.Damaged() {
+		w.failf("%v counts as damaged", p)
+	}
 	if got, want := l.HighWatermark(), max(p.highWatermark, l.LogStart()); got != want {
 		w.failf("%v has the high watermark %d, want %d", p, got, want)
 	}
@@ -358,6 +361,8 @@ func (c complaints) Handle(_ context.Context, r slog.Record) error {
 	case has("leader epochs") && (!w.isAfterCleanStop || w.boot > 0 || w.hasGaps): // their file may be old, or begin behind a gap
 	case has("producer state") && has("does not exist") && !w.isAfterCleanStop: // the table may name a file that retention has deleted
 	case has("no entries") && w.hasJointMarkers: // the second marker of a write gets no entry
+	case has("transaction index") && slices.ContainsFunc(w.partitions, func(p *partition) bool { return p.cleanedTo > 0 }):
+		// After a compaction, the batches may show an abort that the index does not need.
 	case slices.ContainsFunc([]string{"rebuil", "ignored", "does not match", "does not fit", "damaged", "missing", "rewritten"}, has):
 		w.complaint = cmp.Or(w.complaint, text)
 	}
