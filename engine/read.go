@@ -135,14 +135,11 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		return -1, -1, -1, err
 	}
 	start := l.offsets.logStart.Load()
-	for i, s := range v.segments {
+	for _, s := range v.segments {
 		if s.NextOffset() <= start {
 			continue
 		}
 		f, ok, err := s.OffsetForTime(ts, start, block)
-		if hole := l.holes().in(v, i); err == nil && hole != nil && (!ok || f.Offset >= hole.From) {
-			return hole.From, -1, -1, nil // a missing record may be the first match
-		}
 		if err != nil {
 			return -1, -1, -1, l.readError(v, s, err)
 		}
