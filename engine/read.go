@@ -143,9 +143,15 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		if err != nil {
 			return -1, -1, -1, l.readError(v, s, err)
 		}
-		if ok {
-			return l.checkFound(v, s, f, block)
+		if !ok {
+			continue
 		}
+		for _, hole := range l.holes() {
+			if hole.From <= f.Offset && f.Offset <= hole.To { // a missing record may be the first match
+				return hole.From, f.Timestamp, -1, nil
+			}
+		}
+		return l.checkFound(v, s, f, block)
 	}
 	return -1, -1, -1, nil
 }

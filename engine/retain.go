@@ -118,7 +118,8 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 			over = total-s.Size() >= c.RetentionBytes
 		}
 		if !over && !c.KeepAll && c.RetentionMs >= 0 {
-			timestamp, err := l.holes().ageOf(&o.list.view, i).LargestTimestamp()
+			s := l.holes().ageOf(&o.list.view, i)
+			timestamp, err := s.LargestTimestamp()
 			if err != nil {
 				return 0, err
 			}
