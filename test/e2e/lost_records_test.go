@@ -97,8 +97,8 @@ func TestASingleNodeSaysWhatItHasLost(t *testing.T) {
 			for restart := range int64(2) {
 				b = start(t, dir, 0)
 				wait.For(t, "the failure of health", func() bool {
-					said, _, code := commands(t, "-b", b.Kafka).Run("", "cluster", "health")
-					return code != 0 && strings.Contains(said, "accept-loss")
+					_, said, code := commands(t, "-b", b.Kafka).Run("", "cluster", "health")
+					return code == 3 && strings.Contains(said, "has a damaged partition: t-0")
 				})
 				client = b.Client()
 				r, err := client.ProduceSync(bounded(t), &kgo.Record{Topic: "t"}).First()
