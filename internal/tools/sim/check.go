@@ -53,6 +53,7 @@ type checker struct {
 	sequences map[int64]int32    // next sequence of each producer after its committed batches
 	// unclean is set after an unclean election. Committed batches may then be gone.
 	unclean bool
+	off     bool // no log is read
 	cuts    int
 	looks   int
 }
@@ -165,6 +166,9 @@ func (c *checker) all() {
 
 // look reads the new part of a broker's log.
 func (c *checker) look(n *node) {
+	if c.off {
+		return
+	}
 	p, s := n.partition(), &c.logs[n.id]
 	if p == nil {
 		if n.known != nil {

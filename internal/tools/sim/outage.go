@@ -91,12 +91,19 @@ func (w *world) stopAll() {
 			n.crash()
 			w.unplug(n)
 		}
-		if b := w.controller.newest().Broker(n.id); inTurn && b != nil && w.quorum.decides() {
-			rs, _ := meta.FenceBroker(w.controller.newest(), n.id, b.Epoch, &w.controller.rules) // the epoch is the present one
-			w.controller.commit(fmt.Sprintf("broker %d stops", n.id), rs...)
+		if inTurn {
+			w.controller.fence(n)
 		}
 	}
 	victim.loseEnd()
+}
+
+// fence fences a broker that stops.
+func (c *controller) fence(n *node) {
+	if b := c.newest().Broker(n.id); b != nil && c.w.quorum.decides() {
+		rs, _ := meta.FenceBroker(c.newest(), n.id, b.Epoch, &c.rules) // the epoch is the present one
+		c.commit(fmt.Sprintf("broker %d stops", n.id), rs...)
+	}
 }
 
 // loseEnd damages the disk of a broker that does not run.

@@ -47,6 +47,7 @@ func (s *Sum) add(r *Result) {
 	s.Epochs += r.Epochs
 	s.Crashes += r.Crashes
 	s.Disks += r.Disks
+	s.Damages += r.Damages
 	s.Errors += r.Errors
 	s.Full += r.Full
 	s.Pauses += r.Pauses

@@ -25,6 +25,8 @@
 //   - liveness: all replicas get in sync, on the streams that they have.
 //   - progress without new records: a throttled move of a partition with large batches ends.
 //
+// Some runs end with random damage to files, whose invariants are at type damaging.
+//
 // With Options.Transactions the brokers also run the coordinators of transactions and groups, for
 // producers that commit, abort, die and are fenced. Type transactions has their invariants. Type
 // consumers has those of a consumer group and a streams group that run beside them, and type shares
@@ -89,6 +91,7 @@ type Result struct {
 	// OnlyInJournal counts the crashes at which a segment file lacked durable batches.
 	OnlyInJournal int `json:"only_in_journal"`
 	ModeChanges   int `json:"mode_changes"` // changes of millrace.durability
+	Damages       int `json:"damaged_files"`
 	// Outages counts the times that all brokers have ended, and one has lost the end of its log.
 	Outages   int `json:"outages"`
 	Demotions int `json:"demotions"`
@@ -251,6 +254,9 @@ func Run(o Options) (Result, error) {
 	w.agreed()
 	if w.transactions != nil {
 		w.transactions.agreed()
+	}
+	if w.promisesRepair() && w.failure == nil {
+		w.damageFiles()
 	}
 	if w.failure != nil {
 		return Result{}, w.failure
