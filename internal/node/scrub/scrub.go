@@ -213,6 +213,7 @@ func (s *Scrubber) check(pass int64, p *replica.Partition, at place, pace *pacer
 	if l := p.Log(); l.LogEnd() == l.LogStart() && l.Size() == 0 && !l.Damaged() {
 		return true
 	}
+	engine.CheckFiles(p.Log()) // An open file can be read after its removal.
 	for end, cost := int64(-1), int64(logBytes); ; {
 		if !s.pause(pace, cost) {
 			return false

@@ -109,7 +109,10 @@ func (d *damaging) damage(older damage.Copy) {
 	n.tolerant = true
 	state := w.r.IntN(3)
 	switch {
-	case state == 0:
+	case state == 0: // Followers refuse changed bytes that the leader has just written, and log that.
+		for _, other := range w.nodes {
+			other.tolerant = true
+		}
 	case w.r.IntN(2) == 0:
 		d.end(n, state == 1)
 	default:
@@ -204,6 +207,7 @@ func (d *damaging) heal() {
 // isWhole checks all records of a broker.
 func (d *damaging) isWhole(n *node) bool {
 	log := n.partition().Log()
+	engine.CheckFiles(log)
 	for at := int64(0); !log.Damaged(); {
 		next, _, err := engine.DamageOf(log).Check(at, math.MaxInt32)
 		if err != nil || next <= at {
