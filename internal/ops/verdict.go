@@ -190,6 +190,10 @@ func (v *Verdict) Err() error {
 			remedy = "a majority of the voters must run and reach each other; see the logs of the voters"
 		case OfUnlisted:
 			remedy = f.Remedy
+		case OfDisks:
+			if f.Remedy == lossRemedy {
+				remedy = f.Remedy
+			}
 		case OfOffline, OfMinISR, OfInSync:
 			partitions = "; millrace cluster partitions --offline --under-min-isr --under-replicated lists the partitions"
 		}
