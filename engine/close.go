@@ -154,7 +154,7 @@ func (l *Log) closeFiles(how closing) error {
 	if err == nil && complete {
 		err = o.writeDown(&l.offsets, how == closeClean)
 		// With a size that the files lack, the next start opens the log and finds its holes again.
-		l.slot.record.size += int64(len(l.holes()))
+		l.slot.record.size += int64(len(filesCheckOf(l).holes()))
 		if err == nil && how == closeClean {
 			err = l.finishLocked()
 		}

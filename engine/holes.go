@@ -19,8 +19,14 @@ import (
 // open of a log finds its holes, and adds them to its damage as missing.
 type holeList []batchcheck.Range
 
+// filesCheck compares the segment files of a log with those that it must have.
+type filesCheck struct{ l *Log }
+
+func filesCheckOf(l *Log) filesCheck { return filesCheck{l} }
+
 // holes returns the holes that were not repaired or deleted since.
-func (l *Log) holes() (list holeList) {
+func (x filesCheck) holes() (list holeList) {
+	l := x.l
 	for _, r := range l.damagedRanges() {
 		if r.kind == missing {
 			list = append(list, r.Range)
@@ -43,7 +49,8 @@ var errHole = errors.New("a segment file was removed, cut or replaced")
 
 // compareSegments compares the segments of a log that is being opened with its manifest. It sets
 // LogStart and the holes, and updates the manifest. The caller holds work and slot.mu.
-func (l *Log) compareSegments(o *opened, gaps bool) error {
+func (x filesCheck) compareSegments(o *opened, gaps bool) error {
+	l := x.l
 	pf, end := &l.files, o.list.active().NextOffset()
 	m, listed, err := pf.readManifest()
 	if err != nil {
@@ -59,7 +66,7 @@ func (l *Log) compareSegments(o *opened, gaps bool) error {
 	start, first := l.LogStart(), o.list.segments[0].Base()
 	var holes holeList
 	if start < first && (listed || l.slot.hasExactStart(pf, start)) {
-		if holes, err = l.noteMissingStart(o, &m, start); err != nil {
+		if holes, err = filesCheckOf(l).noteMissingStart(o, &m, start); err != nil {
 			return err
 		}
 	}
@@ -97,7 +104,8 @@ func (l *Log) compareSegments(o *opened, gaps bool) error {
 
 // noteMissingStart handles first segments that were removed by hand. A log with other replicas
 // keeps its start, and an empty segment takes their place. Any other log begins later, as in Kafka.
-func (l *Log) noteMissingStart(o *opened, m *manifest, start int64) (holeList, error) {
+func (x filesCheck) noteMissingStart(o *opened, m *manifest, start int64) (holeList, error) {
+	l := x.l
 	pf, first := &l.files, o.list.segments[0].Base()
 	pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", first-1)
 	if !pf.hasManifest() {
@@ -196,12 +204,13 @@ func endOfBatches(s *segment.Segment, next int64) (end int64, err error) {
 func CheckFiles(l *Log) {
 	if l.work.TryLock() { // a job may hold the lock for long
 		defer l.work.Unlock()
-		_ = l.checkFiles() // the log reports its failure
+		_ = filesCheckOf(l).checkFiles() // the log reports its failure
 	}
 }
 
 // checkFiles does the work of CheckFiles. The caller holds work.
-func (l *Log) checkFiles() error {
+func (x filesCheck) checkFiles() error {
+	l := x.l
 	if l.files.offline() != nil || !l.files.hasManifest() {
 		return nil
 	}
@@ -233,11 +242,12 @@ func (l *Log) checkFiles() error {
 	if !changed {
 		return nil
 	}
-	return l.reopen(func() error { return nil })
+	return filesCheckOf(l).reopen(func() error { return nil })
 }
 
 // reopen closes the files of a log, calls between, and opens them again. The caller holds work.
-func (l *Log) reopen(between func() error) error {
+func (x filesCheck) reopen(between func() error) error {
+	l := x.l
 	l.mu.Lock()
 	o := l.mu.o
 	if o == nil {

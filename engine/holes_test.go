@@ -78,7 +78,8 @@ func TestAMissingOldSegmentIsDamage(t *testing.T) {
 		for _, stop := range []string{"clean", "killed", "power cut", "no table", "running"} {
 			for _, compacted := range []bool{false, true} {
 				t.Run(fmt.Sprint(name, ", ", stop, ", compacted ", compacted), func(t *testing.T) {
-					w, c, want := memWorld(t).open(), Config{Compacted: compacted, SegmentBytes: 4 << 10}, fault.plain
+					w, c := memWorld(t).open(), Config{Compacted: compacted, SegmentBytes: 4 << 10}
+					want := fault.plain
 					if compacted {
 						want = fault.compacted
 					}
@@ -277,7 +278,8 @@ func TestALogWithoutReplicasSaysWhatItHasLost(t *testing.T) {
 				var l *Log
 				for restart := range 3 {
 					l = w.open().d.Log("t", testID, 0, c)
-					if err := w.ready(l); len(Losses(l)) == 0 && !l.Damaged() {
+					err := w.ready(l)
+					if len(Losses(l)) == 0 && !l.Damaged() {
 						t.Fatalf("no loss after %d restarts: %v", restart, err)
 					}
 					if restart < 2 {

@@ -38,12 +38,12 @@ func SettleInheritedStart(l *Log, offset int64) error {
 		return err
 	}
 	if offset >= l.LogStart() {
-		return l.updateManifest(o, func(m *manifest) { m.inherited = false })
+		return manifestOf(l).updateManifest(o, func(m *manifest) { m.inherited = false })
 	}
 	if l.LogStart() > o.list.segments[0].Base() {
 		return nil // only a request moves the start into a segment
 	}
-	return l.reopen(func() error {
+	return filesCheckOf(l).reopen(func() error {
 		l.slot.mu.Lock()
 		defer l.slot.mu.Unlock()
 		m, _, err := l.files.readManifest()

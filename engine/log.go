@@ -73,7 +73,7 @@ func (l *Log) initialize(d *Dir) {
 		return
 	}
 	readable, found := d.mu.partitionDirs[l.files.dirName]
-	if !found && l.files.config.Load().Alone && l.continueRemovedLocked(d) {
+	if !found && l.files.config.Load().Alone && lossesOf(l).continueRemovedLocked(d) {
 		return
 	}
 	if !found {
@@ -192,10 +192,11 @@ func (l *Log) Ready() error {
 // compareJob compares the last segment of a closed log with the record in the table. If they
 // differ, the partition directory was replaced, for example from a backup, and the ends of the log
 // are unknown.
-func (l *Log) compareJob() {
+func (x filesCheck) compareJob() {
+	l := x.l
 	l.work.Lock()
 	if l.mu.current() != nil { // a read has found that the file of a segment was replaced
-		err := l.checkFiles()
+		err := filesCheckOf(l).checkFiles()
 		l.work.Unlock()
 		l.mu.endJob(jobCompare, err)
 		return
@@ -259,7 +260,7 @@ func (l *Log) request(a job) error {
 	case jobOffsetGaps:
 		l.files.dir.o.Go(l.offsetGapsJob)
 	case jobCompare:
-		l.files.dir.o.Go(l.compareJob)
+		l.files.dir.o.Go(filesCheckOf(l).compareJob)
 	}
 	return ErrWait
 }

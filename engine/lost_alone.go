@@ -11,14 +11,20 @@ import (
 // A log without other replicas cannot get lost records back. It never gives their offsets to new
 // records, and it reports the loss until AcceptLoss is called.
 
+// logLosses notes and accepts the losses of a log.
+type logLosses struct{ l *Log }
+
+func lossesOf(l *Log) logLosses { return logLosses{l} }
+
 // continueRemovedLocked handles a log without other replicas and without a partition directory. If
 // it has had one, it goes on at its old end. The slot stays as it is until the first append, so the
 // directory can still be put back. The caller holds dir.mu.
-func (l *Log) continueRemovedLocked(d *Dir) bool {
+func (x logLosses) continueRemovedLocked(d *Dir) bool {
+	l := x.l
 	pf := &l.files
 	f, known := d.mu.records[l.slot.record.key]
 	if !known {
-		return l.continueFromCheckpointsLocked(d)
+		return lossesOf(l).continueFromCheckpointsLocked(d)
 	}
 	// A power cut may take a directory that was never synced. That is no loss of durable records.
 	if f.id != pf.id || pf.id.IsZero() || (f.durable == 0 && d.tailLost) {
@@ -29,13 +35,14 @@ func (l *Log) continueRemovedLocked(d *Dir) bool {
 	end := max(f.written, f.logStart)
 	l.offsets.resetLocked(end)
 	if end > f.logStart {
-		l.noteRemoved(Loss{f.logStart, end})
+		lossesOf(l).noteRemoved(Loss{f.logStart, end})
 	}
 	return true
 }
 
 // continueFromCheckpointsLocked is continueRemovedLocked after the table was lost, too.
-func (l *Log) continueFromCheckpointsLocked(d *Dir) bool {
+func (x logLosses) continueFromCheckpointsLocked(d *Dir) bool {
+	l := x.l
 	k, name := &d.mu.kafka, l.files.dirName
 	start, end := max(0, k.logStarts[name]), max(k.recoveryPoints[name], k.highWatermarks[name])
 	if d.how != stopUnknown || end <= start || d.mu.logs[name] != nil {
@@ -50,18 +57,20 @@ func (l *Log) continueFromCheckpointsLocked(d *Dir) bool {
 		_ = d.fail(err) // each call on the log returns the error
 	}
 	l.offsets.resetLocked(end)
-	l.noteRemoved(Loss{start, end})
+	lossesOf(l).noteRemoved(Loss{start, end})
 	return true
 }
 
-func (l *Log) noteRemoved(loss Loss) {
+func (x logLosses) noteRemoved(loss Loss) {
+	l := x.l
 	l.files.setRemovedDir(loss)
 	l.files.logError("the partition directory was removed; the log goes on at its old end", "from", loss.From, "logEnd", loss.To,
 		"remedy", "put the directory back before the next append, or run millrace cluster accept-loss")
 }
 
 // recordRemoved makes the loss of the partition directory durable, before the log gets a new one.
-func (l *Log) recordRemoved() error {
+func (x logLosses) recordRemoved() error {
+	l := x.l
 	if loss, ok := l.files.removedDir(); ok {
 		if err := l.files.recordLoss(loss); err != nil {
 			return err
@@ -90,7 +99,8 @@ func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
 
 // keepEndOfRedo notes in the slot of a damaged log where its records in the journal end, so that
 // AcceptLoss does not reuse their offsets.
-func (l *Log) keepEndOfRedo() {
+func (x logLosses) keepEndOfRedo() {
+	l := x.l
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
 	if l.redo == nil || len(l.redo.spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
@@ -103,7 +113,8 @@ func (l *Log) keepEndOfRedo() {
 }
 
 // noteLostJournal runs when a log is created after a start that has found the journal damaged.
-func (l *Log) noteLostJournal() {
+func (x logLosses) noteLostJournal() {
+	l := x.l
 	c, r := l.files.config.Load(), &l.slot.record
 	if l.files.dir.journalDamaged && c.Alone && c.Durable && l.mu.phase == phaseUnknown && !r.clean {
 		l.files.noteLoss(Loss{l.offsets.syncedTo.Load(), -1})
@@ -166,14 +177,14 @@ func AcceptLoss(l *Log) error {
 	defer l.work.Unlock()
 	_, removed := l.files.removedDir()
 	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil {
-		if err := l.acceptMissingEnd(err); err != nil {
+		if err := lossesOf(l).acceptMissingEnd(err); err != nil {
 			return err
 		}
 	} else if err != nil {
 		return err
 	}
-	if o := l.mu.current(); o != nil && len(l.holes()) > 0 {
-		if err := l.acceptHoles(o); err != nil {
+	if o := l.mu.current(); o != nil && len(filesCheckOf(l).holes()) > 0 {
+		if err := lossesOf(l).acceptHoles(o); err != nil {
 			return err
 		}
 	}
@@ -188,7 +199,8 @@ func AcceptLoss(l *Log) error {
 
 // acceptMissingEnd opens a log that is offline because synced records are missing. It returns
 // damage if the last segment has invalid bytes instead.
-func (l *Log) acceptMissingEnd(damage error) error {
+func (x logLosses) acceptMissingEnd(damage error) error {
+	l := x.l
 	end := max(l.LogEnd(), l.slot.recordCopy().written)
 	if err := l.closeFiles(closeAway); err != nil {
 		return err
@@ -222,15 +234,16 @@ func (l *Log) acceptMissingEnd(damage error) error {
 	l.mu.Lock()
 	l.mu.phase, l.mu.err = phaseUnknown, nil
 	l.mu.Unlock()
-	l.clearDamage()
+	lossesOf(l).clearDamage()
 	l.files.failed.Store(nil)
 	return l.open(false)
 }
 
 // acceptHoles turns the holes of an open log into gaps. A hole at the start moves the start.
-func (l *Log) acceptHoles(o *opened) error {
+func (x logLosses) acceptHoles(o *opened) error {
+	l := x.l
 	start, isInside := l.LogStart(), false
-	for _, h := range l.holes() {
+	for _, h := range filesCheckOf(l).holes() {
 		s := o.list.segments[o.list.findOrFirst(h.To-1)]
 		if _, whole, err := l.files.extentOf(s.Base()); err != nil {
 			return err
@@ -248,10 +261,10 @@ func (l *Log) acceptHoles(o *opened) error {
 			return err
 		}
 	}
-	if err := l.decideStart(o, start); err != nil {
+	if err := manifestOf(l).decideStart(o, start); err != nil {
 		return err
 	}
-	return l.reopen(func() error {
+	return filesCheckOf(l).reopen(func() error {
 		l.slot.mu.Lock()
 		defer l.slot.mu.Unlock()
 		m, _, err := l.files.readManifest()
@@ -259,13 +272,14 @@ func (l *Log) acceptHoles(o *opened) error {
 			return err
 		}
 		m = (&manifest{start: m.start}).relist(&o.list.view, nil, start, math.MaxInt64)
-		l.clearDamage()
+		lossesOf(l).clearDamage()
 		return l.files.writeManifest(&m)
 	})
 }
 
 // clearDamage forgets all damage. A later open or read finds what is left of it.
-func (l *Log) clearDamage() {
+func (x logLosses) clearDamage() {
+	l := x.l
 	l.files.forgetAllDamage()
 	l.files.damaged.Store(false)
 }

@@ -111,7 +111,7 @@ func (l *Log) open(create bool) error {
 	}
 	if err != nil {
 		if isCorrupt(err) {
-			l.keepEndOfRedo()
+			lossesOf(l).keepEndOfRedo()
 			keepErr := l.redo.keep(&l.files)
 			if keepErr == nil {
 				keepErr = l.redone()
@@ -185,7 +185,7 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 // create makes the partition directory and the first segment. They are durable after the first
 // flush.
 func (l *Log) create() (*opened, error) {
-	if err := l.recordRemoved(); err != nil {
+	if err := lossesOf(l).recordRemoved(); err != nil {
 		return nil, err
 	}
 	if err := l.files.dir.finishRemovals(); err != nil {
@@ -296,7 +296,7 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	r := &l.slot.record
-	if err := l.compareSegments(o, gaps); err != nil {
+	if err := filesCheckOf(l).compareSegments(o, gaps); err != nil {
 		return err
 	}
 	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)

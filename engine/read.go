@@ -146,7 +146,7 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		if !ok {
 			continue
 		}
-		for _, hole := range l.holes() {
+		for _, hole := range filesCheckOf(l).holes() {
 			if hole.From <= f.Offset && f.Offset <= hole.To { // a missing record may be the first match
 				return hole.From, f.Timestamp, -1, nil
 			}

@@ -289,7 +289,7 @@ func (r *Repair) install(next int64) error {
 	_ = r.old.Close(false) // its errors belong to the damaged file
 	due := deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 	l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(base, logSuffix) + l.files.swapSuffix(), unlink: r.old.Delete})
-	return l.updateManifest(r.o, nil)
+	return manifestOf(l).updateManifest(r.o, nil)
 }
 
 // prepareSwap makes durable all that must precede the new file. It returns the index of the old

@@ -19,7 +19,7 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted int, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if err := l.checkFiles(); err != nil {
+	if err := filesCheckOf(l).checkFiles(); err != nil {
 		return 0, err
 	}
 	if l.nothingToRetain(now, c, hasCopy) {
@@ -118,7 +118,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 			over = total-s.Size() >= c.RetentionBytes
 		}
 		if !over && !c.KeepAll && c.RetentionMs >= 0 {
-			s := l.holes().ageOf(&o.list.view, i)
+			s := filesCheckOf(l).holes().ageOf(&o.list.view, i)
 			timestamp, err := s.LargestTimestamp()
 			if err != nil {
 				return 0, err
@@ -174,7 +174,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	if n == 0 {
 		return nil
 	}
-	if err := l.decideStart(o, o.list.nextBase(n-1)); err != nil {
+	if err := manifestOf(l).decideStart(o, o.list.nextBase(n-1)); err != nil {
 		return err
 	}
 	l.flushing.Lock()
@@ -246,7 +246,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 	}
 	l.mu.Unlock()
 	if offset > l.offsets.logStart.Load() {
-		if err := l.decideStart(o, offset); err != nil {
+		if err := manifestOf(l).decideStart(o, offset); err != nil {
 			return err
 		}
 	}

@@ -50,7 +50,7 @@ func (l *Log) TruncateTo(offset int64) error {
 		return l.invalidate(o, err)
 	}
 	if mark < offset {
-		return l.updateManifest(l.mu.current(), nil)
+		return manifestOf(l).updateManifest(l.mu.current(), nil)
 	}
 	return nil
 }

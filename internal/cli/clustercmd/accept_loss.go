@@ -68,7 +68,8 @@ func printLosses(losses *ops.Losses) error {
 		if p.Offline {
 			parts = append(parts, "records without which its log is offline")
 		}
-		if err := cli.PrintLine(fmt.Sprintf("%s-%d on broker %d has lost %s", cli.Printable(p.Topic), p.Partition, p.Broker, strings.Join(parts, "; "))); err != nil {
+		line := fmt.Sprintf("%s-%d on broker %d has lost %s", cli.Printable(p.Topic), p.Partition, p.Broker, strings.Join(parts, "; "))
+		if err := cli.PrintLine(line); err != nil {
 			return err
 		}
 	}
@@ -97,8 +98,8 @@ func reportLosses(losses *ops.Losses, output string) (err error) {
 		}
 	}
 	if len(losses.Unseen) > 0 {
-		return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("broker %s does not respond, so its losses are unknown", text.JoinNumbers(losses.Unseen)),
-			"run the command again when it is back")
+		return cli.NewFailure(cli.ExitFailed, "incomplete",
+			fmt.Sprintf("broker %s does not respond, so its losses are unknown", text.JoinNumbers(losses.Unseen)), "run the command again when it is back")
 	}
 	return nil
 }
