@@ -75,7 +75,7 @@ const sumFrom = 21
 // Sum verifies the checksum of a whole batch, or of an entry of format 0 or 1.
 func Sum(raw []byte) error {
 	if b := record.Batch(raw); b.Magic() == 2 {
-		if record.CRC32C(b[sumFrom:]) != b.CRC() {
+		if sumOfColdBytes(b[sumFrom:]) != b.CRC() {
 			return ErrSum
 		}
 		return nil
