@@ -84,6 +84,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 		}
 		if now := time.Now(); now.After(due) {
 			due = now.Add(retention)
+			h.wallClock.Store()
 			h.retain()
 		}
 		switch {

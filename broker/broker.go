@@ -49,8 +49,10 @@ type Options struct {
 	// Removed is called once if the cluster unregisters this node while it runs. It must not block.
 	// The node gets no more metadata from then on, so the program should shut it down.
 	Removed func()
-	Now     func() int64 // milliseconds since 1970, for records and retention; default: the clock
-	BootID  string       // identifies the current run of the operating system; default: BootID()
+	// Now returns milliseconds since 1970, for records and retention. Default: the clock. After a step
+	// of over 31 days, or of over a minute in a cluster, the node deletes nothing by time for an hour.
+	Now    func() int64
+	BootID string // identifies the current run of the operating system; default: BootID()
 	// Shared means that the process does other work than this node, such as a Go test with clients.
 	// The node then does not keep Go's processors (GOMAXPROCS) while it waits for requests, and leaves
 	// the limits of the process alone.
@@ -144,6 +146,7 @@ func Start(o Options) (*Node, error) {
 	}
 	n.watchDisks(n.broker.registration.DirectoryFailed)
 	n.listeners.ApplyStoredTLS()
+	n.wallClock.Store()
 	n.broker.accept()
 	return n, nil
 }

@@ -31,6 +31,7 @@ func (h *brokerHalf) newTier() *tier.Service {
 		Controls:  h.actsForController,
 		Now:       h.now,
 		Wall:      h.wall,
+		MayExpire: h.wallClock.MayExpire,
 		Log:       h.log,
 		PartBytes: h.options.partBytes,
 	})

@@ -31,6 +31,7 @@ type three struct {
 	fs      [3]vfs.FS
 	gaveUp  [3]func(err error) // Options.Fatal; nil: that is an error
 	more    [3][]string        // settings
+	clocks  [3]func() int64    // Options.Now
 	log     *slog.Logger       // log of all nodes; nil: silent
 
 	redirectFor time.Duration // Options.redirectFor
@@ -81,7 +82,7 @@ func (c *three) start(which ...int) {
 			if fatal == nil {
 				fatal = func(err error) { c.t.Errorf("node %d gave up: %v", i+1, err) }
 			}
-			n, err := Start(Options{Config: o, DataDir: c.dirs[i], FS: c.fs[i], Fatal: fatal, Log: c.log,
+			n, err := Start(Options{Config: o, DataDir: c.dirs[i], FS: c.fs[i], Fatal: fatal, Log: c.log, Now: c.clocks[i],
 				raftHeartbeat: slowRaftHeartbeat, redirectFor: c.redirectFor})
 			if err != nil {
 				c.t.Errorf("node %d: %v", i+1, err)

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
-	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/loglevel"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
@@ -74,7 +73,7 @@ func newCommon(o Options) (n *common, err error) {
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
 	n.logger = rootLogger{n.id, n.log, logLevel}
-	n.clocks = clocks{clock.Start(), o.Now, o.skipped}
+	n.clocks.start(&o, n.id)
 	n.recorder = newRecorder(n.id, n.config, n.log)
 	n.metrics = newMetrics(n.recorder)
 	n.metrics.telemetry = n.newTelemetry()
@@ -112,5 +111,8 @@ func (n *common) release(clean bool) error {
 	n.produceTimers.Stop()
 	n.listeners.Close()
 	n.workers.Stop()
+	if clean {
+		n.wallClock.Store()
+	}
 	return n.disks.Close(clean)
 }

@@ -38,6 +38,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			Table:     h.table,
 			Now:       h.now,
 			Wall:      h.wall,
+			MayExpire: h.wallClock.MayExpire,
 			Log:       h.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),

@@ -27,6 +27,7 @@ func (n *common) openDisks() (err error) {
 	o.Opening = n.workers.Files.AllowOneMore // each directory has one job that deletes, and that job sleeps
 	o.Dir = engine.DirOptions{
 		Wall:         n.wall,
+		MayExpire:    n.wallClock.MayExpire,
 		Clock:        recorder.Now,
 		FS:           n.options.FS,
 		Go:           n.workers.Files.Go,
@@ -42,8 +43,11 @@ func (n *common) openDisks() (err error) {
 		Cache:        newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
 	}
 	o.Dir.UncheckedReads = !n.config.Bool("millrace.read.validation")
-	n.disks, err = logdirs.Open(o)
-	return err
+	if n.disks, err = logdirs.Open(o); err != nil {
+		return err
+	}
+	n.wallClock.Load(n.options.FS, n.disks.Metadata.Path())
+	return nil
 }
 
 // offline is called once when a log directory has had an I/O error. Nothing is acknowledged from it

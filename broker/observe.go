@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/reporter"
@@ -92,6 +93,9 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	}
 	node.ListenerFailure = s.ListenerFailure
 	node.Scrub = new(n.scrubber.Status())
+	for _, f := range n.wallClock.Faults() {
+		node.Clocks = append(node.Clocks, observe.Clock{Node: f.Node, Jumped: f.State == walltime.Jumped, AheadMs: f.AheadMs})
+	}
 	for _, k := range s.Keytabs {
 		if k.Failed {
 			node.FailedKeytabs = append(node.FailedKeytabs, k.Listener)

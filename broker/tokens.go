@@ -66,6 +66,6 @@ func (c *call) userName() string {
 // tokens.
 func (h *controllerHalf) startTokenSweeps() {
 	if h.tokens.Enabled() || h.image().TokenCount() > 0 {
-		h.tokenSweeper = delegation.StartSweeper(h.quorum, h.wall, h.config.Duration("delegation.token.expiry.check.interval.ms"))
+		h.tokenSweeper = delegation.StartSweeper(h.quorum, h.expiryTime, h.config.Duration("delegation.token.expiry.check.interval.ms"))
 	}
 }

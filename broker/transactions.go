@@ -20,6 +20,7 @@ func (h *brokerHalf) newTransactions() *coord.Transactions {
 			Table:     h.table,
 			Now:       h.now,
 			Wall:      h.wall,
+			MayExpire: h.wallClock.MayExpire,
 			Log:       h.log.With("topic", meta.TransactionsTopic),
 			LoadBytes: c.Int("transaction.state.log.load.buffer.size"),
 		},

@@ -148,7 +148,9 @@ type pass struct {
 	o    *opened
 	now  int64
 	wall int64 // the same moment in ms since 1970, for delete horizons
-	dirt Dirt
+	// clockDoubted keeps all tombstones and markers, and gives them no horizon.
+	clockDoubted bool
+	dirt         Dirt
 
 	highWatermark int64
 	keepFrom      int64              // tombstones and markers from this offset on stay
@@ -204,6 +206,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 		return nil, err
 	}
 	p := &pass{c: c, lastOf: lastOf, l: l, o: o, now: now, wall: l.files.dir.wall(now), dirt: dirt, highWatermark: highWatermark}
+	p.clockDoubted = l.files.dir.expiryTime(now) == 0 && p.wall != 0
 	p.retention = l.files.config.Load().DeleteRetentionMs
 	end := slices.IndexFunc(o.list.segments, func(s *segment.Segment) bool { return s.Base() >= dirt.bound })
 	p.segments = o.list.segments[:end:end]

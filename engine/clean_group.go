@@ -122,6 +122,9 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	switch {
 	case !discard:
 		o := record.RetainOptions{Horizon: deadline.After(p.wall, p.retention), Marker: discardable, KeepEmpty: keepEmpty}
+		if p.clockDoubted {
+			o.Horizon = record.NoHorizon
+		}
 		c.out, n, err = c.sieve.Retain(c.out[:0], b, o, func(offset int64, key []byte, hasValue bool) bool {
 			return b.Control() || p.stays(offsetIn(b, offset), key, hasValue, horizon)
 		})
@@ -206,7 +209,7 @@ func (p *pass) stays(offset int64, key []byte, hasValue bool, horizon int64) boo
 
 // hasExpired reports whether a tombstone or a marker with this delete horizon may be removed.
 func (p *pass) hasExpired(offset, horizon int64) bool {
-	return horizon != record.NoHorizon && horizon <= p.wall && offset < p.keepFrom
+	return !p.clockDoubted && horizon != record.NoHorizon && horizon <= p.wall && offset < p.keepFrom
 }
 
 // replace puts the new segment in the place of the group, unless nothing has changed.

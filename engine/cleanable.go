@@ -65,7 +65,7 @@ func (l *Log) Cleanable(now, highWatermark int64) (Dirt, error) {
 	case phaseClosed:
 		active = l.slot.recordCopy().activeBase
 	}
-	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.files.dir.wall(now) < k.until {
+	if k := l.measured.Load(); k != nil && k.config == c && k.active == active && l.files.dir.expiryTime(now) < k.until {
 		return k.dirt, nil
 	}
 	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)
@@ -101,7 +101,7 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 	if err != nil {
 		return Dirt{}, l.files.fail(err)
 	}
-	now = l.files.dir.wall(now) // it is compared with timestamps
+	now = l.files.dir.expiryTime(now) // it is compared with timestamps
 	c := l.files.config.Load()
 	v := &o.list // the list changes only under work
 	last := len(v.segments) - 1

@@ -36,7 +36,7 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 		}
 		if now-o.expiredAt >= producersCheck {
 			o.expiredAt = now
-			o.producers.Expire(l.files.dir.wall(now), l.files.dir.producerExpiry.Load())
+			o.producers.Expire(l.files.dir.expiryTime(now), l.files.dir.producerExpiry.Load())
 			l.mu.txns.expire(now, l.files.dir.producerExpiry.Load())
 		}
 		if now-o.sealedIdleAt >= l.files.dir.o.IdleAfter {

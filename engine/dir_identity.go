@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/cluster/quorumfile"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire"
 )
@@ -67,7 +68,7 @@ func (d *Dir) identify(entries []fs.DirEntry) (fresh bool, err error) {
 		switch name := e.Name(); {
 		case strings.HasPrefix(name, "."), name == "lost+found":
 			// This file belongs to the file system, a desktop or version control.
-		case strings.HasPrefix(name, SecurePrefix):
+		case strings.HasPrefix(name, SecurePrefix), name == quorumfile.TakeOver:
 		case name == metaName+tmpSuffix, name == tableName, name == OwnerName:
 			// A crash during this function leaves these files.
 		default:

@@ -66,6 +66,9 @@ type DirOptions struct {
 	// Wall returns ms since 1970, for timestamps, retention and compaction. Time-outs use the
 	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
 	Wall func() int64
+	// MayExpire reports whether Wall can be trusted. If not, retention, compaction and the expiry of
+	// producers remove nothing because of its age. nil: it always can.
+	MayExpire func() bool
 	// Clock returns ns of a monotonic clock, to measure the writes of the journal. While they are
 	// delayed, the journal takes fewer bytes. nil: it always takes the most.
 	Clock func() int64
@@ -108,4 +111,14 @@ func (d *Dir) wall(now int64) int64 {
 		return now
 	}
 	return d.o.Wall()
+}
+
+// expiryTime is wall for a deletion by time. While the clock is not trusted it is 0, at which nothing
+// has expired.
+func (d *Dir) expiryTime(now int64) int64 {
+	wall := d.wall(now)
+	if d.o.MayExpire == nil || d.o.MayExpire() {
+		return wall
+	}
+	return 0
 }

@@ -96,8 +96,9 @@ func (l *Log) nothingToRetain(now int64, c *Config, hasCopy bool) bool {
 		return true
 	}
 	// An earlier version did not store the age of a segment whose records have no timestamps.
-	age := l.files.dir.wall(now) - r.oldest
-	ageUnknown := r.oldest < 0 || (hasCopy && age < 0)
+	wall := l.files.dir.expiryTime(now)
+	age := wall - r.oldest
+	ageUnknown := r.oldest < 0 || (hasCopy && age < 0 && wall != 0)
 	expired := c.RetentionMs >= 0 && (age > c.RetentionMs || ageUnknown) && r.size > 0
 	return !expired && (c.RetentionBytes < 0 || r.size <= c.RetentionBytes)
 }
@@ -105,7 +106,7 @@ func (l *Log) nothingToRetain(now int64, c *Config, hasCopy bool) bool {
 // countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules. With
 // hasCopy, a segment with a timestamp in the future has the age of its last write.
 func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, hasCopy bool) (n int, err error) {
-	now = l.files.dir.wall(now) // it is compared with timestamps
+	now = l.files.dir.expiryTime(now) // it is compared with timestamps
 	total := o.list.size()
 	for i, s := range o.list.segments {
 		last := i == len(o.list.segments)-1
@@ -117,7 +118,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 		if !over && !c.KeepAll && c.RetentionBytes >= 0 {
 			over = total-s.Size() >= c.RetentionBytes
 		}
-		if !over && !c.KeepAll && c.RetentionMs >= 0 {
+		if !over && !c.KeepAll && c.RetentionMs >= 0 && now != 0 {
 			s := filesCheckOf(l).holes().ageOf(&o.list.view, i)
 			timestamp, err := s.LargestTimestamp()
 			if err != nil {

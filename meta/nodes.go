@@ -108,9 +108,8 @@ func LostVoter(was *Node, directory wire.UUID) string {
 		was.ID, was.Directory, directory, LostMajority)
 }
 
-// LostMajority is the advice for a cluster whose metadata quorum cannot return. A broker that is
-// restarted without a quorum does not serve, so its records cannot be copied any more.
-const LostMajority = "if a majority of the voters has lost its disks, stop no broker, and run `millrace backup` now"
+// LostMajority is the advice for a cluster whose metadata quorum cannot return by itself.
+const LostMajority = "if a majority of the voters has lost its disks, stop all nodes and run `millrace cluster recover DIR`"
 
 // AddVoter turns an observer into a voter.
 func AddVoter(im *Image, id int32, directory wire.UUID) ([]Record, error) {

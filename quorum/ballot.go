@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/millrace/millrace/internal/cluster/quorumfile"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -18,7 +19,7 @@ import (
 
 // ballotName is the file with the ballot of a voter. It lies beside the directory of the metadata
 // log. So a voter that has lost that directory can still detect the loss.
-const ballotName = "millrace-quorum"
+const ballotName = quorumfile.Ballot
 
 // A ballot file has two slots of one page each. They are written in turn, so a torn write leaves
 // the other slot intact. The list of voters always names the owner of the file. Older releases
@@ -89,6 +90,8 @@ type ballotFile struct {
 	ballot   ballot
 	known    bool // the file exists, so this voter may have voted
 
+	slotDamaged bool // The damaged slot may have had a later vote.
+
 	identify func(vfs.File) uint64 // see fileIdentity; nil: files have no identity
 	copied   bool                  // the directory is a copy, and each save keeps that mark
 	// ownEnd is the offset from which the log may have records about later runs of the original. It
@@ -121,6 +124,7 @@ func (f *ballotFile) open() error {
 	}
 	for slot := range ballotSlots {
 		sequence, b, ok := parseBallot(page[slot*ballotPage : (slot+1)*ballotPage])
+		f.slotDamaged = f.slotDamaged || (!ok && slices.Max(page[slot*ballotPage:(slot+1)*ballotPage]) != 0)
 		if ok && sequence > f.sequence {
 			f.sequence = sequence
 			f.ballot = b

@@ -141,6 +141,9 @@ func (d *disk) readEntries(low, high, most uint64) ([]*raftpb.Entry, error) {
 			if b, p, err = nextBatch(p, int64(next)-1); err != nil {
 				return nil, &storageError{err}
 			}
+			if err := d.checkPlace(b, int64(next)-1); err != nil {
+				return nil, &storageError{err}
+			}
 			e, err := entryOf(b)
 			if err != nil {
 				return nil, &storageError{fmt.Errorf("offset %d: %w", b.BaseOffset(), err)}

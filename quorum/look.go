@@ -11,7 +11,9 @@ import (
 
 // Look returns the image that results from the metadata log in a log directory, as far as the log
 // can be read. It changes no file. Without a metadata log the image is empty.
-func Look(fsys vfs.FS, dir string) *meta.Image {
+func Look(fsys vfs.FS, dir string) *meta.Image { return look(fsys, dir).image }
+
+func look(fsys vfs.FS, dir string) snapshot {
 	store := &snapshots{fs: fsys, dir: partitionDir(dir)}
 	at := snapshot{image: meta.Empty()}
 	names, _ := store.list() // unreadable files are skipped
@@ -46,19 +48,16 @@ func Look(fsys vfs.FS, dir string) *meta.Image {
 				continue
 			}
 			records, err := v.replayBatch(nil, b)
+			next := at.image
+			if err == nil && len(records) > 0 {
+				next, err = next.Apply(records, next.Index()+1)
+			}
 			if err != nil {
-				return at.image
+				return at
 			}
 			v.applied = uint64(b.NextOffset())
-			if len(records) == 0 {
-				continue
-			}
-			next, err := at.image.Apply(records, at.image.Index()+1)
-			if err != nil {
-				return at.image
-			}
-			at.image = next
+			at = snapshot{b.NextOffset(), uint64(max(b.LeaderEpoch(), 0)), next}
 		}
 	}
-	return at.image
+	return at
 }

@@ -87,6 +87,9 @@ type Options struct {
 	// calls it if this node is the only voter in its own log, which may be a backup from before the
 	// others joined. nil: no node does.
 	OthersVote func(cluster string) bool
+	// OnDamage is called by Open if the log, the snapshots or the ballot of a member are damaged. If it
+	// returns nil, Open puts them aside, and the node fetches the log again. nil: Open fails.
+	OnDamage func(damage error) error
 	// TrustCopy states that the directory has the last state of this node, even if it is a copy. The
 	// node then votes without the responses of all other voters.
 	TrustCopy bool
@@ -195,7 +198,7 @@ func Open(o Options) (*Quorum, error) {
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
 	}
-	v, err := openVoter(&q.options, environment{
+	v, err := openOrRefetch(&q.options, environment{
 		await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity,
 		runWrite: q.runWrite, awaitWrite: q.awaitWrite,
 	})
@@ -409,7 +412,9 @@ func (q *Quorum) round() (closed bool) {
 		v.failAll(ErrClosed)
 		_ = v.drain() // nothing was promised about the writes that fail
 		v.noteFirstCommit()
-		_ = v.drain()
+		if v.drain() == nil {
+			v.noteLastCommit()
+		}
 		return true
 	}
 	if s, due := v.snapshotDue(); due {

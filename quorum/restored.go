@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/internal/cluster/quorumfile"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -72,8 +73,12 @@ func (v *voter) startAsCopy() error {
 	switch {
 	case v.sole:
 		return nil
+	case v.refetches:
+		v.beginRecovery("its metadata log was damaged or lost")
 	case b.copied:
 		v.beginRecovery(ballotName + " is not the file that this node has written")
+	case (b.slotDamaged || v.o.Dir.JournalWasDamaged()) && !v.o.TrustCopy:
+		v.beginRecovery("its latest votes or entries may have been in a damaged part of " + ballotName + " or of the journal")
 	case v.missedVoters():
 		v.beginRecovery("another node knows voters that this log lacks")
 	default:
@@ -101,6 +106,9 @@ func (v *voter) beginRecovery(why string) {
 // leader the image may be outdated, so members that act as voters count, too.
 func (v *voter) witnesses() []uint64 {
 	ids := v.voterIDs()
+	if v.presentVoters != nil && !v.remembered {
+		ids = slices.Clone(v.presentVoters) // The image is from a part of the log.
+	}
 	if v.leader == raft.None {
 		ids = slices.AppendSeq(ids, maps.Keys(v.recovery.heard))
 		slices.Sort(ids)
@@ -128,6 +136,9 @@ func (v *voter) heardAll() bool {
 func (v *voter) mayElect(last entryID) bool {
 	if v.recovery == nil {
 		return true
+	}
+	if v.majorityForgot() {
+		return false
 	}
 	return v.heardAll() && v.raft.BasicStatus().GetTerm() > v.recovery.fence && !slices.ContainsFunc(v.witnesses(), func(id uint64) bool {
 		end, known := v.recovery.ends[id]
@@ -262,7 +273,8 @@ func (v *voter) screen(m *raftpb.Message) bool {
 func (v *voter) refuseLeader(leader uint64) {
 	v.die(fmt.Errorf("node %d leads with a log that lacks committed entries of this node, so the voters were restored from older copies. "+
 		"Do not empty or restore %s, which may have the only copy of newer records. Put the newest directories of the voters back, "+
-		`or give them the metadata log of this node, as docs/backup.md describes under "Restoring only the controllers"`, nodeID(leader), v.o.Path))
+		"or stop all nodes and run `%[3]s VOTER_DIR --from %[2]s`. To give up those entries instead, run `%[3]s %[2]s --discard`",
+		nodeID(leader), v.o.Path, quorumfile.Command))
 }
 
 // isBeyondLog reports whether a member acknowledges entries that this leader has never had. Raft

@@ -35,6 +35,9 @@ func (v *voter) start() error {
 		v.o.Log.Warn("a snapshot of the metadata is damaged; an older one and the log replace it", "err", err)
 	}
 	if err := v.identify(newest.next == 0 && d.log.LogEnd() == 0); err != nil {
+		return refusal{err}
+	}
+	if err := v.readRefetchMark(); err != nil {
 		return err
 	}
 	if err := v.alignLog(newest, damage); err != nil {
@@ -52,6 +55,11 @@ func (v *voter) start() error {
 	old, err := v.findFirst(newest)
 	if err != nil {
 		return err
+	}
+	if !v.sole {
+		if err := d.verifyLog(); err != nil {
+			return err
+		}
 	}
 	committed := min(max(d.ballot.ballot.commit, uint64(newest.next), old), d.last())
 	if v.sole || (d.ballot.ballot.term == 0 && len(d.ballot.ballot.initialVoters()) == 1 && d.ballot.ballot.initialVoters()[0].Raft == v.id) {
@@ -123,8 +131,7 @@ func (v *voter) alignLog(newest snapshot, damage []error) error {
 		return errors.Join(append([]error{err}, damage...)...)
 	}
 	if known := d.ballot.ballot.commit; known > uint64(max(end, next)) {
-		return fmt.Errorf("%w: it ends at offset %d, and all below offset %d was committed. Restore the directory %s. Without it this node must not vote. "+
-			"To start again, start in an empty directory; records that only this node had are then lost", errLost, max(end, next), known, d.store.dir)
+		return fmt.Errorf("%w: it ends at offset %d, and all below offset %d was committed in %s", errLost, max(end, next), known, d.store.dir)
 	}
 	switch {
 	case end >= next:
@@ -149,8 +156,8 @@ func (v *voter) startRaft(committed uint64) error {
 	only := len(v.voterIDs()) == 1 && v.votes()
 	switch {
 	case v.sole && (!only || len(v.members) > 1):
-		return fmt.Errorf("this node is one of %d members, but the configuration names no others: "+
-			"name the voters in controller.quorum.bootstrap.servers, in place of a controller.quorum.voters with only this node", len(v.members))
+		return refusal{fmt.Errorf("this node is one of %d members, but the configuration names no others: "+
+			"name the voters in controller.quorum.bootstrap.servers, in place of a controller.quorum.voters with only this node", len(v.members))}
 	case v.sole:
 		// There is no other voter, so this one may be elected again in the last term of its log. A
 		// new term would have to be stored first, and would delay the start.
@@ -162,8 +169,7 @@ func (v *voter) startRaft(committed uint64) error {
 	case v.o.TrustCopy && d.ballot.known: // an operator has put in the newer log of another node
 		b.term, b.vote = lastTerm, v.id
 	default:
-		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes. "+
-			"Restore %s from a backup, or start with an empty directory in its place; records that only this directory had are then lost",
+		return fmt.Errorf("the log has term %d, but %s ends at term %d: this voter has lost its latest votes in %s",
 			lastTerm, ballotName, b.term, v.o.Path)
 	}
 	v.term = b.term

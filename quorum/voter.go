@@ -51,6 +51,10 @@ type voter struct {
 
 	recovery   *recovery // nil unless the directory may be an older copy
 	remembered bool      // Quorum.Remember was called
+	// refetches states that this voter has lost its log. presentVoters has the Raft ids of the voters at
+	// that time, which its new log does not know yet.
+	refetches     bool
+	presentVoters []uint64
 
 	role
 	timers
@@ -97,7 +101,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 	// With several voters the ballot has already shown that the log belongs to this directory.
 	if err == nil && v.sole {
 		if id, known := o.Dir.ClusterID(), v.image.ClusterID(); id != "" && known != "" && known != id {
-			err = fmt.Errorf("it belongs to the cluster %s, the directory to %s: one of the two was copied from elsewhere", known, id)
+			err = refusal{fmt.Errorf("it belongs to the cluster %s, the directory to %s: one of the two was copied from elsewhere", known, id)}
 		}
 	}
 	if err != nil {

@@ -194,7 +194,7 @@ func TestALostBallotIsRefused(t *testing.T) {
 	if err := fs.Remove(filepath.Join(dataDir, ballotName)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openOn(t, fs, Options{NodeID: n.id, Transport: n.o.Transport}); err == nil || !strings.Contains(err.Error(), "lost its latest votes. Restore "+dataDir) {
+	if _, err := openOn(t, fs, Options{NodeID: n.id, Transport: n.o.Transport}); err == nil || !strings.Contains(err.Error(), "lost its latest votes in "+dataDir) {
 		t.Errorf("it starts, or says: %v", err)
 	}
 }

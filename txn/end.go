@@ -146,7 +146,7 @@ func (s *Shard) AbortTimedOut(now int64) {
 // Expire removes transactional ids that were not used for a long time. Call it every
 // transaction.remove.expired.transaction.cleanup.interval.ms.
 func (s *Shard) Expire(now int64) {
-	wall := s.wall(now)
+	wall := s.expiryTime(now)
 	for _, t := range s.sorted(func(t *transaction) bool {
 		return t.state != Ongoing && !t.state.prepared() && wall-t.updatedAt >= s.options.IDExpirationMs
 	}) {

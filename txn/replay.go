@@ -62,7 +62,7 @@ func (v *value) lastEpoch() int16 {
 func (s *Shard) Loaded(now int64) {
 	s.memory.Activate()
 	// A start in the future was written by a clock that was ahead. Its time-out counts from now.
-	wall := s.wall(now)
+	wall := s.expiryTime(now)
 	for _, t := range s.ids {
 		t.began = now - max(wall-t.startedAt, 0)
 	}

@@ -50,6 +50,9 @@ type Options struct {
 	// Wall returns ms since 1970, for the records and the expiry of transactional ids. Time-outs use the
 	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
 	Wall func() int64
+	// MayExpire reports whether Wall can be trusted. If not, no id expires, and the time-outs of loaded
+	// transactions begin anew. nil: it always can.
+	MayExpire func() bool
 }
 
 func (o Options) withDefaults() Options {
@@ -117,6 +120,16 @@ type transaction struct {
 	waiters   []*waiter // requests that wait for the end of the transaction
 	bytes     int       // approximate memory
 	began     int64     // startedAt of an open transaction, on the clock of now
+}
+
+// expiryTime is wall for a deletion by time. While the clock is not trusted it is 0, at which nothing
+// has expired.
+func (s *Shard) expiryTime(now int64) int64 {
+	wall := s.wall(now)
+	if s.options.MayExpire == nil || s.options.MayExpire() {
+		return wall
+	}
+	return 0
 }
 
 // wall returns the time since 1970 at the moment now.

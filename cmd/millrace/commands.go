@@ -23,5 +23,5 @@ func brokerCommands() []*cobra.Command {
 
 // clusterOfDirectory returns the commands for clusters that work with the directory of a server.
 func clusterOfDirectory() []*cobra.Command {
-	return []*cobra.Command{servercmd.NewJoinToken(), servercmd.NewSecrets()}
+	return []*cobra.Command{servercmd.NewJoinToken(), servercmd.NewSecrets(), servercmd.NewRecover()}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/testing/trace"
@@ -23,7 +24,7 @@ import (
 // TestTraces describes clusters and prints their verdicts. The commands are:
 //
 //	cluster brokers=1,2,3 [voters=1,2,3]   begins a healthy cluster; each broker votes by default
-//	broker ID STATE                        fenced, unreachable, unlisted, outdated, keytab or listeners
+//	broker ID STATE                        fenced, unreachable, unlisted, outdated, ahead, jumped, keytab or listeners
 //	controller ID [votes] [down]           a separate controller
 //	voter-behind ID, no-controller, configured BROKER VOTERS
 //	disk BROKER PATH [free=MiB] [failed] [cordoned] [damaged=TOPIC]
@@ -159,6 +160,10 @@ func (c *tracedCluster) breakBroker(id int32, state string) {
 		s.Reported = []observe.Node{leader, leader, {ID: id, MetadataOffset: 8}}
 	case "in-maintenance":
 		s.Reported = []observe.Node{{MetadataOffset: 9, Demotions: []observe.Demotion{{Node: id, ByOperator: true}}}}
+	case "ahead":
+		s.Reported = append(s.Reported, observe.Node{ID: id, Clocks: []observe.Clock{{Node: id, AheadMs: 400 * walltime.MaxDowntime}}})
+	case "jumped":
+		s.Reported = append(s.Reported, observe.Node{ID: id, Clocks: []observe.Clock{{Node: id, Jumped: true, AheadMs: -2 * walltime.Hold}}})
 	case "keytab":
 		s.Reported = append(s.Reported, observe.Node{ID: id, FailedKeytabs: []string{"SASL_SSL"}})
 	case "listeners":

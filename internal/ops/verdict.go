@@ -14,7 +14,7 @@ import (
 // show it.
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
-	checkOffline, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkConsumers,
+	checkOffline, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
 	checkScrub,
 }
 
@@ -188,7 +188,7 @@ func (v *Verdict) Err() error {
 		switch f.Check {
 		case OfController:
 			remedy = "a majority of the voters must run and reach each other; see the logs of the voters"
-		case OfUnlisted:
+		case OfUnlisted, OfClocks:
 			remedy = f.Remedy
 		case OfDisks:
 			if f.Remedy == lossRemedy {
@@ -215,6 +215,7 @@ const (
 	OfMinISR     = "min.insync.replicas"
 	OfInSync     = "replicas in sync"
 	OfListeners  = "changed listeners"
+	OfClocks     = "clocks"
 	OfKeytabs    = "keytabs"
 	OfConsumers  = "slow consumers"
 )

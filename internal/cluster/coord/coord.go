@@ -48,6 +48,8 @@ type Options struct {
 	Now   func() int64   // ms on a monotonic clock
 	Wall  func() int64   // ms since 1970, for the records; nil: Now
 	Log   *slog.Logger
+	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
+	MayExpire func() bool
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their
 	// requests. 0: 5,000.

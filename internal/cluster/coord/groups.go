@@ -165,7 +165,9 @@ func (s *groupState) Advance(now int64) {
 	s.Shard.Advance(now)
 	if s.expireAt <= now {
 		s.expireAt = deadline.After(now, s.options.ExpireMs)
-		s.Expire(now)
+		if may := s.options.MayExpire; may == nil || may() {
+			s.Expire(now)
+		}
 	}
 }
 

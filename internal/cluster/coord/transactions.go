@@ -58,7 +58,7 @@ func NewTransactions(o TransactionOptions) *Transactions {
 	if o.Txn.Memory == nil {
 		o.Txn.Memory = &txn.Memory{Max: maxTransactionBytes}
 	}
-	o.Txn.Wall = o.Wall
+	o.Txn.Wall, o.Txn.MayExpire = o.Wall, o.MayExpire
 	t := &Transactions{options: o}
 	t.init(meta.TransactionsTopic, t, o.Options)
 	return t

@@ -16,6 +16,11 @@ import (
 // findQuorum returns the initial voters when this node is a member of an existing quorum, or when
 // all nodes can create a new one. It is quorum.Options.Found.
 func (m *Member) findQuorum() ([]meta.Node, error) {
+	if source := m.refetchSource; source != nil {
+		if was := source.Member(m.id); was != nil && was.Directory == m.o.Metadata.ID() {
+			return source.Founders, nil
+		}
+	}
 	s := &m.locator.search
 	over := time.After(m.o.Config.Duration("initial.broker.registration.timeout.ms"))
 	again := time.NewTicker(askServersEvery)
@@ -47,6 +52,9 @@ func (m *Member) findQuorum() ([]meta.Node, error) {
 			continue
 		}
 		ok, err := m.enter(found, via)
+		if ok && m.hadLogOf(found) {
+			err = m.beginRefetch(found)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -85,6 +85,8 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 		l.m.o.Log.Warn("another node cannot connect to this one", "node", a.From, "address", a.Unreachable, "remedy", "open this address to the other nodes")
 	}
 	switch {
+	case a.Time:
+		done(&controllerResponse{Time: l.m.o.Clock.Reading()})
 	case a.Who && inside:
 		done(&controllerResponse{Who: l.m.locator.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case a.Who:

@@ -42,6 +42,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/cluster/wallclock"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
@@ -57,9 +58,10 @@ type Options struct {
 	Incarnation wire.UUID // random ID of this start
 	FS          vfs.FS
 	Log         *slog.Logger
-	Now         func() int64 // ms on a monotonic clock
-	Wall        func() int64 // ms since 1970
-	Fatal       func(error)  // called when the metadata log or the controller listener has failed
+	Now         func() int64     // ms on a monotonic clock
+	Wall        func() int64     // ms since 1970
+	Clock       *wallclock.Clock // gets the times of the other nodes
+	Fatal       func(error)      // called when the metadata log or the controller listener has failed
 	// Cancel ends a start that waits for other nodes, when it is closed. nil: such a start ends only
 	// with its time limit.
 	Cancel <-chan struct{}
@@ -77,7 +79,9 @@ type Options struct {
 
 	// Opened receives the metadata log before the first image. It may be nil.
 	Opened func(*quorum.Quorum)
-	// OnImage receives each new cluster image. See quorum.Options.OnImage.
+	// NoteImage receives each new cluster image before OnImage. It may be nil.
+	NoteImage func(*meta.Image)
+	// OnImage receives the new cluster images, except some during the start. See quorum.Options.OnImage.
 	OnImage func(old, new *meta.Image)
 	// Clients handles the requests of clients that other nodes forward to this one.
 	Clients netio.Handler
@@ -106,6 +110,10 @@ type local struct {
 	controllerOnly bool // the node lacks the broker role
 
 	lastSetupError atomic.Pointer[peer.SetupError] // kept for the error of a start
+
+	// refetchSource is the node that had the metadata log when this one lost it, or nil.
+	refetchSource *quorum.Introduction
+	catchUp       catchUp
 
 	quorum     *quorum.Quorum
 	quorumOpen atomic.Bool // the quorum is open, so the node takes part in it
@@ -161,6 +169,8 @@ type Member struct {
 
 	replacesVoter bool // this start has taken the place of a voter whose disk is lost
 	hasVoted      bool // this start was a voter; it belongs to run
+
+	formerVoters []int32 // These nodes get their votes back. The list belongs to run.
 
 	refusesClients atomic.Bool // MayDecideForClients has logged its reason
 
@@ -225,10 +235,14 @@ func (m *Member) Open() (err error) {
 		Heartbeat: m.o.RaftHeartbeat,
 	}
 	if !m.alone {
+		if err = errors.Join(m.checkPlaceOfTakeOver(), m.readRefetchMark()); err != nil {
+			return err
+		}
 		if err = m.listen(); err != nil {
 			return err
 		}
 		o.Transport, o.TrustCopy = raftTransport{m.Links, m.local}, m.o.Config.Bool(trustCopy)
+		o.OnDamage = m.onDamage
 		o.Found = m.findQuorum
 		o.HasPartitions = m.holdsPartitions
 		o.OthersVote = m.locator.othersVote
@@ -257,11 +271,15 @@ func (m *Member) Join() error {
 		if err := m.locator.checkNotRunning(); err != nil {
 			return err
 		}
+		m.readFormerVoters()
 		m.locator.connectNodes()
 		m.quorumOpen.Store(true)
 		m.running.Go(m.run)
 	}
-	return m.role.register()
+	if err := m.role.register(); err != nil {
+		return err
+	}
+	return m.endRefetch()
 }
 
 // run does the periodic work of all parts, each heartbeatEvery.
@@ -281,6 +299,9 @@ func (m *Member) run() {
 			tick.Reset(heartbeatEvery)
 			entered = true
 		}
+		if source := m.refetchSource; source != nil && !entered { // The log may lack the addresses.
+			m.locator.noteIntroduction(source, "")
+		}
 		m.locator.connectNodes()
 		if now := m.quorum.Leader(); now != leader {
 			if l := m.Links.to(leader); l != nil {
@@ -292,6 +313,7 @@ func (m *Member) run() {
 		}
 		if count%joinEvery == 0 && m.start.epoch.Load() >= 0 {
 			m.requestVote()
+			m.returnVotes()
 		}
 		if count%contactEvery == 0 {
 			m.keepInTouch(m.role.lostContact())
@@ -309,6 +331,7 @@ func (m *Member) run() {
 			m.Controller.forgetRequests()
 		}
 		m.role.tick(count, leader)
+		m.compareClocks(count)
 	}
 }
 
@@ -330,7 +353,10 @@ func (m *Member) onImage(old, new *meta.Image) {
 		m.Links.connectBrokers(new, m.id, m.o.BrokerDialer)
 	}
 	m.Controller.logDemotions(old, new) // first, because a frozen node blocks in the next call
-	m.o.OnImage(old, new)
+	if m.o.NoteImage != nil {
+		m.o.NoteImage(new)
+	}
+	m.passImage(old, new)
 	m.images.applied.Store(new)
 	m.Controller.noteUncleanElections(old, new)
 	m.images.wakeWaiters(new)

@@ -67,6 +67,7 @@ func (c *Client) registerWith(s *start, role string, over <-chan time.Time, requ
 		// The empty request makes this node catch up. Only then does it know whether it was restored.
 		b, err := c.askDuringStart(s, &controllerRequest{}, over)
 		if err == nil && b.Code == wire.None {
+			c.noteCaughtUp()
 			var a *controllerRequest
 			if a, err = request(c.image()); err == nil {
 				b, err = c.askDuringStart(s, a, over)
@@ -119,6 +120,10 @@ func (br *Broker) registration(im *meta.Image) (_ *controllerRequest, err error)
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true
 	r.Copied = br.quorum.Restored() && slices.ContainsFunc(br.o.All, func(d *engine.Dir) bool { return !d.Clean() })
 	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
+	if was := im.Broker(br.id); was != nil && br.refetchSource != nil {
+		// The proof of the previous epoch was in the lost log. The replicas may lead where no other can.
+		r.PreviousEpoch, r.Copied = was.Epoch, true
+	}
 	r.Broker.Directories, r.Broker.Cordoned = br.o.Dirs.Working(), br.cordons().Directories
 	r.Missing = br.options.Missing || len(br.o.Dirs.Working()) < len(br.o.Dirs)
 	return &controllerRequest{Register: r}, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
@@ -64,6 +65,8 @@ type controllerRequest struct {
 	// A request with Who asks a node for its identity. It gets a response even before there is a
 	// quorum.
 	Who bool `json:",omitempty"`
+	// Time asks any node for its wall time. Release 0.4.0 and earlier ones take it for an empty request.
+	Time bool `json:",omitempty"`
 
 	details
 }
@@ -110,6 +113,7 @@ type controllerResponse struct {
 	Altered   []wire.Code           `json:",omitempty"` // results of Alter.Changes
 	Who       *quorum.Introduction  `json:",omitempty"`
 	Standing  *standing             `json:",omitempty"`
+	Time      walltime.Reading      `json:",omitzero"`
 	Seen      string                `json:",omitempty"` // host from which the request came
 }
 

@@ -65,7 +65,9 @@ func (s *start) wait(what string, ready func(im *meta.Image) bool, over <-chan t
 // timeoutError returns the error of a start that has waited too long for an event.
 func (s *start) timeoutError(what string) error {
 	why := fmt.Sprintf("a majority of the voters must run and reach each other (%s)", s.voters())
-	if awaited := s.quorum.Awaited(); awaited != nil {
+	if s.refetchSource != nil {
+		why = "this node has lost its metadata log, so a majority of the voters must run without it; " + meta.LostMajority
+	} else if awaited := s.quorum.Awaited(); awaited != nil {
 		why = fmt.Sprintf("%s is a copy, so this node votes only after the voters %v have responded. Start them. "+
 			"If they are lost for good and the copy has the last state of this node, start once with %s=true", s.o.Metadata.Path(), awaited, trustCopy)
 	}

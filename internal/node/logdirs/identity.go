@@ -3,6 +3,7 @@ package logdirs
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +18,9 @@ import (
 func (s *Set) explainLost(err error, paths []string) error {
 	var lost *engine.LostIdentityError
 	if !errors.As(err, &lost) {
+		if strings.Contains(err.Error(), identityName+": ") && !errors.As(err, new(*fs.PathError)) {
+			return fmt.Errorf("%w. If no newer release has written the file, it is damaged: move it away, and the next start prints its lines", err)
+		}
 		return err
 	}
 	fsys := s.o.Dir.FS

@@ -49,6 +49,9 @@ func Open(o Options) (*Set, error) {
 }
 
 func (s *Set) open(paths []string, metadata string) error {
+	if err := s.mendIdentities(append(slices.Clone(paths), metadata)); err != nil {
+		return err
+	}
 	opened := map[string]*engine.Dir{}
 	var missing error
 	for _, path := range append(slices.Clone(paths), metadata) {

@@ -132,9 +132,18 @@ type Node struct {
 	// Demotions has the demoted nodes in the metadata of this node, which ends at MetadataOffset.
 	Demotions      []Demotion `json:"demotions,omitempty"`
 	MetadataOffset int64      `json:"metadata_offset,omitempty"`
+	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
+	Clocks []Clock `json:"clocks,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`
+}
+
+// Clock is a wall clock that its node does not trust.
+type Clock = struct {
+	Node    int32 `json:"node"`
+	Jumped  bool  `json:"jumped,omitempty"` // The clock has jumped. Otherwise it disagrees with other nodes.
+	AheadMs int64 `json:"ahead_ms"`         // This is the size of the jump, or the difference.
 }
 
 // Topic is the part of a topic that is on one broker. A report of the cluster has one for each

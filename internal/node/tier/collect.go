@@ -65,7 +65,10 @@ func (c *collector) tick() {
 		return
 	}
 	c.lastAt = now
-	wall, lacksTime := c.s.o.Wall(), false
+	wall, lacksTime := c.s.expiryTime(), false
+	if wall == 0 {
+		return // The delay of a drop must not begin at a wrong time either.
+	}
 	im.EachRemoteList(func(l *meta.RemoteList) bool {
 		lacksTime = lacksTime || slices.ContainsFunc(l.Drops, func(d meta.RemoteDrop) bool { return d.At == 0 })
 		if d, ok := dueDrops(l, wall, delay); ok {

@@ -108,7 +108,7 @@ func (r *retention) next() {
 // expiredTo returns the offset below which the total retention keeps no record. The size of the log
 // is that of the list, plus the local bytes above it.
 func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (start int64, err error) {
-	log, wall := p.Log(), r.s.o.Wall()
+	log, wall := p.Log(), r.s.expiryTime()
 	segments, l := engine.SegmentsOf(log), p.RemoteList()
 	from, size := max(l.End(), log.LogStart()), l.Bytes()
 	start = p.LogStart()
@@ -160,4 +160,14 @@ func (r *retention) rollOld(p *replica.Partition, c *config.TopicConfig) error {
 		return err
 	}
 	return log.Roll()
+}
+
+// expiryTime is the wall time for a deletion by time. While the clock is not trusted it is 0, at which
+// nothing has expired.
+func (s *Service) expiryTime() int64 {
+	wall := s.o.Wall()
+	if s.o.MayExpire == nil || s.o.MayExpire() {
+		return wall
+	}
+	return 0
 }

@@ -51,8 +51,10 @@ type Options struct {
 	Sleep func(ms int64) // pauses a job; nil: jobs make no pauses
 	Now   func() int64   // ms, on the monotonic clock of the logs
 	Wall  func() int64   // ms since 1970
-	Rand  func() uint64
-	Log   *slog.Logger
+	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
+	MayExpire func() bool
+	Rand      func() uint64
+	Log       *slog.Logger
 	// PartBytes is the largest size of a part. 0: remote.PartBytes.
 	PartBytes int
 }

@@ -324,7 +324,7 @@ func (u *upload) finishIndex() {
 			aborted = append(aborted, t.ProducerID)
 		}
 	}
-	x, entry, epochs := u.builder.Finish(aborted, u.s.o.Wall()-u.s.o.Config.Int64("producer.id.expiration.ms"))
+	x, entry, epochs := u.builder.Finish(aborted, u.s.expiryTime()-u.s.o.Config.Int64("producer.id.expiration.ms"))
 	if entry.MaxTimestamp < 0 {
 		entry.MaxTimestamp = u.local.LargestTimestamp
 	}
