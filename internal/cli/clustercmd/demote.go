@@ -19,7 +19,8 @@ func newDemote() *cobra.Command {
 		Short: "Move all leaderships away from a broker, for maintenance",
 		Long: `The broker leads nothing that another replica can take, until millrace cluster promote. A restart does not change that. It keeps
 its replicas, and stays in sync.`,
-		Example: "  millrace cluster demote 2",
+		Example: `  millrace cluster demote 2
+  millrace cluster demote 2 -o json | jq .leads`,
 	})
 }
 
@@ -29,7 +30,8 @@ func newPromote() *cobra.Command {
 		Short: "End the demotion of a broker",
 		Long: `The broker leads its preferred partitions again, where it is in sync. The command also ends an automatic demotion, but the cluster
 demotes a broker again that is still slow.`,
-		Example: "  millrace cluster promote 2",
+		Example: `  millrace cluster promote 2
+  millrace cluster health && millrace cluster promote 2`,
 	})
 }
 
