@@ -190,7 +190,11 @@ func TestDamagedMetadataOfSeparateRoles(t *testing.T) {
 	for _, i := range []int{3, 2, 1} {
 		c.Nodes[i].Start()
 	}
-	<-c.Nodes[1].Exited
+	select {
+	case <-c.Nodes[1].Exited:
+	case <-bounded(t).Done():
+		t.Fatal("two voters without their logs have helped to elect a leader")
+	}
 	if log := c.Nodes[1].Log(); !strings.Contains(strings.Join(strings.Fields(log), " "), "millrace cluster recover") {
 		t.Fatal(log)
 	}

@@ -74,5 +74,10 @@ func (l *locator) introduction() *quorum.Introduction {
 		me.Nodes = append(me.Nodes, n)
 		return true
 	})
+	if source := l.refetchSource; source != nil && me.Nodes == nil {
+		// Another node without its log would take this quorum for a new one, and vote at once.
+		me.ClusterID, me.Nodes = source.ClusterID, source.Nodes
+		me.Level = source.Level
+	}
 	return me
 }
