@@ -69,11 +69,17 @@ func (d *demotions) step() {
 	case x < 200 && len(d.reports) > 0:
 		s := d.reports[0]
 		d.reports = d.reports[1:]
-		if d.judge.Note(c.newest(), &s, w.now) {
-			rs, err := d.judge.Decide(c.newest(), &s, at, &c.rules)
-			w.sum.Demotions += min(len(rs), 1)
-			d.commit(fmt.Sprintf("broker %d is demoted: %s", s.Node, s.Evidence), rs, err)
-		}
+		d.decide(&s)
+	}
+}
+
+// decide gives a suspicion to the judge.
+func (d *demotions) decide(s *demotion.Suspicion) {
+	w, c := d.w, &d.w.controller
+	if d.judge.Note(c.newest(), s, w.now) {
+		rs, err := d.judge.Decide(c.newest(), s, demotion.Time{Now: w.now, Wall: w.now}, &c.rules)
+		w.sum.Demotions += min(len(rs), 1)
+		d.commit(fmt.Sprintf("broker %d is demoted: %s", s.Node, s.Evidence), rs, err)
 	}
 }
 

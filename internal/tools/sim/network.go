@@ -60,7 +60,12 @@ func (w *world) pump() bool {
 		return false
 	}
 	c := w.conns[w.pick(len(w.conns), func(i int) bool { return w.conns[i].upAwake || w.conns[i].downAwake })]
-	if up := w.r.IntN(2) == 0; up || (w.transactions != nil && !c.downAwake) {
+	return c.pump(w.r.IntN(2) == 0 || (w.transactions != nil && !c.downAwake))
+}
+
+// pump takes the frames of the follower or of the leader.
+func (c *conn) pump(up bool) bool {
+	if up {
 		if !c.upAwake || !c.follower.runs() {
 			return false
 		}

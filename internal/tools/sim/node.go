@@ -132,7 +132,7 @@ func (n *node) start() {
 		Config: func(set map[string]string) (config.TopicConfig, error) {
 			t, err := c.TopicConfig(set)
 			t.SegmentBytes = 4096 // so that logs roll; a direct write needs a whole block
-			if n.w.policy.idleMove {
+			if n.w.policy.idleMove || n.w.policy.largeSegments {
 				t.SegmentBytes = 3 * largeBatch
 			} else if n.w.tiering != nil && (t.Tiered || n.w.transactions == nil) {
 				t.SegmentBytes = 900 + 200*n.id // so that the replicas roll at different offsets

@@ -169,6 +169,8 @@ type policy struct {
 	throttled bool // replication to replicas out of sync is throttled
 	// the run ends with large batches and a move, and frames arrive while a leader reads its log
 	idleMove bool
+	// logs roll rarely
+	largeSegments bool
 	// frames are lost, repeated and reordered within a stream, which TCP does not do
 	hostile bool
 }
@@ -215,31 +217,55 @@ func Run(o Options) (Result, error) {
 	}
 	w.tell("%d brokers; the topic has %d replicas, min.insync.replicas=%d, durability %s, unclean elections %v, records deleted %v, hostile network %v",
 		count, w.policy.replicas, w.policy.minISR, w.policy.durability, w.policy.unclean, w.policy.deletes, w.policy.hostile)
-	w.check.init(w)
-	w.controller.init(w)
-	if isSeparate(o.Seed) {
-		w.quorum = newQuorum(w)
-		w.forwarding = &forwarding{w: w, senders: map[wire.UUID]*forward.Sender{}}
-	}
-	if demotes(o.Seed) {
-		w.demotions = newDemotions(w)
-	}
-	w.meet()
-	if o.Transactions {
-		w.transactions = newTransactions(w)
-	}
-	if isTiered(o.Seed) {
-		w.tiering = newTiering(w)
-	}
-	for id := int32(1); id <= int32(count); id++ {
-		w.nodes = append(w.nodes, newNode(w, id))
-	}
+	w.assemble(count)
 	defer w.end()
 	w.begin()
 	for ; w.event < w.o.Events*count/Fewest && w.failure == nil; w.event++ {
 		w.step()
 		w.after()
 	}
+	w.conclude()
+	if w.promisesRepair() && w.failure == nil {
+		w.damageFiles()
+	}
+	if w.failure != nil {
+		return Result{}, w.failure
+	}
+	s := w.sum
+	s.Nodes = count
+	s.Hash = w.hash.Sum64()
+	s.Events = w.event
+	s.Committed = w.check.committedEnd()
+	s.Epochs = w.controller.partition().LeaderEpoch
+	s.Cuts = w.check.cuts
+	return s, nil
+}
+
+// assemble creates the parts of a cluster with so many brokers.
+func (w *world) assemble(count int) {
+	w.check.init(w)
+	w.controller.init(w)
+	if isSeparate(w.o.Seed) {
+		w.quorum = newQuorum(w)
+		w.forwarding = &forwarding{w: w, senders: map[wire.UUID]*forward.Sender{}}
+	}
+	if demotes(w.o.Seed) {
+		w.demotions = newDemotions(w)
+	}
+	w.meet()
+	if w.o.Transactions {
+		w.transactions = newTransactions(w)
+	}
+	if isTiered(w.o.Seed) {
+		w.tiering = newTiering(w)
+	}
+	for id := int32(1); id <= int32(count); id++ {
+		w.nodes = append(w.nodes, newNode(w, id))
+	}
+}
+
+// conclude ends all faults, lets the cluster settle and checks its final state.
+func (w *world) conclude() {
 	w.heal()
 	if w.forwarding != nil {
 		w.runUntil("forgetting", w.forwarding.settled)
@@ -255,20 +281,6 @@ func Run(o Options) (Result, error) {
 	if w.transactions != nil {
 		w.transactions.agreed()
 	}
-	if w.promisesRepair() && w.failure == nil {
-		w.damageFiles()
-	}
-	if w.failure != nil {
-		return Result{}, w.failure
-	}
-	s := w.sum
-	s.Nodes = count
-	s.Hash = w.hash.Sum64()
-	s.Events = w.event
-	s.Committed = w.check.committedEnd()
-	s.Epochs = w.controller.partition().LeaderEpoch
-	s.Cuts = w.check.cuts
-	return s, nil
 }
 
 // end ends the threads of the brokers.
@@ -422,9 +434,14 @@ func (w *world) tick() {
 		longest = 12 // there are more messages in the same time
 	}
 	w.pass(longest)
-	if !n.runs() {
-		return
+	if n.runs() {
+		n.tick()
 	}
+}
+
+// tick runs the timers of a broker.
+func (n *node) tick() {
+	w := n.w
 	w.tell("tick of %d", n.id)
 	_ = n.dir.Tick(w.now) // an error takes the directory offline
 	n.table.Tick(w.now)
