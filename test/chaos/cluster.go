@@ -21,6 +21,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/tools/brokerproc"
+	"github.com/millrace/millrace/internal/tools/sickdisk"
 )
 
 // nodes is the number of brokers, and of separate controllers.
@@ -55,6 +56,8 @@ const (
 // between these processes.
 type cluster struct {
 	dir    string
+	binary string           // "" with Kafka
+	disks  []*sickdisk.Disk // the disk of each node; nil if the data is in plain directories
 	at     brokerproc.Cluster
 	nodes  []*brokerproc.Process
 	links  map[[2]int]*link // links by source and target; nil if the nodes are connected directly
@@ -62,9 +65,9 @@ type cluster struct {
 	admin  *kadm.Client
 }
 
-// newCluster starts the nodes. With links, the connections between Millrace nodes can be blocked. A
-// link to a stopped node resets connections instead of refusing them, which the other nodes notice
-// sooner. more contains settings.
+// newCluster starts the nodes. With links, the connections between Millrace nodes can be blocked, and
+// with root each node has a disk that can be slowed down. A link to a stopped node resets
+// connections instead of refusing them, which the other nodes notice sooner. more contains settings.
 func newCluster(dir string, s *subject, links bool, more ...string) (*cluster, error) {
 	controllers := 0
 	if s.separate && s.kafka {
@@ -77,8 +80,14 @@ func newCluster(dir string, s *subject, links bool, more ...string) (*cluster, e
 		return nil, err
 	}
 	c := &cluster{dir: dir, at: at.Separate(controllers), nodes: make([]*brokerproc.Process, nodes+controllers)}
+	if !s.kafka {
+		c.binary = s.binary
+	}
 	if links {
 		c.links = map[[2]int]*link{}
+		if err := c.mountDisks(); err != nil {
+			return nil, err
+		}
 	}
 	for i := range c.nodes {
 		if err := os.MkdirAll(c.nodeDir(i), 0o755); err != nil {
@@ -129,6 +138,9 @@ func (c *cluster) millrace(i int, binary string, more []string) ([]string, error
 		}
 	}
 	settings := append(view.Settings(i), "millrace.admin.listener=off", "group.initial.rebalance.delay.ms=0")
+	if c.links != nil {
+		settings = append(settings, "millrace.demotion.enable=true")
+	}
 	if c.at.IsSeparate() && i < nodes {
 		listeners, err := c.brokerListeners(i)
 		if err != nil {
@@ -190,7 +202,13 @@ func (c *cluster) kafka(i int, jars string, more []string) ([]string, error) {
 
 // nodeDir has the log, the configuration and the data of a node.
 func (c *cluster) nodeDir(i int) string { return filepath.Join(c.dir, fmt.Sprintf("node-%d", i+1)) }
-func (c *cluster) data(i int) string    { return filepath.Join(c.nodeDir(i), "data") }
+
+func (c *cluster) data(i int) string {
+	if c.disks != nil {
+		return filepath.Join(c.disks[i].Path(), "data")
+	}
+	return filepath.Join(c.nodeDir(i), "data")
+}
 
 // stop ends a node with SIGTERM.
 func (c *cluster) stop(i int) error { return c.nodes[i].Stop(time.Minute) }
@@ -224,6 +242,7 @@ func (c *cluster) close() {
 	for _, l := range c.links {
 		l.close()
 	}
+	c.unmountDisks()
 }
 
 // create creates a topic with three replicas and min.insync.replicas=2.
@@ -257,6 +276,7 @@ func (c *cluster) partitions(topic string) ([]kadm.PartitionDetail, error) {
 func (c *cluster) awaitInSync(topic string, limit time.Duration) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+	defer c.keepPromoting()()
 	missing := "no response"
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); <-tick.C {
 		if missing = c.outOfSync(topic); missing == "" {

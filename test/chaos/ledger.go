@@ -160,6 +160,7 @@ type ledger struct {
 	h       *history
 	c       *cluster
 	say     func(string, ...any)
+	spared  bool        // no client is killed
 	closing atomic.Bool // the writers stop after their transaction
 	ending  atomic.Bool // the copiers stop
 	writers sync.WaitGroup
@@ -200,7 +201,7 @@ func (l *ledger) write(lib library, name string, chance *rand.Rand) {
 				}
 			}
 			life--
-			ok = l.transact(w, t, chance.IntN(6) == 0, life == 0, chance)
+			ok = l.transact(w, t, chance.IntN(6) == 0, life == 0 && !l.spared, chance)
 			l.mu.Lock()
 			l.done = append(l.done, t)
 			l.mu.Unlock()
@@ -257,7 +258,7 @@ func (l *ledger) copy(lib library, chance *rand.Rand) {
 			return
 		}
 		die := time.After(10*time.Second + time.Duration(chance.IntN(20_000))*time.Millisecond)
-		if l.closing.Load() {
+		if l.spared || l.closing.Load() {
 			die = nil
 		}
 		tick := time.NewTicker(100 * time.Millisecond)
@@ -294,11 +295,12 @@ func transactions(args []string) error {
 		})
 	}
 	return run(fmt.Sprint("-kills ", *kills), *seed, *dir, s, func(h *history, dir string, say func(string, ...any)) ([]string, error) {
-		return runLedger(h, *kills, *seed, *each, dir, s, say)
+		return runLedger(&ledger{h: h, say: say}, randomFaults(*kills, *seed), *seed, *each, dir, s)
 	})
 }
 
-func runLedger(h *history, kills int, seed uint64, each int, dir string, s *subject, say func(string, ...any)) (anomalies []string, err error) {
+func runLedger(l *ledger, inject injector, seed uint64, each int, dir string, s *subject) (anomalies []string, err error) {
+	h, say := l.h, l.say
 	libs, err := libraries(dir, say)
 	if err != nil {
 		return nil, err
@@ -313,7 +315,7 @@ func runLedger(h *history, kills int, seed uint64, each int, dir string, s *subj
 	if err != nil {
 		return nil, err
 	}
-	l := &ledger{h: h, c: c, say: say}
+	l.c = c
 	for i, lib := range libs {
 		for j := range each {
 			l.writers.Go(func() { l.write(lib, fmt.Sprintf("%s-%d", lib.name, j), rand.New(rand.NewPCG(seed, uint64(i*1000+j)))) })
@@ -327,7 +329,7 @@ func runLedger(h *history, kills int, seed uint64, each int, dir string, s *subj
 	if err := awaitProgress(h); err != nil {
 		return nil, err
 	}
-	if err := injectAll(c, h, kills, seed, say); err != nil {
+	if anomalies, err = inject(&nemesis{c: c, h: h, say: say}, each*len(libs)); err != nil {
 		return nil, err
 	}
 	say("stop the writers")

@@ -3,6 +3,7 @@ package main
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,7 @@ type link struct {
 	healed   *sync.Cond
 	blocked  [2]bool // the direction towards the target, and the direction back
 	closed   bool
+	delay    atomic.Int64 // ns for which each piece of data waits
 	open     map[net.Conn]bool
 }
 
@@ -72,6 +74,7 @@ func (l *link) copy(to, from net.Conn, direction int) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)
+		time.Sleep(time.Duration(l.delay.Load()))
 		if !l.awaitOpen(direction) { // the end of a connection is blocked, too
 			return
 		}

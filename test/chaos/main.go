@@ -1,5 +1,6 @@
 // Chaos tests a cluster of three brokers under faults. An order system produces and consumes while
-// the nemesis kills and pauses nodes, cuts networks, restarts all nodes and moves partitions.
+// the nemesis kills and pauses nodes, cuts networks, restarts all nodes and moves partitions. It also
+// slows down links and, with root, disks, so that the cluster demotes nodes.
 // Afterwards the checker verifies everything that the clients have observed. check.go lists the
 // anomalies that it can find.
 //
@@ -13,6 +14,8 @@
 //
 // `chaos transactions` does the same with transactions of three client libraries, see ledger.go. With
 // -count it runs very many small transactions, see bulk.go.
+//
+// `chaos stuck` stops the disk of each node in turn, and limits the waits of the clients, see stuck.go.
 //
 // `chaos failover` measures how long a partition has no leader, see failover.go.
 package main
@@ -41,7 +44,9 @@ const (
 var groups = []string{"payment", "inventory", "email", "analytics"}
 
 func main() {
-	commands := map[string]func(args []string) error{"failover": failover, "transactions": transactions, "bulk-writers": bulkWriters, "bulk-copier": bulkCopier}
+	commands := map[string]func(args []string) error{
+		"failover": failover, "transactions": transactions, "stuck": stuck, "bulk-writers": bulkWriters, "bulk-copier": bulkCopier,
+	}
 	if len(os.Args) > 1 && commands[os.Args[1]] != nil {
 		exit(commands[os.Args[1]](os.Args[2:]))
 	}
@@ -52,7 +57,7 @@ func main() {
 	s := subjectFlags(f)
 	_ = f.Parse(os.Args[1:])
 	exit(run(fmt.Sprint("-kills ", *kills), *seed, *dir, s, func(h *history, dir string, say func(string, ...any)) ([]string, error) {
-		return runFaults(h, *kills, *seed, dir, s, say)
+		return runFaults(h, randomFaults(*kills, *seed), dir, s, say)
 	}))
 }
 
@@ -103,7 +108,7 @@ func run(flags string, seed uint64, dir string, s *subject, faults func(h *histo
 	return os.RemoveAll(dir)
 }
 
-func runFaults(h *history, kills int, seed uint64, dir string, s *subject, say func(string, ...any)) (anomalies []string, err error) {
+func runFaults(h *history, inject injector, dir string, s *subject, say func(string, ...any)) (anomalies []string, err error) {
 	c, err := newCluster(dir, s, true)
 	if c != nil {
 		defer c.close()
@@ -127,7 +132,8 @@ func runFaults(h *history, kills int, seed uint64, dir string, s *subject, say f
 		return nil, err
 	}
 
-	if err := injectAll(c, h, kills, seed, say); err != nil {
+	members := len(groups) + len(groups)/2*(len(clients)-1)
+	if anomalies, err = inject(&nemesis{c: c, h: h, say: say}, len(clients)+members); err != nil {
 		return nil, err
 	}
 	say("stop the producers")
@@ -176,21 +182,27 @@ func runFaults(h *history, kills int, seed uint64, dir string, s *subject, say f
 	return anomalies, nil
 }
 
-// injectAll runs all faults that the seed determines. After each, every partition must make progress.
-func injectAll(c *cluster, h *history, kills int, seed uint64, say func(string, ...any)) error {
-	chance := rand.New(rand.NewPCG(seed, seed))
-	n := &nemesis{c: c, h: h, rand: chance, say: say}
-	for _, f := range plan(chance, kills) {
-		calm := n.between(50*time.Millisecond, 2*time.Second)
-		if err := n.inject(f); err != nil {
-			return err
+// injector runs the faults of a run, and returns the anomalies that it has seen. actors is the number of
+// producers, group members and writers.
+type injector func(n *nemesis, actors int) (anomalies []string, err error)
+
+// randomFaults runs all faults that the seed determines. After each, every partition must make progress.
+func randomFaults(kills int, seed uint64) injector {
+	return func(n *nemesis, _ int) ([]string, error) {
+		n.rand = rand.New(rand.NewPCG(seed, seed))
+		for _, f := range plan(n.rand, kills) {
+			calm := n.between(50*time.Millisecond, 2*time.Second)
+			if err := n.inject(f); err != nil {
+				return nil, err
+			}
+			if err := awaitProgress(n.h); err != nil {
+				return nil, fmt.Errorf("after %q: %w", f, err)
+			}
+			time.Sleep(calm)
 		}
-		if err := awaitProgress(h); err != nil {
-			return fmt.Errorf("after %q: %w", f, err)
-		}
-		time.Sleep(calm)
+		n.say("the controllers have logged %d demotions", n.c.demotions())
+		return nil, nil
 	}
-	return nil
 }
 
 func ordersMade(h *history) (n int64) {

@@ -25,6 +25,9 @@ const (
 	cut            fault = "cut the network"
 	rolling        fault = "restart all nodes one by one"
 	reassign       fault = "reassign a partition"
+	slowDisk       fault = "slow down a disk"
+	shortPauses    fault = "pause a node repeatedly"
+	slowLinks      fault = "slow down the links of a node"
 )
 
 // plan returns a random sequence of faults with the given number of kills. For fifteen kills there
@@ -35,7 +38,7 @@ func plan(r *rand.Rand, kills int) (all []fault) {
 		for i := range min(kills, 15) {
 			deck = append(deck, []fault{killLeader, killController, killAny}[i%3])
 			if i%5 == 4 {
-				deck = append(deck, pause, cut, reassign)
+				deck = append(deck, pause, cut, reassign, slowDisk, shortPauses, slowLinks)
 			}
 			if i == 7 {
 				deck = append(deck, rolling)
@@ -101,6 +104,12 @@ func (n *nemesis) inject(f fault) error {
 		}
 	case cut:
 		n.cut(lot, order, way, min(length, 8*time.Second))
+	case slowDisk:
+		err = n.slowDisk(lot, way, sickFor+length/4)
+	case shortPauses:
+		err = n.shortPauses(lot, sickFor+length/4)
+	case slowLinks:
+		n.slowLinks(lot, time.Duration(50<<way)*time.Millisecond, sickFor+length/4)
 	case rolling:
 		for _, i := range order {
 			n.report("restart node %d", i+1)
@@ -205,6 +214,7 @@ func (n *nemesis) reassign(partition int32, order []int) error {
 func (n *nemesis) arrived(partition int32, replicas int) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+	defer n.c.keepPromoting()()
 	last := kadm.PartitionDetail{}
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick.C {
 		all, err := n.c.partitions(topic)
