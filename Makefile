@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
@@ -87,6 +87,10 @@ bench-against: build ## compare this build with OLD=binary in the main workloads
 bench-bucket: build ## tiered storage with an S3 server that takes 30 ms: latency of produce, catching up, memory; 4 minutes
 	$(WITH_BINARY) $(GO) test ./test/e2e -run '^$$' -bench BucketCatchUp -benchtime 3x
 	$(WITH_BINARY) $(GO) test ./test/e2e -run '^$$' -bench BucketProduce -benchtime 6x -timeout 20m
+
+bench-sick: build ## one sick node of three, for BENCHMARKS.md; needs root; 2 minutes a run; SYSTEMS="millrace kafka" FAULTS="slow stuck" RUNS=3 SICK=controller
+	$(if $(filter kafka,$(or $(SYSTEMS),kafka)),@test/compat/setup.sh kafka)
+	@$(GO) run ./bench/internal/sickbench -millrace $(BIN) -commit '$(COMMIT)' -systems '$(SYSTEMS)' -faults '$(FAULTS)' -runs '$(or $(RUNS),1)' -sick '$(SICK)'
 
 bench-page: ## write BENCHMARKS.md, its chart and the figures of the README from the stored summary, or from the finished steps in DIR=folder
 	@$(GO) run ./bench/internal/kafkabench $(if $(DIR),-partial -dir $(DIR),-page)
@@ -200,6 +204,10 @@ chaos: build ## an order system on three nodes with KILLS kills and other faults
 	@test/compat/setup.sh chaos
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
 	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
+
+chaos-stuck: build ## stop the disk of each node in turn under three client libraries, commits and transactions: no loss, no wait over 2 s; needs root
+	@test/compat/setup.sh chaos
+	@$(GO) run ./test/chaos stuck
 
 lint: lint-go lint-scripts ## gofmt, the width of lines, dense statements, go vet, staticcheck, actionlint, ShellCheck, and the types of the Python and JavaScript sources
 

@@ -123,6 +123,9 @@ func (s *Summary) files(root string) (map[string]string, error) {
 	if files["BENCHMARKS.md"], err = s.page(); err != nil {
 		return nil, err
 	}
+	if err := addSick(files, root); err != nil {
+		return nil, err
+	}
 	if files["README.md"], err = s.inReadme(string(readme)); err != nil {
 		return nil, err
 	}
