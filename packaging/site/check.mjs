@@ -47,6 +47,11 @@ const searches = [
   ["org.apache.kafka.common.errors.RecordTooLargeException: The request included a message larger than the max message size the server will accept.", "troubleshooting.html#a-record-is-too-large"],
   ["javax.net.ssl.SSLHandshakeException: PKIX path building failed: unable to find valid certification path to requested target", "troubleshooting.html#tls-or-the-login-fails"],
   ["% Delivery failed for message: Local: Message timed out", "troubleshooting.html#a-record-times-out"],
+  ["% ERROR: Topic orders [0] error: Fetch from broker 1 failed: Broker: Invalid message", "troubleshooting.html#a-consumer-meets-a-damaged-record"],
+  ["millrace: /var/lib/millrace of broker 1 has a damaged partition: orders-0", "troubleshooting.html#damaged-or-lost-records"],
+  ["the partition directory was removed; the log goes on at its old end", "troubleshooting.html#damaged-or-lost-records"],
+  ["millrace: node 3 is demoted and lacks 0 records", "troubleshooting.html#a-node-is-demoted"],
+  ["lost quorum", "how-to/recover-a-lost-majority.html"],
 ];
 
 // The texts of errors stand at the start of a row, or in a list of clients.
