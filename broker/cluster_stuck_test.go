@@ -1,11 +1,14 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -276,7 +279,12 @@ func TestAFrozenNodeSendsItsClientsAway(t *testing.T) {
 		c.disk.frozen.Store(true)
 		c.produce(producer, "t", c.partition)
 		idle.mustClose()
-		dial(t, c.sick).mustClose()
+		if conn, err := net.Dial("tcp", c.sick.testAddr()); err == nil {
+			defer conn.Close()
+			(&rawClient{t: t, conn: conn}).mustClose()
+		} else if !errors.Is(err, syscall.ECONNRESET) { // the reset may arrive before the dial has returned
+			t.Fatal(err)
+		}
 		if c.sick.View().Unready() == "" {
 			t.Error("the frozen node is ready")
 		}
@@ -284,12 +292,16 @@ func TestAFrozenNodeSendsItsClientsAway(t *testing.T) {
 
 		c.disk.release()
 		wait.ForNoError(t, "a response of the thawed node", func() error {
-			client := dial(t, c.sick)
-			defer client.conn.Close()
+			conn, err := net.Dial("tcp", c.sick.testAddr())
+			if err != nil {
+				return err
+			}
+			defer conn.Close()
+			client := &rawClient{t: t, conn: conn, id: "raw"}
 			if _, err := client.conn.Write(client.frame(kmsg.NewPtrApiVersionsRequest())); err != nil {
 				return err
 			}
-			_, err := client.readFrame(patience)
+			_, err = client.readFrame(patience)
 			return err
 		})
 	})

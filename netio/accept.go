@@ -163,6 +163,9 @@ func (a *acceptor) take(l *listener, nc *net.TCPConn) (e enrolment, ok bool) {
 	s := a.server
 	if s.refusal.on.Load() {
 		s.refused.Add(1)
+		// Clients retry after a reset. franz-go takes an orderly close of a new connection for a
+		// wrong setting of TLS, and fails the request.
+		_ = nc.SetLinger(0)
 		_ = nc.Close() // the client has received nothing yet
 		return e, false
 	}

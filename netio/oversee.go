@@ -46,7 +46,7 @@ type refusal struct {
 	entering map[*Conn]*net.TCPConn
 }
 
-// refuseClients shuts the sockets of all connections down, and closes new ones at once until it is
+// refuseClients shuts the sockets of all connections down, and resets new ones at once until it is
 // called with false. The listeners stay open.
 func (s *Server) refuseClients(refuse bool) {
 	r := &s.refusal

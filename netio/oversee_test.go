@@ -1,7 +1,10 @@
 package netio
 
 import (
+	"errors"
 	"fmt"
+	"net"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,6 +23,18 @@ func (o *overseeing) OverseeWith(eachLoop func(func(int, int64, bool)), refuse f
 	o.eachLoop = eachLoop
 	o.refuse = refuse
 	o.closeWaiting = closeWaiting
+}
+
+// firstRead returns the error of a new connection. A reset may arrive before the dial has returned.
+func firstRead(address string) error {
+	c, err := net.Dial("tcp", address)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	_ = c.SetDeadline(time.Now().Add(patience))
+	_, err = c.Read(make([]byte, 1))
+	return err
 }
 
 // Clients of a blocked loop are sent away: those that it serves, those that wait for it, and new ones.
@@ -52,8 +67,11 @@ func TestClientsLeaveABlockedLoop(t *testing.T) {
 				}
 				wait.For(t, "connections that wait for the loop", func() bool { return s.Stats().Accepted >= 10 })
 				h.refuse(true)
-				for _, c := range append(clients, dial(t, s)) {
+				for _, c := range clients {
 					c.expectClosed()
+				}
+				if err := firstRead(s.Addr("test").String()); !errors.Is(err, syscall.ECONNRESET) {
+					t.Errorf("a new connection ends with %v, want a reset", err)
 				}
 			}()
 			wait.For(t, "the end of all connections", func() bool { return s.Stats().Connections == 0 })

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Kind is the cause of an Error. A caller chooses its exit code, HTTP status or remedy by it.
@@ -82,6 +83,7 @@ func Classify(err error) *Error {
 	var dial *net.OpError
 	var timeout interface{ Timeout() bool }
 	var kafka *kerr.Error
+	var closed *kgo.ErrFirstReadEOF
 	switch {
 	case errors.As(err, &known):
 		return known
@@ -98,6 +100,9 @@ func Classify(err error) *Error {
 		return NewError(Unreachable, "unreachable", "a broker cannot be reached at its advertised address: %s", DialReason(dial))
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
 		return NewError(Timeout, "timeout", "timed out: %v", err)
+	case errors.As(err, &closed): // the client's own text suspects only TLS or SASL
+		return NewError(Other, "failed", "a broker closed the connection before it responded, so the request may have taken effect; "+
+			"the broker may be stopping or stalled (see millrace cluster health), or its listener may need TLS or SASL")
 	}
 	e := &Error{Code: "failed", Message: err.Error()}
 	if errors.As(err, &kafka) {

@@ -169,6 +169,9 @@ func Unreachable(brokers []string, err error) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return cli.NewFailure(cli.ExitTimeout, "timeout", "no response from "+at+" in time",
 			"check that it is a Kafka listener without TLS, or wait longer with --timeout")
+	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+		return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err),
+			"check that it is a Kafka listener without TLS; a node with a frozen disk resets connections, too, so name other nodes with -b")
 	}
 	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
@@ -40,5 +41,14 @@ func TestALookUpAfterTheDeadlineIsNoUnknownHost(t *testing.T) {
 	}
 	if message := client.Classify(err).Message; !strings.Contains(message, "no response from ") {
 		t.Errorf("%v gives %q", err, message)
+	}
+}
+
+func TestTheHintAfterAResetNamesOtherNodes(t *testing.T) {
+	for _, cause := range []error{syscall.ECONNRESET, syscall.EPIPE} {
+		f := cli.Explain(Unreachable([]string{"broker:9092"}, &net.OpError{Op: "read", Err: cause}))
+		if f.Code != "unreachable" || !strings.Contains(f.Hint, "name other nodes with -b") {
+			t.Errorf("%v gives %+v", cause, f)
+		}
 	}
 }
