@@ -18,7 +18,7 @@ func newDemote() *cobra.Command {
 		Use:   "demote ID",
 		Short: "Move all leaderships away from a broker, for maintenance",
 		Long: `The broker leads nothing that another replica can take, until millrace cluster promote. A restart does not change that. It keeps
-its replicas, and stays in sync.`,
+its replicas, and stays in sync. If the node is the controller, another voter takes over.`,
 		Example: `  millrace cluster demote 2
   millrace cluster demote 2 -o json | jq .leads`,
 	})

@@ -53,7 +53,7 @@ func EpochOf(im *meta.Image, node int32) int64 {
 	return -1
 }
 
-// Order is the request of an operator to demote a broker, or to end all its demotions.
+// Order is the request of an operator to demote a node, or to end all its demotions.
 type Order struct {
 	Node   int32
 	Demote bool
@@ -63,9 +63,11 @@ type Order struct {
 // broker, where it is the preferred replica and in sync.
 func (o Order) Decide(im *meta.Image, rules *meta.Rules) ([]meta.Record, error) {
 	switch {
-	case im.Broker(o.Node) == nil:
+	case EpochOf(im, o.Node) < 0:
 		return nil, &meta.Refusal{Code: wire.BrokerIDNotRegistered, Message: fmt.Sprintf("The cluster has no broker %d", o.Node)}
-	case o.Demote && im.BrokerCount() == 1:
+	case o.Demote && im.Broker(o.Node) == nil && !hasOtherVoter(im, o.Node):
+		return nil, &meta.Refusal{Code: wire.InvalidRequest, Message: fmt.Sprintf("Node %d is the only voter, so no other node can be the controller", o.Node)}
+	case o.Demote && im.Broker(o.Node) != nil && im.BrokerCount() == 1:
 		return nil, &meta.Refusal{Code: wire.InvalidRequest, Message: fmt.Sprintf("Broker %d is the only broker, so its leaderships cannot move", o.Node)}
 	case o.Demote && im.Level() < meta.DemotionLevel:
 		return nil, &meta.Refusal{Code: wire.UnsupportedVersion, Message: fmt.Sprintf(
@@ -86,6 +88,14 @@ func (o Order) Decide(im *meta.Image, rules *meta.Rules) ([]meta.Record, error) 
 	}
 	moves, _, err := meta.ElectLeaders(next, meta.PreferredElection, preferring(next, o.Node), rules)
 	return append(rs, moves...), err
+}
+
+func hasOtherVoter(im *meta.Image, id int32) (found bool) {
+	im.EachNode(func(n *meta.Node) bool {
+		found = n.Votes && n.ID != id
+		return !found
+	})
+	return found
 }
 
 // preferring returns the partitions that prefer a broker as their leader, as many as one election takes.

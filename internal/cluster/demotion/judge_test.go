@@ -261,6 +261,33 @@ func TestAnOperatorMovesOnlyLeaderships(t *testing.T) {
 	c.expect("1[1 3] 1[3 1] 3[3 1]")
 }
 
+func TestAnOperatorDemotesAndPromotesASeparateController(t *testing.T) {
+	c := newCluster(t, 1, 1, []int32{1})
+	addVoter := func(id int32) {
+		c.commit([]meta.Record{
+			meta.NodeRecord{Node: meta.Node{ID: id, Raft: uint64(id), Host: "h", Port: int(id), Votes: true}},
+			meta.ControllerRegistrationRecord{Controller: meta.Controller{ID: id, Level: meta.DemotionLevel}},
+		}, nil)
+	}
+	addVoter(7)
+	if _, err := (Order{Node: 7, Demote: true}).Decide(c.im, &c.rules); !errors.Is(err, wire.InvalidRequest) {
+		t.Fatalf("the demotion of the only voter gives %v", err)
+	}
+	addVoter(8)
+	c.commit(Order{Node: 7, Demote: true}.Decide(c.im, &c.rules))
+	c.pass(10 * forgetAfter)
+	c.suspect(8, meta.DemotedFromLeading)
+	for _, id := range []int32{7, 8} {
+		if !c.im.Demotion(id).Active() {
+			t.Fatalf("controller %d is not demoted", id)
+		}
+		c.commit(Order{Node: id}.Decide(c.im, &c.rules))
+		if c.im.Demotion(id).Active() {
+			t.Fatalf("controller %d stays demoted", id)
+		}
+	}
+}
+
 func TestAReassignmentCompletesWithADemotedReplica(t *testing.T) {
 	c := newCluster(t, 4, 2, []int32{1, 2, 3})
 	c.suspect(4, meta.DemotedFromLeading)
