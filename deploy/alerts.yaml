@@ -110,11 +110,11 @@ groups:
 
       - alert: MillraceUnderReplicated
         # A rolling restart of many nodes has such partitions all the time, so each start resets the alert.
-        # A demoted node has its own alert.
+        # A demoted node has its own alert, unless several nodes are demoted in turns.
         expr: |
           sum by (job) (millrace_partitions{state="under_replicated"}) > 0
           unless on (job) changes(process_start_time_seconds{job=~".*millrace.*"}[10m]) > 0
-          unless on (job) millrace_node_demoted{cause!="operator"} > 0
+          unless on (job) ALERTS{alertname="MillraceNodeDemoted", alertstate="firing"}
         for: 10m
         labels: {severity: warning}
         annotations:

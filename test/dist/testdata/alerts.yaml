@@ -77,6 +77,16 @@ tests:
               summary: Node 2 of millrace is demoted because it is slow (disk).
               description: New records have one copy less. `millrace cluster health` shows the evidence and the backlog.
 
+  - name: two slow nodes are demoted in turns, each for less than five minutes
+    interval: 1m
+    input_series:
+      - {series: 'millrace_node_demoted{job="millrace", instance="n0", id="1", cause="disk"}', values: 2x2 stale _x2 2x2 stale}
+      - {series: 'millrace_node_demoted{job="millrace", instance="n0", id="2", cause="disk"}', values: _x3 2x2 stale _x1 2x2}
+      - {series: 'millrace_partitions{job="millrace", instance="n0", state="under_replicated"}', values: 7+0x10}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="MillraceNodeDemoted", alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="MillraceUnderReplicated", alertstate="firing"})', eval_time: 10m, exp_samples: [{value: 1}]}
+
   - name: all targets of a cluster disappear
     interval: 1m
     input_series:
