@@ -78,6 +78,9 @@ func (r *run) measurements(w *watch) *Result {
 	return res
 }
 
+const leaderMovedAdvice = "a leader moved during the run, as after a demotion or a restart, and mode raw does not follow it: " +
+	"use --mode kgo, or set millrace.demotion.enable=false on the brokers"
+
 // result assembles the result of a complete run.
 func (r *run) result(w *watch) *Result {
 	c, res := r.collect, r.measurements(w)
@@ -101,13 +104,17 @@ func (r *run) result(w *watch) *Result {
 		res.Invalid = append(res.Invalid,
 			fmt.Sprintf("a record arrived %v before it was due: the clocks of the shards differ, so synchronise them", early.Round(time.Microsecond)))
 	}
-	if away := r.away(); res.Verdict.NotRead > 0 || away {
+	moved := r.spec.Mode == "raw" && r.errors.leaderMoved.Load()
+	if away := r.away(); away || (res.Verdict.NotRead > 0 && !moved) {
 		res.GoneAfter = respondedFor(c.series, r.spec.Warmup)
 		words := fmt.Sprintf("a broker became unavailable %.0f s after the start of the run", res.GoneAfter)
 		if n := res.Verdict.NotRead; n > 0 {
 			words += fmt.Sprintf("; %d acknowledged records could not be read and may still be on its disk", n)
 		}
 		res.Verdict.Examples = append([]string{words}, res.Verdict.Examples...)
+	}
+	if moved {
+		res.Verdict.Examples = append([]string{leaderMovedAdvice}, res.Verdict.Examples...)
 	}
 	if l := &res.Load; l.Attempted != l.Acked+l.Failed {
 		res.Verdict.example("attempted %d records, but %d were acknowledged and %d failed: the generator miscounted", l.Attempted, l.Acked, l.Failed)

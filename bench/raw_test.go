@@ -168,6 +168,9 @@ func TestRawLosesALeader(t *testing.T) {
 			if r.errors.n.Load() == 0 || !strings.Contains(strings.Join(r.errors.mu.first, "\n"), c.says) {
 				t.Errorf("%d errors: %q", r.errors.n.Load(), r.errors.mu.first)
 			}
+			if moved := r.errors.leaderMoved.Load(); moved != (c.code > 0) {
+				t.Errorf("the run has noted a move of the leader: %t", moved)
+			}
 			if f := r.sentLogs[0].partitions[1].failed; len(f.list) != 1 || f.list[0] != (stretch{100 - got.whole.failed, 100}) {
 				t.Errorf("failed: %+v", f)
 			}

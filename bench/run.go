@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -99,7 +100,9 @@ var ErrBrokerEnded = errors.New("the broker process ended")
 
 // errorLog counts the errors of requests and keeps the first few.
 type errorLog struct {
-	n  atomic.Int64
+	n           atomic.Int64
+	leaderMoved atomic.Bool // a broker has responded that it no longer leads a partition
+
 	mu struct {
 		sync.Mutex
 		first []string
@@ -108,6 +111,9 @@ type errorLog struct {
 
 func (m *errorLog) note(format string, args ...any) {
 	m.n.Add(1)
+	if slices.Contains(args, any(kerr.NotLeaderForPartition)) {
+		m.leaderMoved.Store(true)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.mu.first) < maxExamples {

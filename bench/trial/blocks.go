@@ -157,8 +157,12 @@ type VerificationError struct {
 }
 
 func (e *VerificationError) Error() string {
-	if v := e.Verdict; v.NotRead > 0 && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0 {
-		return fmt.Sprintf("%s became unavailable during the run: %v", e.Target, v)
+	v, cause := e.Verdict, ""
+	if v.Failed > 0 && len(v.Examples) > 0 {
+		cause = "; " + v.Examples[0]
 	}
-	return fmt.Sprintf("%s failed the verification: %v", e.Target, e.Verdict)
+	if v.NotRead > 0 && v.Lost+v.Duplicated+v.Reordered+v.Corrupted == 0 {
+		return fmt.Sprintf("%s became unavailable during the run: %v%s", e.Target, v, cause)
+	}
+	return fmt.Sprintf("%s failed the verification: %v%s", e.Target, v, cause)
 }
