@@ -71,22 +71,69 @@ type Departure struct {
 	// unfinished is the error with which the future directory has failed to get its final name. Only
 	// the departure then tells the next start that the move is committed.
 	unfinished error
+	// isTargetMissing means that the start has not found the new log directory in working order. The
+	// future directory may then still lack its final name, or may be lost with its disk.
+	isTargetMissing bool
 }
 
 // Dir returns the log directory that the log has left.
 func (x *Departure) Dir() *Dir { return x.dir }
 
 // Discard deletes the old directory, after the delay of its topic. It fails if the new log directory
-// has gone offline before the move was complete. It blocks.
+// has gone offline before the move was complete. If the new log directory was missing at the start,
+// the old directory is kept under a name that ends in -stray. It blocks.
 func (x *Departure) Discard() error {
 	if x.unfinished != nil {
 		return x.unfinished
+	}
+	if x.isTargetMissing {
+		return x.keep()
 	}
 	name, err := x.dir.retireMoveDir(x.name, x.PartitionDir, deleteDirSuffix)
 	if err == nil {
 		x.dir.deleteDirAt(deadline.After(x.dir.now.Load(), x.delay), name)
 	}
 	return err
+}
+
+// keep durably renames the old directory. Its new name still has the ID of the new log directory, so
+// that a later start with that log directory can finish the move.
+func (x *Departure) keep() error {
+	d, dirName := x.dir, logstate.DirName(x.Topic, x.Partition)
+	if err := d.Err(); err != nil {
+		return err
+	}
+	name := moveDirName(dirName, x.To, strayDirSuffix)
+	err := d.withReserve(func() error { return d.fs.Rename(d.path(x.name), d.path(name)) })
+	if errors.Is(err, fs.ErrExist) { // an earlier move has left that name
+		name, err = d.retireMoveDir(x.name, x.PartitionDir, strayDirSuffix)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := d.syncNames(); err != nil {
+		return err
+	}
+	d.o.Log.Warn("a partition has moved to a log directory that is missing; its old directory is kept until you delete it",
+		"topic", x.Topic, "partition", x.Partition, "kept", d.path(name))
+	return d.dropRecord(dirName)
+}
+
+// keptDepartures returns the old directories of these moves that Departure.keep has renamed.
+func (ds Dirs) keptDepartures(futures []*Future) (kept []*Departure) {
+	for _, f := range futures {
+		dirName := logstate.DirName(f.Topic, f.Partition)
+		name := moveDirName(dirName, f.dir.ID(), strayDirSuffix)
+		for _, d := range ds {
+			if f.name != moveDirName(dirName, d.ID(), futureDirSuffix) {
+				continue
+			}
+			if _, err := d.fs.Stat(d.path(name)); err == nil {
+				kept = append(kept, &Departure{PartitionDir: PartitionDir{f.Topic, f.Partition, d.topicIDIn(name)}, To: f.dir.ID(), dir: d, name: name})
+			}
+		}
+	}
+	return kept
 }
 
 // retireMoveDir durably renames a directory of a move. It also removes the record that a crash
@@ -172,7 +219,9 @@ func (ds Dirs) FinishMoves() (futures []*Future, departures []*Departure) {
 		// log directory offline.
 		_ = d.syncNames()
 	}
-	for _, x := range departures {
+	for _, x := range slices.Concat(departures, ds.keptDepartures(futures)) {
+		to := ds.with(x.To)
+		x.isTargetMissing = to == nil || to.Err() != nil
 		dirName := logstate.DirName(x.Topic, x.Partition)
 		name := moveDirName(dirName, x.dir.ID(), futureDirSuffix)
 		i := slices.IndexFunc(futures, func(f *Future) bool { return f.dir.ID() == x.To && f.name == name && f.Of(x.Topic, x.ID, x.Partition) })
