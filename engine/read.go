@@ -139,7 +139,7 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		if s.NextOffset() <= start {
 			continue
 		}
-		f, ok, err := s.OffsetForTime(ts, start, block)
+		f, ok, err := s.OffsetForTimeChecked(ts, start, block, l.epochsForReads())
 		if err != nil {
 			return -1, -1, -1, l.readError(v, s, err)
 		}
@@ -180,7 +180,7 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 	slices.SortStableFunc(list, func(a, b stamped) int { return cmp.Compare(b.timestamp, a.timestamp) })
 	start := l.offsets.logStart.Load()
 	for _, x := range list {
-		f, ok, err := x.s.OffsetForTime(x.timestamp, start, block)
+		f, ok, err := x.s.OffsetForTimeChecked(x.timestamp, start, block, l.epochsForReads())
 		if err != nil {
 			return -1, -1, -1, l.readError(v, x.s, err)
 		}

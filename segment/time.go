@@ -5,6 +5,7 @@ import (
 	"io"
 	"runtime/debug"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -20,6 +21,12 @@ type Found struct {
 // ErrCold if it would have to read from the disk or to decompress. Event loops must not pass
 // block=true.
 func (s *Segment) OffsetForTime(timestamp, from int64, block bool) (found Found, ok bool, err error) {
+	return s.OffsetForTimeChecked(timestamp, from, block, nil)
+}
+
+// OffsetForTimeChecked is OffsetForTime, but it verifies the checksum of each batch that it passes
+// over, because damage to a timestamp may hide the first match. With nil epochs nothing is verified.
+func (s *Segment) OffsetForTimeChecked(timestamp, from int64, block bool, epochs batchcheck.Epochs) (found Found, ok bool, err error) {
 	f, err := s.acquire(block)
 	if err != nil {
 		return Found{}, false, err
@@ -32,28 +39,33 @@ func (s *Segment) OffsetForTime(timestamp, from int64, block bool) (found Found,
 	if size == 0 || (known && timestamp > largest) {
 		return Found{}, false, nil
 	}
-	r := reader{s: s, f: f, limit: size, block: block}
-	defer r.done()
-	found, ok, err = r.searchTime(timestamp, from)
+	c := newChecker(s, f, size, block, epochs)
+	defer c.done()
+	found, ok, err = c.searchTime(timestamp, from)
 	return found, ok, s.damage(err)
 }
 
-func (r *reader) searchTime(timestamp, from int64) (found Found, ok bool, err error) {
+func (c *checker) searchTime(timestamp, from int64) (found Found, ok bool, err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
-	position, err := r.lookupTime(timestamp, from)
+	position, err := c.lookupTime(timestamp, from)
 	if err != nil {
 		return Found{}, false, err
 	}
-	for position < r.limit {
-		b, err := r.header(position)
+	for position < c.limit {
+		b, err := c.header(position)
 		if err != nil {
 			return Found{}, false, err
 		}
-		size := int64(b.Size())
-		if b.MaxTimestamp() >= timestamp && b.LastOffset() >= from {
-			found, ok, err = r.searchBatch(b, position, timestamp, from)
+		size, isWanted := int64(b.Size()), b.LastOffset() >= from
+		if isWanted && b.MaxTimestamp() >= timestamp {
+			found, ok, err = c.searchBatch(b, position, timestamp, from)
 			if err != nil || ok {
 				return found, ok, err
+			}
+		}
+		if isWanted && c.epochs != nil {
+			if err := c.sum(position, position+size); err != nil {
+				return Found{}, false, err
 			}
 		}
 		position += size
