@@ -308,14 +308,19 @@ type comparison struct {
 // compare looks for the entry of each abort marker from an offset up to checkTo.
 func (c *txnCheck) compare(entries []index.Aborted, from int64) (found comparison, err error) {
 	seen := seenTxns{first: map[int64]int64{}, ended: map[int64]int64{}}
-	err = c.scan(c.segments[c.at:c.at+1], from, c.t.checkTo, func(b record.Batch) bool {
+	// Only the earlier batches show that an entry includes an earlier transaction of its producer.
+	begin := from
+	for _, entry := range entries[searchAborted(entries, from):] {
+		begin = min(begin, entry.FirstOffset)
+	}
+	err = c.scan(c.segments[:c.at+1], begin, c.t.checkTo, func(b record.Batch) bool {
 		found.transactional = true
 		if !b.Control() {
 			seen.add(b)
 			return true
 		}
 		m, err := record.ParseControl(b)
-		if err == nil && !m.Commit {
+		if err == nil && !m.Commit && b.LastOffset() >= from {
 			i := searchAborted(entries, b.LastOffset())
 			listed := i < len(entries) && entries[i].LastOffset == b.LastOffset()
 			// The marker of a transaction without records has no entry. A replay tells the two apart.

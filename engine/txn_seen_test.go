@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/segment"
 )
 
 func TestBatchesContradictAnIndexEntry(t *testing.T) {
@@ -27,5 +28,37 @@ func TestBatchesContradictAnIndexEntry(t *testing.T) {
 		if got := seen.contradicts(c.entry, 7); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
+	}
+}
+
+// Damage moves the start of an aborted transaction into the segment before it, over a committed one.
+// The log is without millrace-aborts, so only the batches show the damage.
+func TestADamagedIndexEntryHidesNoCommittedRecord(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, transactional(1, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, marker(1, 0, true, w.now), 0)
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	w.mustAppend(l, transactional(1, 0, 1, 1, w.now), 0)
+	w.mustAppend(l, marker(1, 0, false, w.now), 0)
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	w.close()
+	if err := w.fs.Remove("/data/t-0/" + AbortSumsName); err != nil {
+		t.Fatal(err)
+	}
+	w.spoil(segment.Path("", 2, txnIndexSuffix), 17, 0) // the last byte of the first offset
+
+	l = w.open().d.Log("t", testID, 0, Config{})
+	var aborted []AbortedTxn
+	err := w.eventually(func() (err error) {
+		aborted, err = l.Aborted(nil, 0, 4)
+		return err
+	})
+	if err != nil || len(aborted) != 1 || aborted[0].FirstOffset != 2 {
+		t.Errorf("aborted transactions %v: %v", aborted, err)
 	}
 }
