@@ -20,7 +20,7 @@ func checkClocks(s *Snapshot) Result {
 			}
 		}
 	}
-	r := Result{Check: OfClocks}
+	r := Result{Check: OfClocks, Gaps: []error{s.Gaps.Reports}}
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
 		f := faults[id]
 		size := describeSpan(max(f.AheadMs, -f.AheadMs))

@@ -58,6 +58,7 @@ type Gaps struct {
 	Metadata                               error // brokers and partitions may be outdated
 	Quorum, Topics, MinISR, Disks, Buckets error
 	ConfiguredVoters                       error
+	Reports                                error // the report of a running broker is missing
 }
 
 // Node is a broker.

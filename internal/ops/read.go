@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
 )
@@ -23,7 +26,9 @@ func Read(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	reports.Go(func() { s.Buckets, s.Gaps.Buckets = cl.Buckets(ctx) })
-	reports.Go(func() { s.readReport(ctx, cl) })
+	var report *observe.Report
+	var reportErr error
+	reports.Go(func() { report, reportErr = askForReport(ctx, cl) })
 
 	current, currency := cl.Current(ctx)
 	id, brokers, err := current.AllBrokers(ctx)
@@ -51,6 +56,10 @@ func Read(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
 		return nil, err
 	}
 	reports.Wait()
+	s.setReport(report, reportErr)
+	if s.Gaps.Reports != nil && reportErr == nil { // a broker may have paused, or may have just started
+		s.setReport(askForReport(ctx, cl))
+	}
 	// Brokers that are down explain these errors, and are reported anyway.
 	if len(s.Running()) == 0 && s.QuorumErr != nil {
 		s.Gaps.Quorum = client.Gap("the metadata quorum", s.QuorumErr)
@@ -79,12 +88,27 @@ func (s *Snapshot) SetQuorum(c client.Currency) {
 // allBrokers returns the ids of the brokers, with those that lack the listener of this client.
 func (s *Snapshot) allBrokers() []int32 { return append(s.IDs(), s.Unlisted...) }
 
-func (s *Snapshot) readReport(ctx context.Context, cl *client.Cluster) {
+func askForReport(ctx context.Context, cl *client.Cluster) (*observe.Report, error) {
 	observer := cl.Observer()
 	defer observer.Close()
-	// The request for the buckets goes the same way, and its gap has the error.
-	if report, err := observer.Ask(ctx, observe.Query{Nodes: true, Groups: true, Ages: true}); err == nil {
-		s.Reported, s.Groups = report.Nodes, report.Groups
+	return observer.Ask(ctx, observe.Query{Nodes: true, Groups: true, Ages: true})
+}
+
+// setReport takes the result of askForReport. The snapshot must know which brokers run.
+func (s *Snapshot) setReport(report *observe.Report, err error) {
+	s.Gaps.Reports = nil
+	running := s.Running()
+	if err != nil {
+		// Brokers that are down explain the error, and are reported anyway.
+		if !errors.Is(err, client.ErrNoReports) && len(running) == len(s.Nodes) {
+			s.Gaps.Reports = client.Gap("the reports of the brokers", err)
+		}
+		return
+	}
+	s.Reported, s.Groups = report.Nodes, report.Groups
+	silent := s.idsWhere(func(n *Node) bool { return n.Up && slices.Contains(report.Silent, n.ID) })
+	if len(silent) > 0 && !report.Upgrading {
+		s.Gaps.Reports = fmt.Errorf("broker %s runs, but has not sent its report", text.JoinNumbers(silent))
 	}
 }
 
