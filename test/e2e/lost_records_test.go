@@ -109,6 +109,7 @@ func TestASingleNodeSaysWhatItHasLost(t *testing.T) {
 				b.Stop()
 			}
 			b = start(t, dir, 0)
+			commands(t, "-b", b.Kafka).Must(3, "cluster verify", "t-0 at offset")
 			commands(t, "-b", b.Kafka).Must(2, "cluster accept-loss", "t-0 on broker 1 has lost "+lost)
 			commands(t, "-b", b.Kafka).Must(0, "cluster accept-loss --yes", "accepted the loss of 1 partition")
 			commands(t, "-b", b.Kafka).Must(0, "cluster health")
@@ -116,6 +117,7 @@ func TestASingleNodeSaysWhatItHasLost(t *testing.T) {
 			b = start(t, dir, 0)
 			commands(t, "-b", b.Kafka).Must(0, "cluster health")
 			commands(t, "-b", b.Kafka).Must(0, "cluster accept-loss t", "there is no loss")
+			commands(t, "-b", b.Kafka).Must(0, "cluster verify", "no damage")
 		})
 	}
 }

@@ -90,7 +90,7 @@ func (s *Scrubber) Status() observe.Scrub {
 			continue
 		}
 		// A log that is copied as a whole has no damage from the beginning of the copy on.
-		whole := !p.Log().Damaged() && p.Log().Dir().Err() == nil && slices.Contains(t.Partition(f.Partition).ISR, s.o.NodeID)
+		whole := !isDamaged(p.Log()) && p.Log().Dir().Err() == nil && slices.Contains(t.Partition(f.Partition).ISR, s.o.NodeID)
 		f.Repaired, f.Alone = f.Unread == "" && whole, len(t.Partition(f.Partition).Replicas) == 1
 	}
 	return status
@@ -210,7 +210,7 @@ func (s *Scrubber) replicasFrom(from place) (list []*replica.Partition) {
 
 // check reads the records that a replica has now. It returns false if the pass must not go on.
 func (s *Scrubber) check(pass int64, p *replica.Partition, at place, pace *pacer) bool {
-	if l := p.Log(); l.LogEnd() == l.LogStart() && l.Size() == 0 && !l.Damaged() {
+	if l := p.Log(); l.LogEnd() == l.LogStart() && l.Size() == 0 && !isDamaged(l) {
 		return true
 	}
 	engine.CheckFiles(p.Log()) // An open file can be read after its removal.
@@ -255,13 +255,18 @@ func (s *Scrubber) read(p *replica.Partition, offset int64) (next, bytes int64, 
 	}
 }
 
+// isDamaged reports whether a log has damage, or has lost records that no operator has given up.
+func isDamaged(l *engine.Log) bool { return l.Damaged() || len(engine.Losses(l)) > 0 }
+
 // noteDamage adds a finding if a replica is damaged at an offset or elsewhere.
 func (s *Scrubber) noteDamage(pass int64, p *replica.Partition, offset int64) (damaged bool) {
-	if !p.Log().Damaged() {
+	if !isDamaged(p.Log()) {
 		return false
 	}
 	if ranges := engine.DamageOf(p.Log()).Ranges(); len(ranges) > 0 {
 		offset = ranges[0].From
+	} else if losses := engine.Losses(p.Log()); len(losses) > 0 {
+		offset = losses[0].From
 	}
 	s.note(pass, observe.ScrubFinding{Topic: p.Topic.Name, Partition: p.Index, Offset: offset})
 	return true
