@@ -22,6 +22,7 @@ const (
 	revoked   kind = "revoked"   // a member lost a partition
 	read      kind = "read"      // a member read an order
 	committed kind = "committed" // a commit was acknowledged; Offset is the next one to read
+	aborted   kind = "aborted"   // the abort of a transaction was acknowledged
 	watched   kind = "watched"   // Offset is the high watermark
 	injected  kind = "nemesis"   // Note describes an injected fault
 	problem   kind = "trouble"   // Note is an error message of a client

@@ -238,11 +238,13 @@ func (l *ledger) transact(w *worker, t *transaction, abort, die bool, chance *ra
 			return false
 		}
 	}
-	if !abort {
-		t.result = didCommit
-		for _, p := range t.partitions {
-			l.h.add(event{Kind: acked, Who: t.writer, Partition: p, Offset: -1, Order: order{t.writer, int64(t.number)}})
-		}
+	if abort {
+		l.h.add(event{Kind: aborted, Who: t.writer, Order: order{t.writer, int64(t.number)}})
+		return true
+	}
+	t.result = didCommit
+	for _, p := range t.partitions {
+		l.h.add(event{Kind: acked, Who: t.writer, Partition: p, Offset: -1, Order: order{t.writer, int64(t.number)}})
 	}
 	return true
 }

@@ -86,8 +86,8 @@ func (c *cluster) restoreLeaders() error {
 }
 
 // longestWaits returns the longest time without an acknowledgement of each client that had one in a
-// period. A producer waits for each partition, a group member for its commits, and a writer for its
-// transactions.
+// period. A producer waits for each partition, a group member for its commits, and a writer for the
+// end of each transaction.
 func longestWaits(events []event, from, to time.Time) map[string]time.Duration {
 	type queue struct {
 		who       string
@@ -103,7 +103,7 @@ func longestWaits(events []event, from, to time.Time) map[string]time.Duration {
 		case e.At < from.UnixNano() || e.At > to.UnixNano():
 		case e.Kind == acked && e.Offset >= 0:
 			note(queue{e.Who, e.Partition}, e.At)
-		case e.Kind == acked, e.Kind == committed:
+		case e.Kind == acked, e.Kind == committed, e.Kind == aborted:
 			if _, isProducer := last[queue{e.Who, e.Partition}]; !isProducer {
 				e.Partition = -1
 			}
