@@ -60,6 +60,7 @@ func (c *cluster) start(ctx context.Context) error {
 		if c.binary == "" {
 			// The later of two settings applies, so the port of the script is not used.
 			command = slices.Concat([]string{"bench/kafka.sh", "start", dir, "1", "log.dirs=" + c.data(i)}, at.KafkaSettings(i))
+			command = append(command, "replica.socket.receive.buffer.bytes=-1") // the default of 64 KiB stalls on loopback
 		}
 		node := brokerproc.Listening(dir, at.Clients[i], command...)
 		node.Env = append(os.Environ(), "CLUSTER_ID=bWlsbHJhY2UtYmVuY2ghIQ")
