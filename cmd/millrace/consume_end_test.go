@@ -52,7 +52,7 @@ func TestConsumeEndsAtAHole(t *testing.T) {
 func TestConsumeEndsAtDamage(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	address := startServer(t, dir).Kafka
+	address := startServer(t, dir, "millrace.read.validation=false").Kafka // Kafka does not check either
 	for _, batch := range []string{"1\n", "2\n", "3\n"} {
 		tool(t).Succeed(batch, "produce", "damaged", "-b", address)
 	}

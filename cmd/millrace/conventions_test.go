@@ -32,7 +32,8 @@ func TestConventionsOfCommands(t *testing.T) {
 	// Exceptions: server does not end, -o is the offset in consume, completion prints a script, and
 	// fuzz run prints the output of go test.
 	noJSON := []string{"millrace server", "millrace consume", "millrace completion", "millrace fuzz run"}
-	destructive := []string{"millrace cluster rebalance", "millrace cluster decommission", "millrace cluster disk drain", "millrace topic delete", "millrace topic trim", "millrace group delete", "millrace group seek", "millrace log repair", "millrace txn abort", "millrace acl remove", "millrace user delete", "millrace schema delete"}
+	destructive := []string{"millrace cluster rebalance", "millrace cluster decommission", "millrace cluster disk drain", "millrace topic delete", "millrace topic trim", "millrace group delete", "millrace group seek", "millrace log repair", "millrace txn abort", "millrace acl remove", "millrace user delete", "millrace schema delete",
+		"millrace cluster accept-loss", "millrace cluster recover"}
 	every(newRoot(), func(c *cobra.Command) {
 		path := c.CommandPath()
 		if n := strings.Count("\n"+c.Example, "\n  "); n < 2 || n > 4 {

@@ -153,6 +153,7 @@ func TestRecoverFromTheLastVoter(t *testing.T) {
 	}
 	emptyDirs(t, c.Nodes[:2]...)
 	commands(t).Expect(2, "cluster recover "+last.Dir, "are lost", "nothing was changed")
+	commands(t).Expect(0, "cluster recover --dry-run -o json "+last.Dir, `"applied": false`, `"term": `)
 	commands(t).Expect(0, "cluster recover --yes "+last.Dir, "voters 1,2,3")
 	c.Start(2)
 	c.Start(0, 1)

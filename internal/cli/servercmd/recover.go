@@ -34,20 +34,58 @@ At its next start that node is the only voter. The other voters get their votes 
 	discard := c.Flags().Bool("discard", false, "instead, make this node put its metadata aside and fetch that of the cluster")
 	consent := cli.AddConsent(c)
 	c.MarkFlagsMutuallyExclusive("from", "discard")
+	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(_ *cobra.Command, args []string) error {
+		r := &recovery{Schema: "millrace.cluster.recover/v1", Directory: args[0], Copies: []metadataCopy{}, text: *output == "text", consent: consent}
+		var err error
 		if *discard {
-			return discardMetadata(args[0], consent)
+			err = r.discard(*output)
+		} else {
+			err = r.takeOver(*output, *from)
 		}
-		return planTakeOver(args[0], *from, consent)
+		if r.text || (err != nil && len(r.Copies) == 0) {
+			return err
+		}
+		return errors.Join(err, cli.PrintJSON(os.Stdout, r))
 	}
 	return c
 }
 
-func planTakeOver(dir string, from []string, consent *cli.Consent) error {
-	plan, err := takeover.Read(dir, from)
+// recovery is one run of the command, and its result in JSON.
+type recovery struct {
+	Schema    string         `json:"schema"`
+	Applied   bool           `json:"applied"`
+	Directory string         `json:"directory"`
+	Copies    []metadataCopy `json:"copies"`
+	Best      string         `json:"best,omitempty"` // directory of the most advanced copy
+	Voters    []int32        `json:"voters,omitempty"`
+	Refusal   string         `json:"refusal,omitempty"` // why the plan of a dry run cannot be applied
+
+	text    bool
+	consent *cli.Consent
+}
+
+type metadataCopy struct {
+	Directory string `json:"directory"`
+	Node      int32  `json:"node"` // -1: unknown
+	Term      uint64 `json:"term"`
+	End       int64  `json:"end"`
+}
+
+// say prints a line, unless the result is JSON.
+func (r *recovery) say(line string) error {
+	if !r.text {
+		return nil
+	}
+	return cli.PrintLine(line)
+}
+
+func (r *recovery) takeOver(output string, from []string) error {
+	plan, err := takeover.Read(r.Directory, from)
 	if err != nil {
 		return err
 	}
+	r.Best, r.Voters = plan.Best.Dir, plan.Voters
 	rows := [][]string{{"DIRECTORY", "NODE", "TERM", "END"}}
 	for _, s := range plan.Sources {
 		node := "-"
@@ -55,38 +93,45 @@ func planTakeOver(dir string, from []string, consent *cli.Consent) error {
 			node = fmt.Sprint(s.Node)
 		}
 		rows = append(rows, []string{s.Dir, node, fmt.Sprint(s.Term), fmt.Sprint(s.End)})
+		r.Copies = append(r.Copies, metadataCopy{s.Dir, s.Node, s.Term, s.End})
 	}
-	if err := cli.PrintTable(os.Stdout, rows); err != nil {
-		return err
+	if r.text {
+		if err := cli.PrintTable(os.Stdout, rows); err != nil {
+			return err
+		}
 	}
-	if err := plan.Check(); err != nil && consent.DryRun { // A dry run also serves to compare the copies of brokers.
-		return cli.PrintLine(err.Error())
+	if err := plan.Check(); err != nil && r.consent.DryRun { // A dry run also serves to compare the copies of brokers.
+		r.Refusal = err.Error()
+		return r.say(r.Refusal)
 	} else if err != nil {
 		return err
 	}
 	err = errors.Join(
-		cli.PrintLine(fmt.Sprintf("The node of %s will lead with the metadata in %s, until the voters %s are back.",
-			dir, plan.Best.Dir, cli.JoinNumbers(plan.Voters))),
-		cli.PrintLine(recoverLosses))
+		r.say(fmt.Sprintf("The node of %s will lead with the metadata in %s, until the voters %s are back.",
+			r.Directory, plan.Best.Dir, cli.JoinNumbers(plan.Voters))),
+		r.say(recoverLosses))
 	if err != nil {
 		return err
 	}
-	if given, err := consent.Given("text", "changed"); !given {
+	if given, err := r.consent.Given(output, "changed"); !given {
 		return err
 	}
 	if err := plan.Write(); err != nil {
 		return err
 	}
-	return cli.PrintLine("Start this node and all surviving nodes. When they are ready, start the nodes with empty disks.")
+	r.Applied = true
+	return r.say("Start this node and all surviving nodes. When they are ready, start the nodes with empty disks.")
 }
 
-func discardMetadata(dir string, consent *cli.Consent) error {
-	plan := "The node of " + dir + " will fetch the metadata of the cluster. Decisions that only it has are lost; its partitions stay."
-	if err := cli.PrintLine(plan); err != nil {
+func (r *recovery) discard(output string) error {
+	plan := "The node of " + r.Directory + " will fetch the metadata of the cluster. Decisions that only it has are lost; its partitions stay."
+	if err := r.say(plan); err != nil {
 		return err
 	}
-	if given, err := consent.Given("text", "changed"); !given {
+	if given, err := r.consent.Given(output, "changed"); !given {
 		return err
 	}
-	return takeover.Discard(dir)
+	err := takeover.Discard(r.Directory)
+	r.Applied = err == nil
+	return err
 }
