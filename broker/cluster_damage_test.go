@@ -101,6 +101,7 @@ func TestANodeWithADamagedJournalDoesNotLead(t *testing.T) {
 	if err := os.WriteFile(journal, b, 0o644); err != nil {
 		t.Fatal(err)
 	}
+	c.more[0] = append(c.more[0], "millrace.quorum.trust.copy=true") // Otherwise it does not vote without node 2.
 	c.start(0, 2)
 	if x := c.nodes[0].image().TopicByName("t").Partitions[0]; slices.Contains(x.ISR, 1) || slices.Contains(x.ELR, 1) {
 		t.Fatalf("node 1 may lead without node 2: %+v", x)

@@ -381,7 +381,7 @@ func (l *Log) Remove() error {
 	var err error
 	if onDisk && keep {
 		var name string
-		if name, err = l.moveAside(strayDirSuffix, nil); err == nil {
+		if name, err = l.moveAside(strayDirSuffix, nil); err == nil && l.files.topic != metadataTopic { // The quorum logs its own reason.
 			l.files.logWarn("the partition is not on this broker any more; its directory is kept until you delete it", "kept", l.files.dir.path(name))
 		}
 	} else if onDisk {

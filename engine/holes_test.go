@@ -399,3 +399,15 @@ func TestADamagedManifestIsIgnored(t *testing.T) {
 		}
 	}
 }
+
+// Followers could not reach an end behind a gap, and would stay out of sync.
+func TestAReplicatedLogAcceptsNoMissingEnd(t *testing.T) {
+	w, c := memWorld(t).open(), Config{SegmentBytes: 4 << 10}
+	w.fillSegments(w.d.Log("t", testID, 0, c), 3, 100)
+	w.close()
+	must(t, w.fs.Remove(segmentPath(12)))
+	l := w.open().d.Log("t", testID, 0, c)
+	if err := errors.Join(w.ready(l), AcceptLoss(l)); !isCorrupt(err) || !l.Failed() {
+		t.Errorf("the log is online, with the end %d: %v", l.LogEnd(), err)
+	}
+}

@@ -176,7 +176,8 @@ func AcceptLoss(l *Log) error {
 	l.work.Lock()
 	defer l.work.Unlock()
 	_, removed := l.files.removedDir()
-	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil {
+	// A follower cannot reach an end that lies behind a gap. The offline repair fills that with a batch.
+	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil && l.files.config.Load().Alone {
 		if err := lossesOf(l).acceptMissingEnd(err); err != nil {
 			return err
 		}

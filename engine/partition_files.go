@@ -125,9 +125,10 @@ func isCorrupt(err error) bool { return errors.As(err, new(*segment.CorruptError
 
 func (pf *partitionFiles) remedyForDamage() string {
 	if pf.topic == metadataTopic {
-		return "the node cannot run without this log; restore the node from a backup, or in a cluster treat " + pf.dir.Path() + " as a lost disk"
+		return "a node of a cluster fetches this log again at its next start; restore a single node from a backup"
 	}
-	return "a replica on another broker restores it automatically; without one, stop the broker and see millrace log repair " + pf.path("")
+	return "a replica on another broker restores it automatically; without one, millrace cluster accept-loss gives up missing files, " +
+		"and changed bytes need a stop and millrace log repair " + pf.path("")
 }
 
 // fail handles an error of the disk. Damage takes this log offline, a full disk nothing, and any
