@@ -318,7 +318,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"		err := j.syncLogs(logs[:n])\n",
 		"		err := error(nil)\n"},
 	{"segments are written in small steps beside the journal", "engine TestTheJournalLeavesNoLargeWrites", "engine/journal_commit.go",
-		"end.at-p.written.at >= journalEarly",
+		"end.at-p.written.at >= threshold.Bytes(journalEarly)",
 		"false"},
 	{"the journal stays for a log that cannot be read", "engine TestJournalStaysForALogThatCannotBeRead", "engine/journal.go",
 		"	if j.old.left > 0 || !j.marked {\n",
