@@ -94,6 +94,9 @@ func (m *Member) enter(found *quorum.Introduction, via *peer.Link) (ok bool, err
 	}
 	replaces := m.autoJoins() || s.keepsDiskOf(found.ClusterID)
 	if was != nil && was.Votes {
+		if !replaces && !s.agreesOnLostVote() {
+			return false, nil
+		}
 		if !replaces {
 			return false, errors.New(meta.LostVoter(was, m.o.Metadata.ID()))
 		}

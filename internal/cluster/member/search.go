@@ -30,6 +30,8 @@ type search struct {
 	applied bool // the node has found a quorum and has asked for its admission
 	// lowLevelSince is the time at which the quorum first reported a level that is too low.
 	lowLevelSince time.Time
+	// lostVoteSince is the time at which a node first said that this one votes with another directory.
+	lostVoteSince time.Time
 
 	mu struct {
 		sync.Mutex
@@ -116,6 +118,21 @@ func (s *search) all(has func(*quorum.Introduction) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !slices.ContainsFunc(s.mu.responses, func(a *quorum.Introduction) bool { return a != nil && !has(a) })
+}
+
+// agreesOnLostVote reports whether all nodes say that this one is a voter. A node that still fetches the
+// metadata log may show a vote that has ended. Late responses get levelWithin to arrive.
+func (s *search) agreesOnLostVote() bool {
+	if s.lostVoteSince.IsZero() {
+		s.lostVoteSince = time.Now()
+	}
+	if len(s.silent()) > 0 && time.Since(s.lostVoteSince) < levelWithin {
+		return false
+	}
+	return s.all(func(a *quorum.Introduction) bool {
+		was := a.Member(s.id)
+		return a.Nodes == nil || (was != nil && was.Votes)
+	})
 }
 
 // introduction returns the introduction of this node while it looks for its quorum.
