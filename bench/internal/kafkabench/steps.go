@@ -54,12 +54,12 @@ func (s *session) steps() []step {
 		{"peak", "retention", 1, s.sustainedPeak},
 		{"footprint", "start", 0, s.starts},
 		s.load("replicas", "20mb", load{label: "20 MB/s, three replicas", spec: replicated}, median, p99, cpuPerGB),
+		{"failover", "kill", 3, s.failover},
 	}
 	if s.old != "" {
 		return append(first, step{"peak", "cost", 1, s.costOfRetention})
 	}
 	return slices.Concat(first, []step{
-		{"failover", "kill", 3, s.failover},
 		s.load("durability", "os", load{label: "50 MB/s, page cache", spec: everyday, durability: "os"}, median, p99, cpuPerGB),
 		s.load("durability", "fsync", load{label: "20 MB/s, disk", spec: slower, durability: "fsync"}, median, p99, cpuPerGB),
 		s.transactions("1", "transactions of one record", 1),
