@@ -105,11 +105,16 @@ func LostVoter(was *Node, directory wire.UUID) string {
 		"Node %d votes in the metadata quorum with directory %s, but now has directory %s. Its votes were in the old one, so it cannot continue as a voter. "+
 			"If the disk is lost for good, run `millrace cluster voter remove %[1]d`, start this node again, and run `millrace cluster voter add %[1]d` "+
 			"(with Kafka's tools: kafka-metadata-quorum.sh remove-controller --controller-id %[1]d --controller-directory-id %[2]s); %[4]s",
-		was.ID, was.Directory, directory, LostMajority)
+		was.ID, was.Directory, directory, RecoverMajority)
 }
 
-// LostMajority is the advice for a cluster whose metadata quorum cannot return by itself.
-const LostMajority = "if a majority of the voters has lost its disks, stop all nodes and run `millrace cluster recover DIR`"
+// LostMajority is the advice for a cluster without the command `cluster recover`.
+//
+// Deprecated: Use RecoverMajority instead.
+const LostMajority = "if a majority of the voters has lost its disks, stop no broker, and run `millrace backup` now"
+
+// RecoverMajority is the advice for a cluster whose metadata quorum cannot return by itself.
+const RecoverMajority = "if a majority of the voters has lost its disks, stop all nodes and run `millrace cluster recover DIR`"
 
 // AddVoter turns an observer into a voter.
 func AddVoter(im *Image, id int32, directory wire.UUID) ([]Record, error) {

@@ -122,7 +122,7 @@ func (l *locator) noteIntroduction(who *quorum.Introduction, address string) {
 	if !l.mu.foreign[who.Node] {
 		l.mu.foreign[who.Node] = true
 		l.o.Log.Error("a configured node belongs to another cluster", "address", address, "cluster", who.ClusterID, "own", l.image().ClusterID(),
-			"remedy", "correct its address, or give that node its directory back; "+meta.LostMajority)
+			"remedy", "correct its address, or give that node its directory back; "+meta.RecoverMajority)
 	}
 }
 

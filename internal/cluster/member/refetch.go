@@ -64,7 +64,7 @@ func (m *Member) onDamage(damage error) error {
 		}
 		if _, err := await(m.start, time.After(askServersEvery), over); err == errTimeout {
 			return m.withSetupError(fmt.Errorf("%w. No other node of the cluster has offered its metadata within initial.broker.registration.timeout.ms. "+
-				"Start the other nodes, and name them in controller.quorum.bootstrap.servers or controller.quorum.voters; %s", damage, meta.LostMajority))
+				"Start the other nodes, and name them in controller.quorum.bootstrap.servers or controller.quorum.voters; %s", damage, meta.RecoverMajority))
 		} else if err != nil {
 			return err
 		}

@@ -210,7 +210,7 @@ func (s *search) timeoutError(refusal *string) error {
 		return errors.New("the controller did not admit this node within initial.broker.registration.timeout.ms: " + *refusal)
 	case s.applied:
 		return errors.New("no controller admitted this node within initial.broker.registration.timeout.ms: " +
-			"a majority of the voters must run, without the vote of a lost directory; " + meta.LostMajority)
+			"a majority of the voters must run, without the vote of a lost directory; " + meta.RecoverMajority)
 	case s.mustRejoin():
 		return fmt.Errorf("the log directories hold partitions of the cluster %s but no metadata log, "+
 			"and no node at %s had one within initial.broker.registration.timeout.ms: is a disk not mounted?",

@@ -66,7 +66,7 @@ func (s *start) wait(what string, ready func(im *meta.Image) bool, over <-chan t
 func (s *start) timeoutError(what string) error {
 	why := fmt.Sprintf("a majority of the voters must run and reach each other (%s)", s.voters())
 	if s.refetchSource != nil {
-		why = "this node has lost its metadata log, so a majority of the voters must run without it; " + meta.LostMajority
+		why = "this node has lost its metadata log, so a majority of the voters must run without it; " + meta.RecoverMajority
 	} else if awaited := s.quorum.Awaited(); awaited != nil {
 		why = fmt.Sprintf("%s is a copy, so this node votes only after the voters %v have responded. Start them. "+
 			"If they are lost for good and the copy has the last state of this node, start once with %s=true", s.o.Metadata.Path(), awaited, trustCopy)
