@@ -12,13 +12,14 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// untilWhole waits until a broker is in sync, and has all records from offset 0 on.
+// untilWhole waits until a broker is in sync, and can serve all records from offset 0 on. A replica
+// that is copied after the first upload takes the first records from the bucket.
 func (c *three) untilWhole(id int32) {
 	c.t.Helper()
 	wait.For(c.t, "the repair", func() bool {
 		log, isr := c.replicaOn(id).Log(), c.nodes[id-1].image().TopicByName("t").Partitions[0].ISR
 		_, err := log.LatestEpoch()
-		return err == nil && log.LogStart() == 0 && log.LogEnd() == 30 && !log.Damaged() && len(isr) == 2
+		return err == nil && c.replicaOn(id).LogStart() == 0 && log.LogEnd() == 30 && !log.Damaged() && len(isr) == 2
 	})
 }
 

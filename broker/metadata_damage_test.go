@@ -24,7 +24,7 @@ func TestACutMetadataLogStopsTheStartWithItsRemedy(t *testing.T) {
 		stopNode(t, n)
 		t.Fatal("the node has started")
 	}
-	if log.lines("log offline: corrupt", "restore the node from a backup") == nil {
+	if log.lines("log offline: corrupt", "restore a single node from a backup") == nil {
 		t.Errorf("the log has no remedy: %q", log.lines())
 	}
 }
