@@ -133,6 +133,9 @@ func (c *damagedCluster) damage() {
 	if err := d.Make(vfs.OS, c.victim.Dir, older); err != nil && state != "running" && !errors.Is(err, fs.ErrNotExist) {
 		c.T.Fatal(err)
 	}
+	if d.Path == "." && d.Kind == damage.Removal { // Only an operator can say that a voter's disk is lost for good.
+		c.victim.Set("controller.quorum.auto.join.enable=true")
+	}
 	if len(stopping) > 1 && c.r.IntN(2) == 0 { // The victim starts alone at first, and is killed while it waits.
 		before := len(c.victim.Log())
 		c.victim.Start()
