@@ -92,7 +92,7 @@ bench-sick: build ## one sick node of three, for BENCHMARKS.md; needs root; 2 mi
 	$(if $(filter kafka,$(or $(SYSTEMS),kafka)),@test/compat/setup.sh kafka)
 	@$(GO) run ./bench/internal/sickbench -millrace $(BIN) -commit '$(COMMIT)' -systems '$(SYSTEMS)' -faults '$(FAULTS)' -runs '$(or $(RUNS),1)' -sick '$(SICK)'
 
-bench-page: ## write BENCHMARKS.md, its chart and the figures of the README from the stored summary, or from the finished steps in DIR=folder
+bench-page: ## write BENCHMARKS.md, its chart and the figures of the README and the manual from the stored summary, or from the finished steps in DIR=folder
 	@$(GO) run ./bench/internal/kafkabench $(if $(DIR),-partial -dir $(DIR),-page)
 
 bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk

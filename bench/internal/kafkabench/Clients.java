@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Runs Kafka's Java producer and consumer with their default settings, once for each input line:
+ * Runs Kafka's Java producer and consumer with their default settings but one, once for each input line:
  *
  * <pre>BROKER TOPIC KEYS RECORDS_PER_SECOND WARMUP_MS WINDOW_MS</pre>
  *
@@ -42,7 +42,9 @@ public class Clients {
         this.topic = topic;
         random.nextBytes(filler);
         producer = new KafkaProducer<>(Map.of("bootstrap.servers", broker), new ByteArraySerializer(), new ByteArraySerializer());
-        consumer = new KafkaConsumer<>(Map.of("bootstrap.servers", broker, "group.id", topic), new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        // The kernel sizes the consumer's socket buffer, because the default of 64 KiB stalls for 200 ms on loopback.
+        Map<String, Object> settings = Map.of("bootstrap.servers", broker, "group.id", topic, "receive.buffer.bytes", -1);
+        consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         producer.partitionsFor(topic);
         consumer.subscribe(List.of(topic));
         while (consumer.assignment().isEmpty()) {

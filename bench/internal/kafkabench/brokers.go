@@ -51,7 +51,8 @@ type cluster struct {
 	name      string
 	binary    string // path of the binary of Millrace; "": Kafka
 	started   time.Time
-	warm      bool // the cluster has had its first warm-up
+	warm      bool   // the cluster has had its first warm-up
+	parent    string // directory in which dir is made
 	dir       string
 	nodes     []*brokerproc.Process
 	addresses []string
@@ -72,11 +73,21 @@ func (s *session) needBrokers(ctx context.Context, nodes int) error {
 	if s.brokers, running = s.running[nodes]; running || nodes == 0 {
 		return nil
 	}
-	for kind := range s.brokers {
-		s.brokers[kind] = &cluster{name: s.names()[kind], binary: s.binaries()[kind]}
-	}
+	s.brokers = s.newClusters(os.TempDir())
 	s.running[nodes] = s.brokers
-	for _, c := range s.brokers {
+	return startAll(ctx, s.brokers, nodes)
+}
+
+// newClusters returns a cluster of each kind that will have its data below parent.
+func (s *session) newClusters(parent string) (clusters [2]*cluster) {
+	for kind := range clusters {
+		clusters[kind] = &cluster{name: s.names()[kind], binary: s.binaries()[kind], parent: parent}
+	}
+	return clusters
+}
+
+func startAll(ctx context.Context, clusters [2]*cluster, nodes int) error {
+	for _, c := range clusters {
 		if err := c.start(ctx, nodes); err != nil {
 			return fmt.Errorf("start %s: %w", c.name, err)
 		}
@@ -87,7 +98,13 @@ func (s *session) needBrokers(ctx context.Context, nodes int) error {
 
 // stopBrokers ends the clusters with the given number of nodes.
 func (s *session) stopBrokers(nodes int) {
-	for _, c := range s.running[nodes] {
+	stop(s.running[nodes])
+	delete(s.running, nodes)
+}
+
+// stop ends the nodes of the clusters, and removes their data.
+func stop(clusters [2]*cluster) {
+	for _, c := range clusters {
 		if c == nil {
 			continue
 		}
@@ -96,7 +113,6 @@ func (s *session) stopBrokers(nodes int) {
 		}
 		_ = os.RemoveAll(c.dir) // it is in the directory for temporary files
 	}
-	delete(s.running, nodes)
 }
 
 // stopAll ends every process of the session.
@@ -110,7 +126,7 @@ func (s *session) stopAll() {
 }
 
 func (c *cluster) start(ctx context.Context, nodes int) (err error) {
-	if c.dir, err = os.MkdirTemp("", "millrace-bench-kafka-"); err != nil {
+	if c.dir, err = os.MkdirTemp(c.parent, "millrace-bench-kafka-"); err != nil {
 		return err
 	}
 	at, err := brokerproc.NewCluster(nodes)

@@ -19,7 +19,7 @@ type figure struct {
 	limited func(*bench.Result) bool
 }
 
-// quoted marks a figure as one of the README's.
+// quoted marks a figure as one that the README or the table for sizing repeats.
 func (f figure) quoted(id string) figure {
 	f.ID = id
 	return f
@@ -49,6 +49,14 @@ func generatorBehind(r *bench.Result) bool {
 	slip := r.Latency[bench.LatencySlip]
 	return generatorBusy(r) || (slip != nil && slip.P50 > 1)
 }
+
+// queueMedian is the median in ms from which the times of a run are those of a queue. A broker that
+// is 7 % too slow for the rate reaches it in a run of the usual length.
+const queueMedian = 75
+
+// brokerBehind reports whether the broker did not keep up with the rate. Result.Saturated does not
+// serve here, because one pause at the end of a short run sets it, and the Java clients lack it.
+func brokerBehind(r *bench.Result) bool { return r.Spec.Backlog == 0 && median.of(r) > queueMedian }
 
 // latency returns a percentile of the time from produce to consume. A run in which the broker fell
 // behind has it too, because leaving that run out would favour the broker.
@@ -92,6 +100,7 @@ var (
 	median       = latency("median", func(d *bench.Distribution) float64 { return d.P50 })
 	p99          = latency("p99", func(d *bench.Distribution) float64 { return d.P99 })
 	rate         = metric("throughput", "rate")
+	catchUp      = metric("caught_up", "time to catch up")
 	cpuPerGB     = cpuPer("CPU per GB", "s", brokerCPU, gigabytes)
 	machinePerGB = cpuPer("machine's CPU per GB", "s", machineCPU, gigabytes)
 	cpuPerGBRead = cpuPer("CPU per GB", "s", brokerCPU, func(l *bench.Load) float64 { return float64(l.FetchedBytes) / 1e9 })

@@ -23,6 +23,7 @@ type load struct {
 	label      string // begins the labels of its rows; "": the brokers are idle
 	spec       bench.Spec
 	durability string // os or fsync for both; "": the default of each
+	leading    bool   // the load is among the first of the page, and gets more pairs of runs
 	secure     bool
 	java       bool // Kafka's Java clients make the load
 	keys       int  // number of different keys of the Java producer; 0: no keys
@@ -48,9 +49,9 @@ func (s *session) scaled(spec bench.Spec) bench.Spec {
 // measureLoad warms up both brokers with a workload, and runs it in turns.
 func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t summary.Table, err error) {
 	l.spec = s.scaled(l.spec)
-	pairs := manyPairs
-	if l.label == "" || (s.old != "" && !l.steady()) {
-		pairs = fewPairs
+	pairs := fewPairs
+	if l.leading || (s.old != "" && l.steady()) {
+		pairs = manyPairs
 	}
 	if l.steady() {
 		free := freeBytes()

@@ -68,8 +68,8 @@ func main() {
 	flag.Parse()
 	s.only = strings.Fields(*only)
 	log.SetFlags(log.Ltime)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer cancel()
 	var err error
 	switch {
 	case s.pairs < 0:

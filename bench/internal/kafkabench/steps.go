@@ -25,43 +25,61 @@ func (st step) is(name string) bool { return name == st.table || name == st.tabl
 // everyday is the load of producers that nobody has tuned: batches of 16 KiB, far below the peak.
 var everyday = bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4}
 
+// fullSpeed returns a burst of one second in batches of so many records.
+func fullSpeed(records int) bench.Spec {
+	return bench.Spec{BatchRecords: records, Producers: 4, Partitions: 4, Consume: "after", Duration: time.Second}
+}
+
+// backlog returns a workload whose consumers begin so many bytes behind.
+func backlog(bytes int64) bench.Spec {
+	return bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: bytes, Duration: time.Second}
+}
+
 // steps returns all steps, in the order of the rows of each table. The most important ones come
 // first, because the page can be written from a part of them. Only these compare two builds.
 func (s *session) steps() []step {
 	wide, slower := everyday, everyday
-	wide.Partitions, slower.Rate = pick(s, 100, 8), 20_000
+	flushed := everyday
+	wide.Partitions = pick(s, 100, 8)
+	slower.Rate = 20_000
+	flushed.Rate = 5000 // Kafka falls behind at 20 MB/s if it flushes each batch
 	java := bench.Spec{Rate: 20_000, Partitions: 12}
 	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4}
-	backlog := bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: 600e6, Duration: time.Second}
-	replicated := bench.Spec{Rate: 20_000, BatchRecords: 16, Producers: 3, Partitions: 3, ReplicationFactor: 3}
-	fullSpeed := func(records int) bench.Spec {
-		return bench.Spec{BatchRecords: records, Producers: 4, Partitions: 4, Consume: "after", Duration: time.Second}
+	replicated := func(rate float64, records int) bench.Spec {
+		return bench.Spec{Rate: rate, BatchRecords: records, Producers: 3, Partitions: 3, ReplicationFactor: 3}
+	}
+	// Three JVMs on two cores fall behind at the rate that compares two builds.
+	batches := s.load("replicas", "4mb", load{label: "4 MB/s, three replicas", spec: replicated(4000, 16)}, median, p99, cpuPerGB.quoted("replicas"))
+	if s.old != "" {
+		batches = s.load("replicas", "20mb", load{label: "20 MB/s, three replicas", spec: replicated(20_000, 16)}, median, p99, cpuPerGB)
 	}
 	first := []step{
-		s.load("everyday", "4", load{label: "50 MB/s, 4 partitions", spec: everyday},
+		s.load("everyday", "4", load{label: "50 MB/s, 4 partitions", spec: everyday, leading: true},
 			median.quoted("median"), p99.quoted("p99"), cpuPerGB.quoted("cpu"), machinePerGB),
-		s.load("everyday", "100", load{label: "50 MB/s, 100 partitions", spec: wide}, median, p99, cpuPerGB, machinePerGB),
-		s.load("java", "plain", load{label: "Java clients, no keys", spec: java, java: true}, median, p99, cpuPerGB),
-		s.load("java", "keys", load{label: "Java clients, 1,000 keys", spec: java, java: true, keys: 1000}, median, p99, cpuPerGB),
-		s.load("loads", "tls", load{label: "20 MB/s over TLS", spec: slower, secure: true}, median, p99, cpuPerGB),
-		s.load("loads", "single", load{label: "5,000 single records/s", spec: single}, median, p99, cpuPerRecord),
+		s.load("everyday", "100", load{label: "50 MB/s, 100 partitions", spec: wide, leading: true}, median, p99, cpuPerGB, machinePerGB),
+		s.load("java", "plain", load{label: "Java clients, no keys", spec: java, java: true, leading: true}, median, p99, cpuPerGB),
+		s.load("java", "keys", load{label: "Java clients, 1,000 keys", spec: java, java: true, keys: 1000, leading: true}, median, p99, cpuPerGB),
+		s.load("loads", "tls", load{label: "20 MB/s over TLS", spec: slower, secure: true}, median, p99, cpuPerGB.quoted("tls")),
+		s.load("loads", "single", load{label: "5,000 single records/s", spec: single}, median, p99, cpuPerRecord.quoted("single")),
 		s.load("footprint", "memory", load{spec: bench.Spec{Rate: 10, Duration: 300 * time.Millisecond}},
 			metric("rss_anon", "private memory when idle, after load").quoted("memory")),
 		s.transactions("100", "transactions of 100 KB", 100),
 		s.load("bursts", "16k", load{label: "burst in batches of 16 KiB", spec: fullSpeed(16)}, rate, cpuPerGB),
 		s.load("bursts", "64k", load{label: "burst in batches of 64 KiB", spec: fullSpeed(64)}, rate, cpuPerGB),
-		s.load("loads", "backlog", load{label: "consumers of a backlog", spec: backlog}, cpuPerGBRead),
+		s.load("loads", "backlog", load{label: "consumers of a backlog", spec: backlog(600e6)}, catchUp, cpuPerGBRead),
 		{"peak", "retention", 1, s.sustainedPeak},
 		{"footprint", "start", 0, s.starts},
-		s.load("replicas", "20mb", load{label: "20 MB/s, three replicas", spec: replicated}, median, p99, cpuPerGB),
+		s.load("replicas", "single", load{label: "300 single records/s, three replicas", spec: replicated(300, 1)}, median, p99, cpuPerRecord),
+		batches,
 		{"failover", "kill", 3, s.failover},
 	}
 	if s.old != "" {
 		return append(first, step{"peak", "cost", 1, s.costOfRetention})
 	}
 	return slices.Concat(first, []step{
+		{"slow", "disk", 0, s.slowDisk},
 		s.load("durability", "os", load{label: "50 MB/s, page cache", spec: everyday, durability: "os"}, median, p99, cpuPerGB),
-		s.load("durability", "fsync", load{label: "20 MB/s, disk", spec: slower, durability: "fsync"}, median, p99, cpuPerGB),
+		s.load("durability", "fsync", load{label: "5 MB/s, disk", spec: flushed, durability: "fsync"}, median, p99, cpuPerGB),
 		s.transactions("1", "transactions of one record", 1),
 		s.load("footprint", "connections", load{spec: bench.Spec{Rate: 10, Idle: pick(s, 10_000, 20), Duration: 300 * time.Millisecond}},
 			metric("rss_anon", "private memory with 10,000 idle connections")),

@@ -93,8 +93,21 @@ func (s *session) measure(ctx context.Context, label string, pairs int, figures 
 	usage, disturbed := usageOf(label, results)
 	for i := range rows {
 		rows[i].Disturbed = disturbed
+		rows[i].Behind = [2]bool{fellBehind(results[other]), fellBehind(results[millrace])}
 	}
 	return summary.Table{Rows: rows, Usage: []summary.Usage{usage}}, nil
+}
+
+// fellBehind reports whether a broker did not keep up in a third of its runs or more. A single such
+// run only widens the interval.
+func fellBehind(runs []*bench.Result) bool {
+	behind := 0
+	for _, r := range runs {
+		if brokerBehind(r) {
+			behind++
+		}
+	}
+	return 3*behind >= len(runs)
 }
 
 // usageOf returns the mean usage of the processors in the runs of each broker. disturbed is set if

@@ -59,6 +59,29 @@ func TestOnlyWorkOfOthersDisturbsARow(t *testing.T) {
 	}
 }
 
+func TestABrokerIsBehindIfAThirdOfItsRunsHadAQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		medians []float64 // ms
+		backlog int64
+		want    bool
+	}{
+		"a slow disk":      {medians: []float64{45, 48, 51, 47}},
+		"one stall":        {medians: []float64{1, 900, 1, 1}},
+		"two runs of six":  {medians: []float64{1, 90, 1, 1, 120, 1}, want: true},
+		"a wanted backlog": {medians: []float64{900, 900, 900, 900}, backlog: 1e6},
+	} {
+		var runs []*bench.Result
+		for _, ms := range c.medians {
+			e2e := new(bench.Distribution)
+			e2e.P50 = ms
+			runs = append(runs, &bench.Result{Spec: bench.Spec{Backlog: c.backlog}, Latency: map[string]*bench.Distribution{bench.LatencyEndToEnd: e2e}})
+		}
+		if got := fellBehind(runs); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
 func TestOnlyAFinishedStepIsKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "step.json")
 	for i, c := range []struct {

@@ -37,8 +37,6 @@ func (s *Summary) page() (page string, err error) {
 			return s.lead()
 		case "machine":
 			return wrap(s.Machine+".", "")
-		case "usage":
-			return s.all().UsageMarkdown(Brokers)
 		default:
 			if s.Tables[name] == nil {
 				return notMeasured
@@ -107,6 +105,7 @@ func wrap(paragraph, indent string) string {
 const (
 	disturbedMark = " \\*"
 	invalidMark   = " †"
+	behindMark    = " ‡"
 )
 
 // format returns a figure with its unit. Times and sizes get the unit that suits their magnitude.
@@ -124,10 +123,14 @@ func format(v float64, unit string) string {
 
 // cell returns the figure of a broker.
 func (r *Row) cell(broker int) string {
+	cell := format(r.mean(broker), r.Unit)
 	if r.Invalid[broker] {
-		return format(r.mean(broker), r.Unit) + invalidMark
+		cell += invalidMark
 	}
-	return format(r.mean(broker), r.Unit)
+	if r.Behind[broker] {
+		cell += behindMark
+	}
+	return cell
 }
 
 func (r *Row) label() string {
@@ -172,9 +175,12 @@ func (t *Table) Markdown(brokers [2]string) string {
 	for _, r := range t.Rows {
 		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(brokers)...))
 	}
-	table := markdown(rows)
+	var table string
+	if len(t.Rows) > 0 {
+		table = markdown(rows)
+	}
 	for i, note := range t.Notes {
-		if i == 0 {
+		if i == 0 && table != "" {
 			table += "\n"
 		}
 		table += wrap("- "+note, "  ")

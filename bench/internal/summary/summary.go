@@ -1,6 +1,6 @@
 // Package summary holds the figures of one run beside Apache Kafka, and makes the documents from
-// them: BENCHMARKS.md, the figures in the README, and the chart. page.txt has the text of
-// BENCHMARKS.md.
+// them: BENCHMARKS.md, the figures in the README, the chart, and two tables of the manual. page.txt
+// has the text of BENCHMARKS.md.
 package summary
 
 import (
@@ -37,7 +37,7 @@ type Summary struct {
 type Table struct {
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`
-	Usage []Usage  `json:"usage,omitempty"` // usage of each workload; the page has one table for all
+	Usage []Usage  `json:"usage,omitempty"` // usage of each workload; the manual has one table for all
 }
 
 // Add appends the content of another table.
@@ -49,7 +49,7 @@ func (t *Table) Add(part Table) {
 
 // Row is one figure of both brokers.
 type Row struct {
-	ID     string `json:"id,omitempty"` // set if the README quotes the row
+	ID     string `json:"id,omitempty"` // set if another document quotes the row
 	Label  string `json:"label"`
 	Unit   string `json:"unit"`
 	Higher bool   `json:"higher_is_better,omitempty"`
@@ -59,6 +59,8 @@ type Row struct {
 	Disturbed bool `json:"disturbed,omitempty"`
 	// Invalid says for each broker whether the generator was the limit in most of its runs.
 	Invalid [2]bool `json:"invalid,omitzero"`
+	// Behind says for each broker whether it did not keep up with the rate. The row then has no ratio.
+	Behind [2]bool `json:"behind,omitzero"`
 }
 
 // Usage has the mean shares of all processors' time in the runs of a workload, for each broker.
@@ -82,9 +84,10 @@ func (r *Row) mean(broker int) float64 {
 	return math.Exp(sum / float64(len(r.Pairs)))
 }
 
-// ratio returns Millrace's figure divided by Kafka's. ok is false without any pair.
+// ratio returns Millrace's figure divided by Kafka's. ok is false without any pair, and if a
+// figure only shows the length of a queue.
 func (r *Row) ratio() (ratio float64, interval *trial.Interval, ok bool) {
-	if len(r.Pairs) == 0 {
+	if len(r.Pairs) == 0 || r.Behind != [2]bool{} {
 		return 0, nil, false
 	}
 	var ratios []float64
@@ -108,8 +111,8 @@ func Read(root string) (*Summary, error) {
 	return s, nil
 }
 
-// files returns the content of each file that is made from the summary, by its path. The README is
-// that of root with new figures.
+// files returns the content of each file that is made from the summary, by its path. The README and
+// the pages of the manual are those of root with new figures.
 func (s *Summary) files(root string) (map[string]string, error) {
 	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
 	if err != nil {
@@ -130,7 +133,7 @@ func (s *Summary) files(root string) (map[string]string, error) {
 		return nil, err
 	}
 	files[defaultsChart] = s.drawDefaults()
-	return files, nil
+	return files, s.addManual(files, root)
 }
 
 // Write writes the summary and all files that are made from it below to. The README is read from root.

@@ -31,14 +31,14 @@ func invented() *Summary {
 	pairs := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
 	s := &Summary{Schema: Schema, Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30), Tables: map[string]*Table{}}
 	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
-		if name[1] != "lead" && name[1] != "machine" && name[1] != "usage" {
+		if name[1] != "lead" && name[1] != "machine" {
 			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
 		}
 	}
 	for _, id := range Quoted {
 		s.Tables["everyday"].Rows = append(s.Tables["everyday"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
 	}
-	s.Tables["everyday"].Usage = []Usage{{Label: "a load", Stolen: [2]float64{0, 0.09}, Follows: [2]bool{false, true}}}
+	s.Tables["everyday"].Usage = []Usage{{Label: "a load", Stolen: [2]float64{0, 0.09}}, {Label: "a quiet load", Stolen: [2]float64{0.01, 0}}}
 	return s
 }
 
@@ -88,6 +88,7 @@ func TestRowsNameOnlyAWinnerThatTheRunsShow(t *testing.T) {
 		"| x \\* | 100 /s | 49.9 /s | 0.499 | 0.486 | 0.513 | Kafka |":  {Unit: "/s", Pairs: clear, Higher: true, Disturbed: true},
 		"| x | 100 ms | 49.9 ms † | 0.499 | 0.486 | 0.513 | Millrace |": {Unit: "ms", Pairs: clear, Invalid: [2]bool{false, true}},
 		"| x | 2.00 s | 50.0 ms | 0.025 | - | - | - |":                  {Unit: "ms", Pairs: [][2]float64{{2000, 50}}},
+		"| x | 100 ms ‡ | 49.9 ms | - | - | - | - |":                    {Unit: "ms", Pairs: clear, Behind: [2]bool{true, false}},
 		" | neither |":                  {Unit: "ms", Pairs: [][2]float64{{1, 2}, {2, 1}, {1, 2}, {2, 1}}},
 		"| x | - | - | - | - | - | - |": {Unit: "ms"},
 	} {
@@ -110,8 +111,29 @@ func TestAPartOfTheStepsMakesAPage(t *testing.T) {
 	s := invented()
 	delete(s.Tables, "java")
 	page, err := s.page()
-	if err != nil || strings.Count(page, notMeasured) != 1 || !strings.Contains(page, "| 9.0 % | Millrace |") {
+	if err != nil || strings.Count(page, notMeasured) != 1 {
 		t.Errorf("%v:\n%s", err, page)
+	}
+}
+
+func TestAStepWithoutRowsLeavesOnlyItsReason(t *testing.T) {
+	if got := (&Table{Notes: []string{"No root."}}).Markdown(Brokers); got != "- No root.\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestTheManualGetsItsTables(t *testing.T) {
+	files, err := invented().files(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		measuringPage:  "|---|\n| a load | 0.0 % | 9.0 % |\n\n",
+		productionPage: "one replica | 0.50 |\n| the same over TLS | - |\n",
+	} {
+		if !strings.Contains(files[path], want) {
+			t.Errorf("%s lacks %q", path, want)
+		}
 	}
 }
 
@@ -119,13 +141,14 @@ func TestTheReadmeQuotesOnlyRowsWithAnInterval(t *testing.T) {
 	s := invented()
 	rows := s.Tables["everyday"].Rows[1:] // in the order of Quoted
 	rows[0].Pairs, rows[1].Invalid[0] = rows[0].Pairs[:3], true
+	rows[2].Behind[0] = true
 	files, err := s.files(repository)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, id := range Quoted {
 		inTable, inChart := strings.Contains(files["README.md"], "| the "+id+" |"), strings.Contains(files[defaultsChart], "The "+id)
-		if want := i > 1; inTable != want || inChart != want {
+		if want := i > 2; inTable != want || inChart != want {
 			t.Errorf("%s is in the table: %v, in the chart: %v, want %v", id, inTable, inChart, want)
 		}
 	}

@@ -141,13 +141,19 @@ func freeze(path string, on bool) error {
 }
 
 // Throttle limits the writes of a process to so many a second. 0 lifts the limit.
-func (d *Disk) Throttle(pid, writes int) error {
-	file, limit := "blkio.throttle.write_iops_device", strconv.Itoa(writes)
+func (d *Disk) Throttle(pid, writes int) error { return d.throttle(pid, "write", writes) }
+
+// ThrottleReads limits the reads of a process to so many a second. 0 lifts the limit.
+func (d *Disk) ThrottleReads(pid, reads int) error { return d.throttle(pid, "read", reads) }
+
+// throttle limits the requests in one direction, which is read or write.
+func (d *Disk) throttle(pid int, direction string, requests int) error {
+	file, limit := "blkio.throttle."+direction+"_iops_device", strconv.Itoa(requests)
 	if filepath.Dir(d.group) == groupsV2 {
-		file, limit = "io.max", "wiops="+limit
-		if writes == 0 {
-			limit = "wiops=max"
+		if requests == 0 {
+			limit = "max"
 		}
+		file, limit = "io.max", direction[:1]+"iops="+limit
 	}
 	err := os.MkdirAll(d.group, 0o755)
 	if err == nil {
