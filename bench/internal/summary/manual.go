@@ -1,6 +1,7 @@
 package summary
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -32,16 +33,16 @@ func (s *Summary) addManual(files map[string]string, root string) error {
 	return nil
 }
 
-// notableSteal is the share of stolen time from which a load is in the table.
-const notableSteal = 0.02
+// stolenRows is the length of the table of stolen time. The summary has all loads.
+const stolenRows = 5
 
-// stolenTime returns the table of the loads in which the hypervisor took time.
+// stolenTime returns the table of the loads in which the hypervisor took the most time.
 func (s *Summary) stolenTime() string {
-	rows := [][]string{{"stolen time from 2 % on", Brokers[0], Brokers[1]}}
-	for _, u := range s.all().Usage {
-		if max(u.Stolen[0], u.Stolen[1]) >= notableSteal {
-			rows = append(rows, []string{u.Label, fmt.Sprintf("%.1f %%", 100*u.Stolen[0]), fmt.Sprintf("%.1f %%", 100*u.Stolen[1])})
-		}
+	rows := [][]string{{"most stolen time", Brokers[0], Brokers[1]}}
+	loads := s.all().Usage
+	slices.SortStableFunc(loads, func(a, b Usage) int { return cmp.Compare(slices.Max(b.Stolen[:]), slices.Max(a.Stolen[:])) })
+	for _, u := range loads[:min(len(loads), stolenRows)] {
+		rows = append(rows, []string{u.Label, fmt.Sprintf("%.1f %%", 100*u.Stolen[0]), fmt.Sprintf("%.1f %%", 100*u.Stolen[1])})
 	}
 	return markdown(rows)
 }

@@ -38,7 +38,7 @@ func invented() *Summary {
 	for _, id := range Quoted {
 		s.Tables["everyday"].Rows = append(s.Tables["everyday"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
 	}
-	s.Tables["everyday"].Usage = []Usage{{Label: "a load", Stolen: [2]float64{0, 0.09}}, {Label: "a quiet load", Stolen: [2]float64{0.01, 0}}}
+	s.Tables["everyday"].Usage = []Usage{{Label: "a quiet load", Stolen: [2]float64{0.01, 0}}, {Label: "a load", Stolen: [2]float64{0, 0.09}}}
 	return s
 }
 
@@ -128,7 +128,7 @@ func TestTheManualGetsItsTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		measuringPage:  "|---|\n| a load | 0.0 % | 9.0 % |\n\n",
+		measuringPage:  "|---|\n| a load | 0.0 % | 9.0 % |\n| a quiet load | 1.0 % | 0.0 % |\n\n",
 		productionPage: "one replica | 0.50 |\n| the same over TLS | - |\n",
 	} {
 		if !strings.Contains(files[path], want) {
