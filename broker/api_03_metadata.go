@@ -42,6 +42,7 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 			return
 		}
 		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
+			c.holdConnection()
 			n.workers.Check.Go(func() { n.respondMetadata(c, req, nil) })
 			return
 		}

@@ -33,7 +33,9 @@ func (n *Node) handleLosses(conn *netio.Conn, reply *netio.Reply, header wire.He
 			return
 		}
 	}
+	conn.Hold() // A client has one request at a time with the workers.
 	n.workers.Cold.Go(func() {
+		defer conn.Post(conn.Unhold)
 		response := n.broker.losses.Serve(request)
 		reply.Buf = response.Append(reply.Buf)
 		reply.Send()

@@ -30,6 +30,7 @@ type call struct {
 	header wire.Header
 	body   []byte
 	kept   bool
+	holds  bool // the connection passes no further request until the call ends
 	// caller is the client for which the request is authorized. It is empty without an authorizer.
 	caller acl.Caller
 	// spent is set if request_percentage applies to the client. The response may be sent by any
@@ -194,6 +195,9 @@ func (n *Node) serve(c *call, a *api) {
 		n.controller.forward(c)
 		return
 	}
+	if a.slow {
+		c.holdConnection()
+	}
 	if b := c.budgets(); b != nil && b.Request != nil {
 		n.timed(c, a, b.Request)
 		return
@@ -234,6 +238,15 @@ func (c *call) keep() {
 	// cannot fail.
 	if header, body, err := wire.DecodeHeader(after); err == nil {
 		c.header, c.body = header, body
+	}
+}
+
+// holdConnection delays the further requests of a client until the call ends. It must be called on
+// the event loop. The connection of another node is not held, because it serves many clients.
+func (c *call) holdConnection() {
+	if !c.client.node {
+		c.holds = true
+		c.conn.Hold()
 	}
 }
 
@@ -298,6 +311,9 @@ func (c *call) drop() {
 func (c *call) finish() {
 	if c.forwarding != nil {
 		c.forwarding.End()
+	}
+	if c.holds {
+		c.conn.Post(c.conn.Unhold)
 	}
 	*c = call{}
 	calls.Put(c)

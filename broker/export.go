@@ -41,8 +41,10 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 	if rules != nil && request.Known < 0 {
 		n.log.Info("a backup reads the metadata with the credentials of all users", "principal", principal, "client", conn.RemoteAddr())
 	}
+	conn.Hold() // A client has one request at a time with the workers.
 	respond := func() {
 		n.workers.Check.Go(func() { // the image may be very large
+			defer conn.Post(conn.Unhold)
 			reply.Buf = backupapi.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
 			reply.Send()
 		})
