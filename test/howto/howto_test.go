@@ -22,6 +22,7 @@ var followed = map[string]func(*page){
 	"move-from-kafka":          moveFromKafka,
 	"move-schemas":             moveSchemas,
 	"rebalance":                rebalance,
+	"recover-a-lost-majority":  recoverALostMajority,
 	"remove-a-node":            removeANode,
 	"repair-a-log":             repairALog,
 	"replace-a-disk":           replaceADisk,
@@ -39,7 +40,6 @@ var followed = map[string]func(*page){
 var notFollowed = map[string]string{
 	"benchmark-from-several-machines": "it needs ssh to other machines, or Kubernetes",
 	"install-on-kubernetes":           "it needs Kubernetes",
-	"recover-a-lost-majority":         "test/e2e/metadata_damage_test.go follows it",
 	"restart-all-nodes":               "it needs ssh and systemd",
 	"restore-on-kubernetes":           "it needs Kubernetes",
 	"run-with-compose":                "it needs a container engine",

@@ -43,8 +43,10 @@ func (p *page) cluster(dirs ...string) *brokertest.Cluster {
 // join starts a broker with the next id.
 func (p *page) join(c *brokertest.Cluster) *brokertest.Node {
 	at := brokertest.Addresses(p, 1)
-	n := p.node("node.id=4", "log.dirs="+p.TempDir(), "controller.quorum.voters="+c.At.Voters(), patience,
+	dir := p.TempDir()
+	n := p.node("node.id=4", "log.dirs="+dir, "controller.quorum.voters="+c.At.Voters(), patience,
 		"listeners=PLAINTEXT://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0]).StartAndAwait()
+	n.Dir = dir
 	p.awaitBrokers(4)
 	return n
 }

@@ -89,3 +89,26 @@ func restoreOneNode(p *page) {
 	p.await()
 	p.wantRecords()
 }
+
+// The survivors are one voter and a broker without a vote, so both forms of the command apply.
+func recoverALostMajority(p *page) {
+	c := p.cluster(p.path("/var/lib/millrace"))
+	voter, lost := c.Nodes[0], c.Nodes[1:]
+	broker := p.join(c)
+	for _, n := range []*brokertest.Node{lost[0], lost[1], voter, broker} {
+		n.Kill()
+	}
+	for _, n := range lost {
+		p.must(os.RemoveAll(n.Dir))
+		p.must(os.Mkdir(n.Dir, 0o755))
+	}
+	p.run()
+	p.replace("/tmp/copy", p.path("copy"))
+	p.shell("cp -a " + broker.Dir + " copy")
+	p.run()
+	brokertest.StartAll(voter, broker)
+	brokertest.StartAll(lost...)
+	p.until(p.quoted(health))
+	p.until("millrace doctor --only cluster | grep '3 voters'")
+	p.wantRecords()
+}
