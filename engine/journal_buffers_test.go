@@ -284,14 +284,16 @@ func TestTheJournalTakesLessWhileItsWritesAreDelayed(t *testing.T) {
 	clock += time.Second
 	must(t, w.d.Tick(w.now))
 	delay = 100 * time.Millisecond
-	for range 3 {
-		expect("with delays", 16<<10, true)
+	for range 2 {
+		for range 3 {
+			expect("with delays", 16<<10, true)
+		}
+		must(t, w.d.Tick(w.now))
 	}
-	must(t, w.d.Tick(w.now))
 	for range 3 {
 		expect("with delays", 16<<10, false)
 	}
-	clock += 3 * delay // the disk takes as much as before
+	clock += 2 * delay // the disk takes more than before
 	must(t, w.d.Tick(w.now))
 	expect("with delays", writepath.LeastBudget, false)
 	if got := w.d.JournalStats().Budget; got != writepath.LeastBudget {

@@ -16,6 +16,10 @@ const (
 	LeastBudget = 12 << 10
 )
 
+// leastGain is the factor by which the rate of appends must rise in a trial. The least budget costs
+// more CPU time and more requests, so an equal rate is no reason for it.
+const leastGain = 1.1
+
 // Times in ns.
 const (
 	// usualDelay is what a write may take beyond the fastest one before it counts as delayed.
@@ -28,10 +32,11 @@ const (
 
 // Budget limits the bytes that are written twice.
 //
-// The disk is the limit if the writes of the journal are delayed for a third of the time. Delays count
-// from the fastest write, so flushes that are always slow are no such sign. The budget then shrinks
-// on trial, for one interval between reviews. A disk that limits bytes now takes more appends, and the
-// budget stays small. A disk that limits requests takes fewer, and the full budget returns.
+// The disk may be the limit if the writes of the journal are delayed for a third of the time, in two
+// intervals between reviews. Delays count from the fastest write, so flushes that are always slow are
+// no such sign. The budget then shrinks on trial, for one interval. A disk that limits bytes now takes
+// more appends, and the budget stays small. Otherwise the full budget returns: the disk limits
+// requests, or the delays come from other work on the machine.
 //
 // The zero value is ready. Any goroutine may call Bytes, and one at a time the other methods.
 type Budget struct {
@@ -42,9 +47,11 @@ type Budget struct {
 	reviewed int64 // time of the last review
 	appended int64 // argument of the last review
 
-	fullRate  float64 // bytes per ns before the running trial; 0: there is none
-	hold      int64   // duration of the last hold; 0: the disk has kept up since
-	heldUntil int64
+	wasLimited bool    // the writes were delayed before the last review
+	fullRate   float64 // bytes per ns before the running trial; 0: there is none
+	failedRate float64 // fullRate of the last trial if it has failed; otherwise 0
+	hold       int64   // duration of the last hold; 0: the disk has kept up since
+	heldUntil  int64
 }
 
 // Bytes returns the budget.
@@ -74,10 +81,18 @@ func (b *Budget) Review(now, appended int64) {
 	b.reviewed = now
 	b.appended = appended
 	b.delayed = 0
+	again := b.wasLimited || b.hold > 0
+	b.wasLimited = limited
+	if b.failedRate > 0 && rate > 2*b.failedRate { // the trial says nothing about this load
+		b.failedRate = 0
+		b.hold, b.heldUntil = 0, 0
+	}
 	switch {
 	case b.fullRate > 0:
 		b.hold = min(max(2*b.hold, shortestHold), longestHold)
-		if rate < 0.9*b.fullRate {
+		b.failedRate = 0
+		if rate < leastGain*b.fullRate {
+			b.failedRate = b.fullRate
 			b.hold = longestHold
 			b.shrunk.Store(false)
 		}
@@ -85,7 +100,7 @@ func (b *Budget) Review(now, appended int64) {
 	case now < b.heldUntil:
 	case b.shrunk.Load():
 		b.shrunk.Store(false)
-	case limited && rate > 0:
+	case limited && again && rate > 0:
 		b.fullRate = rate
 		b.shrunk.Store(true)
 	default:

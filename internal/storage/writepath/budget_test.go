@@ -49,10 +49,17 @@ func TestTheBudgetFollowsTheDisk(t *testing.T) {
 	}{
 		"fast":         {func(int, bool) second { return second{300e3, 100e6} }, n("F", 20)},
 		"always slow":  {func(int, bool) second { return second{8e6, 10e6} }, n("F", 20)},
-		"bytes":        {limited(60e6, 100e6, always), "F" + n("l", 9) + "F" + n("l", 17) + "F" + n("l", 33) + "F"},
-		"requests":     {limited(60e6, 30e6, always), "Fl" + n("F", 128) + "lF"},
-		"a paced load": {limited(70e6, 70e6, always), "F" + n("l", 9) + "F"},
-		"two bursts":   {limited(60e6, 100e6, func(at int) bool { return at < 4 || at >= 14 }), "F" + n("l", 9) + n("F", 5) + n("l", 9) + "F"},
+		"bytes":        {limited(60e6, 100e6, always), "FF" + n("l", 9) + "F" + n("l", 17) + "F" + n("l", 33) + "F"},
+		"requests":     {limited(60e6, 30e6, always), "FFl" + n("F", 128) + "lF"},
+		"a paced load": {limited(70e6, 70e6, always), "FFl" + n("F", 128) + "lF"},
+		"one stall":    {limited(60e6, 100e6, func(at int) bool { return at == 3 }), n("F", 20)},
+		"a paced load, and then a higher one": {func(at int, full bool) second {
+			if at < 10 {
+				return limited(20e6, 20e6, always)(at, full)
+			}
+			return limited(60e6, 100e6, always)(at, full)
+		}, "FFl" + n("F", 8) + n("l", 9) + "F"},
+		"two bursts": {limited(60e6, 100e6, func(at int) bool { return at < 4 || at >= 14 }), "FF" + n("l", 9) + n("F", 5) + n("l", 9) + "F"},
 	} {
 		if got := budgets(len(c.want), c.disk); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", name, got, c.want)
