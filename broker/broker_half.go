@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
@@ -22,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/node/tier"
 	"github.com/millrace/millrace/internal/node/upkeep"
 	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/internal/solo"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/quorum"
@@ -43,6 +45,7 @@ type brokerHalf struct {
 	cordons      *cordon.Dirs
 	tier         *tier.Service // nil without a bucket
 	visitor      netio.Visitor // lets the goroutines of the flusher send responses
+	solo         *solo.Thread  // does all work of a light load; nil if the process has other work
 	groups       *coord.Groups
 	protocols    groupProtocols
 	creations    topicCreations
@@ -101,6 +104,9 @@ type limits struct {
 func newBrokerHalf(n *common) *brokerHalf {
 	h := &brokerHalf{common: n, advertiser: advertiser{n.config, n.listeners}}
 	h.clientListeners = h.newClientListeners()
+	if sleep.Reserved() && !h.options.Shared {
+		h.solo = solo.New(solo.Options{Begin: h.visitor.Begin, End: h.visitor.End, Log: h.log})
+	}
 	h.recompressions.Max = maxRecompressions
 	h.limits.fetchMaxBytes = int32(h.config.Int("fetch.max.bytes"))
 	h.limits.rackAware = h.config.String("replica.selector.class") != ""
@@ -158,14 +164,15 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.member = m
 	h.copySettings()
 	h.flusher = replica.NewFlusher(replica.FlusherOptions{
-		Go:    h.workers.Flush.Go,
-		Next:  h.workers.Flush.Next,
-		Rest:  h.workers.Rest.Go,
-		Later: h.later,
-		Soon:  h.afterReads,
-		Clock: recorder.Now,
-		Begin: h.visitor.Begin,
-		End:   h.visitor.End,
+		Go:     h.workers.Flush.Go,
+		Next:   h.workers.Flush.Next,
+		Rest:   h.workers.Rest.Go,
+		Later:  h.later,
+		Soon:   h.afterReads,
+		Inline: h.solo.Later,
+		Clock:  recorder.Now,
+		Begin:  h.visitor.Begin,
+		End:    h.visitor.End,
 	})
 	h.mover = h.newMover()
 	partitions := replica.Options{
@@ -183,7 +190,7 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.registration, h.table = h.member.AddBroker(member.BrokerOptions{
 		OpenListeners: h.clientListeners.Open,
 		Cordons:       h.cordons.Report,
-		Partitions:    partitions, Missing: len(h.disks.NotFound) > 0, Soon: h.soon, Visitor: &h.visitor,
+		Partitions:    partitions, Missing: len(h.disks.NotFound) > 0, Soon: h.soon, Visitor: &h.visitor, Solo: h.solo,
 	})
 	h.groups = h.newGroups()
 	h.markers = markerWriter{h.table, h.groups, h.produceTimers, h.now}
@@ -293,6 +300,7 @@ func (h *brokerHalf) stop() {
 // close ends the listeners, the background work and the coordinators. stop or drain comes first.
 func (h *brokerHalf) close() error {
 	h.clientListeners.Stop()
+	h.solo.Close()
 	err := h.server.Close()
 	h.mover.Stop()
 	h.cleaner.Stop()

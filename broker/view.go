@@ -159,6 +159,7 @@ func (v View) Node() NodeStats {
 		j := dir.JournalStats()
 		s.Journal.Groups += j.Groups
 		s.Journal.Bytes += j.Bytes
+		s.Journal.Submitted += j.Submitted
 		s.Journal.Budget = min(cmp.Or(s.Journal.Budget, j.Budget), j.Budget)
 		remembered, evicted, refused := dir.ProducerCounts()
 		s.Producers.Remembered += remembered

@@ -126,7 +126,7 @@ func (d *Dir) ClusterID() string {
 // Join changes the cluster ID of the directory. A node calls it when it joins a cluster and its own
 // ID was random. The change may be lost after a power failure.
 func (d *Dir) Join(clusterID string) error {
-	d.journal.writing.Lock() // only one writer of the file at a time
+	d.journal.lock() // only one writer of the file at a time
 	defer d.journal.writing.Unlock()
 	m := d.meta
 	m.clusterID = clusterID

@@ -60,6 +60,8 @@ type journal struct {
 	buf      []byte
 	taken    []taken
 	budget   writepath.Budget
+	// submitted is the commit of StartCommit.
+	submitted submission
 	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
 	// all writes from there on.
 	settledOnDisk uint64
@@ -71,12 +73,13 @@ type journal struct {
 	// bring back the old log, as a crash before its removal would.
 	owed map[string]*Log
 
-	settled atomic.Uint64 // the logs of all writes below this sequence are synced
-	wanted  atomic.Bool   // a job will make a file
-	failed  atomic.Int64  // time in ms of the last failed attempt to make a file
-	old     replay        // what a crash has left
+	settled atomic.Uint64             // the logs of all writes below this sequence are synced
+	wanted  atomic.Bool               // a job will make a file
+	failed  atomic.Int64              // time in ms of the last failed attempt to make a file
+	queue   atomic.Pointer[vfs.Queue] // the queue of the last StartCommit
+	old     replay                    // what a crash has left
 
-	writes, bytes, voids, synced atomic.Uint64 // see JournalStats
+	writes, bytes, voids, synced, submits atomic.Uint64 // see JournalStats
 }
 
 // Sizes in bytes.
@@ -111,12 +114,14 @@ type JournalStats struct {
 	Voids  uint64 // writes with a void entry
 	Synced uint64 // syncs of logs in the background
 	Budget int64  // most new bytes of one log that a write takes now
+	// Submitted is the part of Groups for which no thread has waited.
+	Submitted uint64
 }
 
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	j := &d.journal
-	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.budget.Bytes()}
+	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.budget.Bytes(), j.submits.Load()}
 }
 
 // tick syncs the logs of a file that is in use for long, and repeats work that has failed.
@@ -124,7 +129,7 @@ func (j *journal) tick(now int64) {
 	if at := j.failed.Load(); at != 0 && now-at >= journalRetry {
 		j.failed.Store(0)
 	}
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	j.budget.Review(j.d.o.Clock(), j.d.appended.Load())
 	if f := j.current; f != nil && f.first != 0 && now-f.since >= journalIdle {
@@ -151,7 +156,7 @@ func (j *journal) tick(now int64) {
 // the directory.
 func (j *journal) end() error {
 	j.close()
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	if j.old.left > 0 || !j.marked {
 		return nil // a log that cannot be reached needs the old files
@@ -172,7 +177,7 @@ func (j *journal) end() error {
 func (j *journal) close() {
 	j.making.Lock() // a job that comes later finds the directory closed
 	defer j.making.Unlock()
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	for _, f := range slices.Concat(j.full, j.free, []*journalFile{j.current}) {
 		if f != nil {

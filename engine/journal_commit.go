@@ -75,9 +75,9 @@ func (l *Log) fitsBudgetLocked(bytes int64) bool {
 func (d *Dir) Commit(logs []*Log, committed []bool) error {
 	j := &d.journal
 	clear(committed)
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
-	limit := max(threshold.Count(journalWriteLimit), 1<<10) // it must hold the budget of one log
+	limit := writeLimit()
 	for next, need := 0, 0; next < len(logs); {
 		if err := d.Err(); err != nil {
 			return err
@@ -119,6 +119,9 @@ func (l *Log) Commit() (flushedTo int64, err error) {
 	}
 	return l.Sync()
 }
+
+// writeLimit returns the size of the largest write. It must hold the budget of one log.
+func writeLimit() int { return max(threshold.Count(journalWriteLimit), 1<<10) }
 
 // begin starts an empty write.
 func (j *journal) begin() {
@@ -210,19 +213,38 @@ func (o *opened) endLocked(offsets *logOffsets) position {
 // write puts the collected entries into the current file and flushes it.
 func (j *journal) write() error {
 	f := j.current
-	if f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last {
+	if j.mustRestate() {
 		if err := j.restate(f); err != nil {
 			return err
 		}
 	}
-	settled := j.settled.Load()
-	j.buf = endWrite(j.buf, j.sequence, settled, j.d.meta.directoryID)
-	if f.end == 0 {
-		copy(f.head, j.buf)
-	}
+	settled := j.seal()
 	if err := j.put(f, j.buf, settled); err != nil {
 		return err
 	}
+	j.noteWritten()
+	return nil
+}
+
+// mustRestate reports whether the current file has old writes which the disk does not call settled.
+func (j *journal) mustRestate() bool {
+	f := j.current
+	return f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last
+}
+
+// seal completes the bytes of the write, and returns the value of settled in them.
+func (j *journal) seal() (settled uint64) {
+	settled = j.settled.Load()
+	j.buf = endWrite(j.buf, j.sequence, settled, j.d.meta.directoryID)
+	if f := j.current; f.end == 0 {
+		copy(f.head, j.buf)
+	}
+	return settled
+}
+
+// noteWritten notes that the current file has the collected entries.
+func (j *journal) noteWritten() {
+	f := j.current
 	for _, t := range j.taken {
 		if t.l.lastWrite.Load() < f.first {
 			f.logs = append(f.logs, t.l)
@@ -231,7 +253,6 @@ func (j *journal) write() error {
 	}
 	j.writes.Add(1)
 	j.bytes.Add(uint64(len(j.buf)))
-	return nil
 }
 
 // restate begins a reused file with an empty write, which says that the old writes are settled. It
@@ -246,9 +267,19 @@ func (j *journal) restate(f *journalFile) error {
 // have dropped the write. A write finds no space if a copy of the file shares its blocks. That
 // affects no earlier write, and the next one takes its place.
 func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
-	j.d.syncs.begun.Add(1)
-	began := j.d.o.Clock()
+	began := j.beginPut()
 	_, err := f.file.WriteAt(b, f.end) // the file is open with vfs.Dsync
+	return j.endPut(f, len(b), settled, began, err)
+}
+
+// beginPut counts a write that begins, and returns the time.
+func (j *journal) beginPut() int64 {
+	j.d.syncs.begun.Add(1)
+	return j.d.o.Clock()
+}
+
+// endPut takes the result of a write of n bytes.
+func (j *journal) endPut(f *journalFile, n int, settled uint64, began int64, err error) error {
 	j.d.syncs.ended.Add(1)
 	if err != nil {
 		if sync := (*vfs.SyncError)(nil); errors.As(err, &sync) && isFull(sync.Err) {
@@ -261,7 +292,7 @@ func (j *journal) put(f *journalFile, b []byte, settled uint64) error {
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}
-	f.end += int64(len(b))
+	f.end += int64(n)
 	f.last, j.settledOnDisk = j.sequence, settled
 	j.sequence++
 	return nil

@@ -86,7 +86,7 @@ func (j *journal) want() {
 		if j.d.closed.Load() {
 			return
 		}
-		j.writing.Lock()
+		j.lock()
 		err := j.mark()
 		size, number := j.claim()
 		j.writing.Unlock()
@@ -94,7 +94,7 @@ func (j *journal) want() {
 		if err == nil {
 			f, err = j.create(size, number, false)
 		}
-		j.writing.Lock()
+		j.lock()
 		defer j.writing.Unlock()
 		if err != nil {
 			j.files--

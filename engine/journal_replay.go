@@ -350,7 +350,7 @@ func (d *Dir) releaseRedo(dirName string, x *redo) error {
 		delete(j.old.logs, dirName)
 	}
 	d.mu.Unlock()
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	j.old.left--
 	if j.old.left > 0 {

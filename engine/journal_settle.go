@@ -39,7 +39,7 @@ func (j *journal) startSettling() {
 // settle syncs the logs of the full files, and makes the files free. Each log is synced once for
 // all of these files. Other jobs of low priority run between the steps.
 func (j *journal) settle() {
-	j.writing.Lock()
+	j.lock()
 	full := slices.Clone(j.full)
 	j.writing.Unlock()
 	var logs []*Log
@@ -73,7 +73,7 @@ func (j *journal) reuse(full []*journalFile, err error) {
 	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrClosed) && !errors.Is(err, errOnlyInJournal) {
 		_ = j.d.fail(err) // the next commit returns it
 	}
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	j.settling = false
 	if err != nil || j.d.closed.Load() {

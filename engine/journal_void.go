@@ -10,7 +10,7 @@ func (l *Log) leaveJournal() error {
 	}
 	l.mu.Unlock()
 	j := &l.files.dir.journal
-	j.writing.Lock()
+	j.lock()
 	known := j.knows(l)
 	j.writing.Unlock()
 	if !known {
@@ -31,7 +31,7 @@ func (j *journal) knows(l *Log) bool {
 
 // void writes a void entry, unless the journal has no valid entry of the log.
 func (j *journal) void(l *Log) error {
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	return j.voidLocked(l)
 }
@@ -39,7 +39,7 @@ func (j *journal) void(l *Log) error {
 // forget is void for a log whose partition directory is about to be removed. It needs no free
 // space.
 func (j *journal) forget(l *Log) error {
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	err := ErrDiskFull // after one failure, the next logs do not try to make a file
 	if len(j.owed) == 0 || (!j.d.space.refused.Load() && !j.d.space.low.Load()) {
@@ -65,7 +65,7 @@ func (j *journal) owe(l *Log) {
 // voidOwed writes the void entry for an earlier log in a partition directory, if that is still to
 // be done.
 func (j *journal) voidOwed(dirName string) error {
-	j.writing.Lock()
+	j.lock()
 	defer j.writing.Unlock()
 	return j.voidOwedLocked(dirName)
 }

@@ -14,5 +14,11 @@ type CacheStats = segment.CacheStats
 // FS is the file system that holds the files. nil stands for that of the operating system.
 type FS = vfs.FS
 
+// Queue starts writes and does not wait for them; see Dir.StartCommit.
+type Queue = vfs.Queue
+
+// Write is one write of a Queue.
+type Write = vfs.Write
+
 // Slice is a range of a log file that can be read until its Release.
 type Slice = vfs.Slice

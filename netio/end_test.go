@@ -290,13 +290,13 @@ type otherLoop struct {
 }
 
 func TestListenFailsWhenGnetIsBuiltDifferently(t *testing.T) {
-	_, _, err := pollerOf(&otherLoop{poller: struct{ descriptor int }{3}})
+	_, _, _, err := pollerOf(&otherLoop{poller: struct{ descriptor int }{3}})
 	if err == nil || !strings.Contains(err.Error(), gnetVersion) || !strings.Contains(err.Error(), "eventloop.poller.fd") {
 		t.Errorf("error: %v", err)
 	}
 	s, _ := serve(t, funcs{}, nil)
 	for _, l := range s.engine.(*engine).loops {
-		if fd, _, err := pollerOf(l.handle); err != nil || fd != l.epoll {
+		if fd, _, _, err := pollerOf(l.handle); err != nil || fd != l.epoll {
 			t.Errorf("epoll descriptor %d, %v", fd, err)
 		}
 	}

@@ -47,9 +47,11 @@ type gnetLoop struct {
 	loop   *loop
 	input  *sleep.Input // waits until epoll is readable
 	// hasTasks is a field of gnet. While it is 1, a new task causes no event.
-	hasTasks *int32
-	sentinel net.Conn // the other end
-	poked    bool     // the sentinel has an unread byte; owned by the loop's goroutine
+	hasTasks   *int32
+	tasksEvent int      // gnet's eventfd, which reports the tasks
+	sentinel   net.Conn // the other end
+	poked      bool     // the sentinel has an unread byte; owned by the loop's goroutine
+	guestLoop
 }
 
 type sentinel struct{ loop *loop }
@@ -106,7 +108,7 @@ func (e *engine) attachLoop(l *loop) error {
 			return fmt.Errorf("gnet %s gives out its loops in another way than %s, for which netio is written", loadedGnet(), gnetVersion)
 		}
 	}
-	if g.epoll, g.hasTasks, err = pollerOf(g.handle); err != nil {
+	if g.epoll, g.tasksEvent, g.hasTasks, err = pollerOf(g.handle); err != nil {
 		return err
 	}
 	if err := g.watch(conn.Fd(), unix.EPOLLIN|unix.EPOLLPRI); err != nil {
@@ -115,23 +117,25 @@ func (e *engine) attachLoop(l *loop) error {
 	if g.input, err = sleep.NewInput(g.epoll); err != nil {
 		return err
 	}
+	g.guest = e.server.solo.NewGuest(g.epoll, g.serve)
+	g.sockets = map[int32]*Conn{}
 	e.loops = append(e.loops, g)
 	l.waker, l.transport = g, g
 	return nil
 }
 
-// pollerOf finds two private fields of gnet, which netio only reads. It needs them to pause reading
+// pollerOf finds three private fields of gnet, which netio only reads. It needs them to pause reading
 // and to wait for events.
-func pollerOf(handle gnet.EventLoop) (fd int, hasTasks *int32, err error) {
+func pollerOf(handle gnet.EventLoop) (fd, tasksEvent int, hasTasks *int32, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd and wakeupCall: %v",
+			fd, err = -1, fmt.Errorf("gnet %s is built in another way than %s, for which netio is written: eventloop.poller.fd, efd and wakeupCall: %v",
 				loadedGnet(), gnetVersion, p)
 		}
 	}()
 	poller := reflect.Indirect(reflect.ValueOf(handle)).FieldByName("poller").Elem()
 	flag := poller.FieldByName("wakeupCall").Addr().Convert(reflect.TypeFor[*int32]())
-	return int(poller.FieldByName("fd").Int()), (*int32)(flag.UnsafePointer()), nil
+	return int(poller.FieldByName("fd").Int()), int(poller.FieldByName("efd").Int()), (*int32)(flag.UnsafePointer()), nil
 }
 
 // loadedGnet returns the version of gnet in this program.
@@ -194,6 +198,7 @@ func (e *engine) stop() {
 		e.server.log.Debug("gnet has stopped", "err", err)
 	}
 	for _, g := range e.loops {
+		g.guest.Close()
 		g.input.Close()
 	}
 	for _, c := range e.ends {
@@ -203,14 +208,23 @@ func (e *engine) stop() {
 
 // wake implements waker.
 func (g *gnetLoop) wake() {
+	g.woken.Store(true)
+	if !g.guest.Poke() {
+		g.execute()
+	}
+}
+
+// execute makes gnet call Run.
+func (g *gnetLoop) execute() {
 	if err := g.handle.Execute(context.Background(), g); err != nil {
 		// The engine has stopped. Remaining items are handled when the loop is stopped.
 		g.loop.server.log.Debug("wake of a stopped loop", "err", err)
 	}
 }
 
-// Run implements gnet.Runnable. It runs after wake.
+// Run implements gnet.Runnable. It runs after execute.
 func (g *gnetLoop) Run(context.Context) error {
+	g.woken.Store(false)
 	g.loop.pass()
 	if !g.input.Frequent() {
 		g.poke() // a task cannot call await; after an error gnet waits by itself
@@ -235,6 +249,9 @@ var oneByte [1]byte
 // gnet may have read more events than it has handled. Those of sockets are reported again. That of
 // its tasks is reported only once, so await looks at hasTasks.
 func (g *gnetLoop) await() {
+	if atomic.LoadInt32(g.hasTasks) == 0 {
+		g.stay()
+	}
 	if atomic.LoadInt32(g.hasTasks) == 0 {
 		_ = g.input.Wait(0) // after an error gnet waits by itself
 	}
@@ -277,6 +294,7 @@ type events struct {
 func (e *events) OnOpen(conn gnet.Conn) ([]byte, gnet.Action) {
 	if c, ok := conn.Context().(*Conn); ok {
 		c.loop.beginEvent(c)
+		c.loop.transport.(*gnetLoop).sockets[int32(conn.Fd())] = c
 		c.opened(conn.Fd(), conn)
 		c.loop.end()
 	}
@@ -305,6 +323,7 @@ func (e *events) OnClose(conn gnet.Conn, err error) gnet.Action {
 	switch c := conn.Context().(type) {
 	case *Conn:
 		c.loop.beginEvent(c)
+		delete(c.loop.transport.(*gnetLoop).sockets, int32(conn.Fd()))
 		c.detached(err)
 		c.loop.end()
 	case sentinel:

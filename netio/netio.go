@@ -43,6 +43,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/internal/solo"
 )
 
 // Handler gets the events of all connections. Each call for a connection runs on its event loop and
@@ -248,6 +249,9 @@ type Server struct {
 	refusal refusal
 	loads   chan struct{} // the channel has one value for each running read; see maxLoads
 
+	solo        *solo.Thread // nil: each loop does its own work
+	soloScratch *soloScratch // owned by solo; nil before its first pass
+
 	lastID  atomic.Uint64
 	open    atomic.Int64 // connections accepted and not yet closed
 	from    addresses    // open connections by client address
@@ -293,6 +297,9 @@ func Prepare(o Options, h Handler) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{options: o, handler: h, log: o.Log, stop: make(chan struct{}), resume: make(chan struct{}, 1), started: time.Now()}
+	if h, ok := h.(soloOwner); ok {
+		s.solo = h.Solo()
+	}
 	s.noise.log = o.Log
 	s.loads = make(chan struct{}, maxLoads)
 	s.drain.done = make(chan struct{})

@@ -4,26 +4,34 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
-// flushBatch collects the partitions of a log directory whose records must become durable. One job
-// at a time takes all of them, and one flush of the journal covers them (engine.Dir.Commit).
-// Partitions that are added meanwhile wait for the next flush. So a slow disk gets larger flushes.
+// flushBatch collects the partitions of a log directory whose records must become durable. One commit
+// at a time takes all of them, and one flush of the journal covers them. Partitions that are added
+// meanwhile wait for the next commit. So a slow disk gets larger flushes.
+//
+// Under a light load the goroutine that has appended the batches submits the write, and takes its
+// end. Otherwise a worker waits for the write.
 type flushBatch struct {
-	f     *Flusher
-	dir   *engine.Dir
-	run   func() // the method commit as a func value
-	start func() // gives run to a worker
+	f    *Flusher
+	dir  *engine.Dir
+	jobs struct { // the methods with these names, as func values
+		start, commit, commitCollected, endSubmitted func()
+		submit                                       func(vfs.Queue)
+	}
 
 	mu      sync.Mutex
 	next    []*Partition
 	running bool
 
-	// The following fields belong to the running job.
+	// The following fields belong to the running commit.
 
 	partitions []*Partition
 	logs       []*engine.Log
 	committed  []bool
+	err        error
+	began      int64 // time of collect in ns
 }
 
 // batchOf returns the flushBatch of a log directory.
@@ -36,7 +44,11 @@ func (f *Flusher) batchOf(dir *engine.Dir) *flushBatch {
 		}
 	}
 	b := &flushBatch{f: f, dir: dir}
-	b.run, b.start = b.commit, func() { f.o.Go(b.run) }
+	b.jobs.start = b.start
+	b.jobs.commit = b.commit
+	b.jobs.commitCollected = b.commitCollected
+	b.jobs.endSubmitted = b.endSubmitted
+	b.jobs.submit = b.submit
 	f.mu.batches = append(f.mu.batches, b)
 	return b
 }
@@ -49,23 +61,24 @@ func (b *flushBatch) add(p *Partition) {
 	begin := !b.running
 	b.running = true
 	b.mu.Unlock()
-	if begin && !b.f.o.Soon(b.start) {
+	if begin && !b.f.o.Inline(b.jobs.submit) && !b.f.o.Soon(b.jobs.start) {
 		b.start()
 	}
 }
 
-// commit makes the queued partitions durable, outside the event loops. Partitions that do not fit
-// into the journal sync their own files, several at a time.
-func (b *flushBatch) commit() {
+// start gives the next commit to a worker.
+func (b *flushBatch) start() { b.f.o.Go(b.jobs.commit) }
+
+// collect begins the flushes of the queued partitions.
+func (b *flushBatch) collect() {
 	b.mu.Lock()
 	b.partitions, b.next = b.next, b.partitions[:0]
 	b.mu.Unlock()
-	o := &b.f.o
 	for _, p := range b.partitions {
 		p.beginFlush()
 		log := p.Log()
 		if log.Dir() != b.dir { // the replica has moved to another directory since it was queued
-			o.Go(p.flushJob)
+			b.f.o.Go(p.flushJob)
 			continue
 		}
 		b.partitions[len(b.logs)] = p
@@ -74,16 +87,62 @@ func (b *flushBatch) commit() {
 	}
 	clear(b.partitions[len(b.logs):])
 	b.partitions = b.partitions[:len(b.logs)]
-	began := o.Clock()
-	err := b.dir.Commit(b.logs, b.committed)
-	b.f.took.Observe(o.Clock() - began)
+	b.began = b.f.o.Clock()
+}
 
-	var alone *Partition // one partition needs no other job for the sync of its files
+// submit starts a commit without a worker, if q and the journal take it.
+func (b *flushBatch) submit(q vfs.Queue) {
+	if q == nil {
+		b.start()
+		return
+	}
+	b.collect()
+	if !b.dir.StartCommit(q, b.logs, b.committed, &b.err, b.jobs.endSubmitted) {
+		b.f.o.Go(b.jobs.commitCollected)
+	}
+}
+
+// endSubmitted continues after the write of submit. It must not block.
+func (b *flushBatch) endSubmitted() {
+	alone, again := b.respond()
+	if alone != nil {
+		b.f.o.Go(alone.flushJob)
+	}
+	if again && !b.f.o.Inline(b.jobs.submit) {
+		b.start()
+	}
+}
+
+// commit makes the queued partitions durable, on a worker.
+func (b *flushBatch) commit() {
+	b.collect()
+	b.commitCollected()
+}
+
+func (b *flushBatch) commitCollected() {
+	b.err = b.dir.Commit(b.logs, b.committed)
+	alone, again := b.respond()
+	switch {
+	case alone != nil: // one partition needs no other job for the sync of its files
+		if again {
+			b.start()
+		}
+		alone.flush()
+	case again:
+		b.f.o.Next(b.jobs.commit)
+	}
+}
+
+// respond ends the flushes that the commit has covered. The other partitions sync their own files,
+// several at a time. The caller starts that for alone, and with again it starts the next commit.
+func (b *flushBatch) respond() (alone *Partition, again bool) {
+	o := &b.f.o
+	b.f.took.Observe(o.Clock() - b.began)
 	o.Begin()
 	for i, p := range b.partitions {
 		switch {
-		case err != nil || b.committed[i]:
-			p.endFlush(err)
+		case b.err != nil || b.committed[i]:
+			p.endFlush(b.err)
 		case alone == nil:
 			alone = p
 		default:
@@ -95,16 +154,7 @@ func (b *flushBatch) commit() {
 	b.logs, b.committed = b.logs[:0], b.committed[:0]
 
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.running = len(b.next) > 0
-	again := b.running
-	b.mu.Unlock()
-	switch {
-	case alone != nil:
-		if again {
-			o.Go(b.run)
-		}
-		alone.flush()
-	case again:
-		o.Next(b.run)
-	}
+	return alone, b.running
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // FlusherOptions of a Flusher.
@@ -21,6 +22,9 @@ type FlusherOptions struct {
 	// Soon runs f when the requests that have already arrived are appended, or returns false. f does
 	// not block. nil means that it always returns false.
 	Soon func(f func()) bool
+	// Inline is Soon for a goroutine that takes the ends of writes. f gets the queue for them, or nil if
+	// there is none. nil means that it always returns false.
+	Inline func(f func(vfs.Queue)) bool
 	// Clock returns nanoseconds, to measure how long flushes take. nil means that nothing is
 	// measured.
 	Clock func() int64
@@ -71,6 +75,9 @@ func NewFlusher(o FlusherOptions) *Flusher {
 	}
 	if o.Soon == nil {
 		o.Soon = func(func()) bool { return false }
+	}
+	if o.Inline == nil {
+		o.Inline = func(func(vfs.Queue)) bool { return false }
 	}
 	if o.Clock == nil {
 		o.Clock = func() int64 { return 0 }

@@ -56,6 +56,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.",
 		&n.Flushes)
 	out.counter("millrace_journal_flushes_total", "Flushes of the journal, which makes appends to many partitions durable together.", float64(n.Journal.Groups))
+	out.counter("millrace_journal_async_flushes_total", "Flushes of the journal through Linux AIO, which a light load uses where it is allowed.",
+		float64(n.Journal.Submitted))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
 	out.gauge("millrace_journal_budget_bytes", "The most new bytes of a partition that a flush of the journal takes; it falls while a disk is the limit.",
 		float64(n.Journal.Budget))

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -19,6 +20,10 @@ type socket struct {
 	raw   syscall.RawConn
 	input *sleep.Input
 	full  bool // the last read has filled its buffer, so more bytes are likely
+	// noWait makes Read return errNothing instead of waiting. waited is the part of Silence that has
+	// passed before the next Read. A Guest sets both.
+	noWait bool
+	waited time.Duration
 	// in and out are kept here to avoid a closure for each call.
 	in, out call
 }
@@ -84,14 +89,18 @@ func (s *socket) Read(p []byte) (int, error) { return s.run(&s.in, p, 0) }
 func (s *socket) receive(fd uintptr) {
 	c := &s.in
 	for c.n, c.err = 0, unix.EAGAIN; c.err == unix.EAGAIN || c.err == unix.EINTR; {
-		if !s.full {
-			if c.err = s.input.Wait(Silence); c.err != nil {
+		if !s.full && !s.noWait {
+			if c.err = s.input.Wait(max(Silence-s.waited, HeartbeatEvery)); c.err != nil {
 				return
 			}
 		}
 		c.n, c.err = unix.Read(int(fd), c.bytes)
 		s.full = c.n == len(c.bytes)
+		if s.noWait && c.err == unix.EAGAIN {
+			c.err = errNothing
+		}
 	}
+	s.waited = 0
 	if c.n == 0 {
 		c.err = io.EOF
 	}

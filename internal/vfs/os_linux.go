@@ -25,7 +25,7 @@ func (fs osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 		}
 		return nil, refusal(missing(name, &os.PathError{Op: "open", Path: name, Err: err}))
 	}
-	f := &osFile{name: name, fd: fd, dsync: flag&Dsync == Dsync}
+	f := &osFile{name: name, fd: fd, dsync: flag&Dsync == Dsync, direct: flag&Direct != 0}
 	if flag&Direct != 0 && !hasDirect(fd) {
 		_ = f.Close() // nothing was written
 		return nil, &os.PathError{Op: "open", Path: name, Err: ErrNotSupported}
@@ -147,9 +147,10 @@ func Locked(name string) bool {
 }
 
 type osFile struct {
-	name  string
-	fd    int
-	dsync bool // opened with Dsync
+	name   string
+	fd     int
+	dsync  bool // opened with Dsync
+	direct bool // opened with Direct
 	// folios says whether WriteAhead can get large folios: see largeFolios. 0 means not known yet.
 	// The calls of WriteAhead come one at a time.
 	folios int8

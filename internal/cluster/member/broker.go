@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/solo"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -27,6 +28,7 @@ type BrokerOptions struct {
 	// none is running. nil: no event loop ever runs f.
 	Soon    func(f func()) bool
 	Visitor *netio.Visitor // visitor of the server for clients; nil: none
+	Solo    *solo.Thread   // reads the streams under a light load; nil: none
 }
 
 // Broker keeps the broker of this node registered, and replicates its partitions. Its exported
@@ -94,6 +96,7 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 		Dial:    m.Links.dialStream,
 		Soon:    o.Soon,
 		Visitor: o.Visitor,
+		Solo:    o.Solo,
 		Log:     br.o.Log,
 
 		FollowerReads: br.o.Config.String("replica.selector.class") != "",

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/internal/solo"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
@@ -46,6 +47,7 @@ type replicationOptions struct {
 	// running. It is netio's Server.Soon; nil: no event loop ever runs f.
 	Soon          func(f func()) bool
 	Visitor       *netio.Visitor // visitor of the server for clients; nil: none
+	Solo          *solo.Thread   // reads the streams under a light load; nil: none
 	FollowerReads bool           // leaders send consumers to followers
 	Log           *slog.Logger
 }
@@ -187,7 +189,8 @@ func (r *replication) run(s *peer.Stream, next peer.Next, receive func(*peer.Hea
 		written <- s.Talk(next, wake, over, tick)
 		_ = s.Close() // unblocks the reader
 	}()
-	err := r.read(s, receive)
+	hosted := func(h *peer.Header, body []byte) error { return receive(h, body, r.o.Now()) }
+	err := s.Host(r.o.Solo, smallBody, hosted, func(g *peer.Guest) error { return r.read(s, g, receive) })
 	close(over)
 	_ = s.Close()
 	return errors.Join(err, <-written)
@@ -195,8 +198,11 @@ func (r *replication) run(s *peer.Stream, next peer.Next, receive func(*peer.Hea
 
 // read processes the incoming frames. If several frames are there, it processes them all before it
 // sends their results: the responses to clients, and the acknowledgements to a leader.
-func (r *replication) read(s *peer.Stream, receive func(*peer.Header, []byte, int64) error) error {
+func (r *replication) read(s *peer.Stream, guest *peer.Guest, receive func(*peer.Header, []byte, int64) error) error {
 	for {
+		if err := guest.Stay(); err != nil {
+			return err
+		}
 		h, body, err := s.Read()
 		if err != nil {
 			return err
