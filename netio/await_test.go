@@ -2,11 +2,47 @@ package netio
 
 import (
 	"context"
+	"fmt"
+	"runtime/pprof"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/panjf2000/gnet/v2"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
+
+// A loop that waits inside gnet keeps its processor. At the start there is no spare one.
+func TestNewLoopsPark(t *testing.T) {
+	var s *Server
+	// Goroutines inherit the label, which tells these loops from those of other tests.
+	pprof.Do(t.Context(), pprof.Labels("test", t.Name()), func(context.Context) {
+		s, _ = serve(t, funcs{}, func(o *Options) { o.Shared = false })
+	})
+	wait.ForNoError(t, "all loops to park", func() error {
+		var profile strings.Builder
+		if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
+			return err
+		}
+		_, groups, _ := strings.Cut(profile.String(), "\n") // The first line is a title.
+		parked := 0
+		for group := range strings.SplitSeq(groups, "\n\n") {
+			if !strings.Contains(group, `"`+t.Name()+`"`) || !strings.Contains(group, "(*gnetLoop).await") {
+				continue
+			}
+			var goroutines int
+			if _, err := fmt.Sscan(group, &goroutines); err != nil {
+				return err
+			}
+			parked += goroutines
+		}
+		if parked != len(s.loops) {
+			return fmt.Errorf("%d of %d loops are in await:\n%s", parked, len(s.loops), &profile)
+		}
+		return nil
+	})
+}
 
 // gnet reports the event of its tasks only once. If it reads that event together with one of a
 // socket, the loop must not wait after the socket's.
