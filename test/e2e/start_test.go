@@ -41,13 +41,14 @@ func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	}
 }
 
-// figureStartInTurns compares the time to the first acknowledged record with that of release
-// 0.1.0. The two binaries take turns, so that both meet the same state of the machine.
+// figureStartInTurns compares the times until the broker is ready and until it has acknowledged a
+// record with those of release 0.4.0. The two binaries take turns, so that both meet the same state
+// of the machine.
 //
 // The way in which a binary came into the page cache changes its start by up to a fifth, because a
 // large write leaves larger pages than a read. So both binaries get the same history.
 func figureStartInTurns(t *testing.T) {
-	programs := [2]string{copyProgram(t, releaseBinary(t, "0.1.0")), copyProgram(t, binary.Path(t))}
+	programs := [2]string{copyProgram(t, releaseBinary(t, "0.4.0")), copyProgram(t, binary.Path(t))}
 	t.Run("just installed", func(t *testing.T) { startInTurns(t, programs) })
 	for _, program := range programs {
 		dropFromPageCache(t, program)
@@ -80,28 +81,35 @@ func dropFromPageCache(t *testing.T, path string) {
 }
 
 func startInTurns(t *testing.T, programs [2]string) {
-	var fresh, existing [2][]float64
+	var ready, acknowledged [2][2][]float64 // The indexes are the start in a directory and the program.
 	for round := range 301 {
 		for turn := range programs {
 			i, dir := (round+turn)%2, t.TempDir()
-			fresh[i] = append(fresh[i], millisToFirstRecord(t, programs[i], dir))
-			existing[i] = append(existing[i], millisToFirstRecord(t, programs[i], dir))
+			for start := range ready {
+				toReady, toRecord := millisOfStart(t, programs[i], dir)
+				ready[start][i] = append(ready[start][i], toReady)
+				acknowledged[start][i] = append(acknowledged[start][i], toRecord)
+			}
 		}
 	}
-	median := func(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
-	report := func(directory string, times [2][]float64) {
-		var ratios []float64
-		for i := range times[0] {
-			ratios = append(ratios, times[1][i]/times[0][i])
-		}
-		t.Logf("%s directory: release 0.1.0 %.1f ms, this build %.1f ms, median ratio of %d pairs %.3f",
-			directory, median(times[0]), median(times[1]), len(ratios), median(ratios))
+	for start, directory := range []string{"new", "existing"} {
+		reportInTurns(t, directory+" directory, ready", ready[start])
+		reportInTurns(t, directory+" directory, first record", acknowledged[start])
 	}
-	report("new", fresh)
-	report("existing", existing)
 }
 
-func millisToFirstRecord(t *testing.T, program, dir string) float64 {
+// reportInTurns also prints p90, because a start that waits for a processor hardly moves the median.
+func reportInTurns(t *testing.T, figure string, times [2][]float64) {
+	percentile := func(values []float64, p int) float64 { return slices.Sorted(slices.Values(values))[len(values)*p/100] }
+	var ratios []float64
+	for i := range times[0] {
+		ratios = append(ratios, times[1][i]/times[0][i])
+	}
+	t.Logf("%s: release 0.4.0 %.1f ms (p90 %.1f), this build %.1f ms (p90 %.1f), median ratio of %d pairs %.3f", figure,
+		percentile(times[0], 50), percentile(times[0], 90), percentile(times[1], 50), percentile(times[1], 90), len(ratios), percentile(ratios, 50))
+}
+
+func millisOfStart(t *testing.T, program, dir string) (ready, acknowledged float64) {
 	b := newBroker(t, "--port", "0", "--data-dir", dir)
 	b.Command[0] = program
 	began := time.Now()
@@ -111,8 +119,9 @@ func millisToFirstRecord(t *testing.T, program, dir string) float64 {
 		_ = unix.Nanosleep(&unix.Timespec{Nsec: 200_000}, nil) // a signal only shortens the pause
 	}
 	b.AwaitReady()
+	ready = time.Since(began).Seconds() * 1000
 	firstProduce(t, b, "start")
-	took := time.Since(began)
+	acknowledged = time.Since(began).Seconds() * 1000
 	b.Stop()
-	return took.Seconds() * 1000
+	return ready, acknowledged
 }
