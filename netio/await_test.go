@@ -13,14 +13,14 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// A loop that waits inside gnet keeps its processor. At the start there is no spare one.
-func TestNewLoopsPark(t *testing.T) {
+// A goroutine that waits in a system call keeps its processor. At the start there is no spare one.
+func TestTheGoroutinesOfANewServerPark(t *testing.T) {
 	var s *Server
-	// Goroutines inherit the label, which tells these loops from those of other tests.
+	// Goroutines inherit the label, which tells them from those of other tests.
 	pprof.Do(t.Context(), pprof.Labels("test", t.Name()), func(context.Context) {
 		s, _ = serve(t, funcs{}, func(o *Options) { o.Shared = false })
 	})
-	wait.ForNoError(t, "all loops to park", func() error {
+	wait.ForNoError(t, "all loops and the poll to park", func() error {
 		var profile strings.Builder
 		if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
 			return err
@@ -28,7 +28,7 @@ func TestNewLoopsPark(t *testing.T) {
 		_, groups, _ := strings.Cut(profile.String(), "\n") // The first line is a title.
 		parked := 0
 		for group := range strings.SplitSeq(groups, "\n\n") {
-			if !strings.Contains(group, `"`+t.Name()+`"`) || !strings.Contains(group, "(*gnetLoop).await") {
+			if !strings.Contains(group, `"`+t.Name()+`"`) || !strings.Contains(group, "sleep.(*Input).Wait") {
 				continue
 			}
 			var goroutines int
@@ -37,8 +37,8 @@ func TestNewLoopsPark(t *testing.T) {
 			}
 			parked += goroutines
 		}
-		if parked != len(s.loops) {
-			return fmt.Errorf("%d of %d loops are in await:\n%s", parked, len(s.loops), &profile)
+		if want := len(s.loops) + 1; parked != want {
+			return fmt.Errorf("%d of %d goroutines are parked:\n%s", parked, want, &profile)
 		}
 		return nil
 	})

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/base/sleep"
 )
 
 // poll tells loops that a full socket is writable again, because gnet does not.
@@ -17,8 +19,9 @@ import (
 // has a new owner, names a connection that no longer exists. Registering again returns the current
 // state, so no wake-up is lost. The goroutine never touches a socket. It pushes IDs to the loops.
 type poll struct {
-	epoll, event int      // event is an eventfd that stops the goroutine or kicks loops
-	shared       *os.File // epoll, with Options.Shared; nil without
+	epoll, event int          // event is an eventfd that stops the goroutine or kicks loops
+	shared       *os.File     // epoll, with Options.Shared; nil without
+	first        *sleep.Input // parks the goroutine until the first event; nil with Options.Shared
 	loops        []*loop
 	stopped      chan struct{}
 	ended        sync.WaitGroup
@@ -48,6 +51,9 @@ func newPoll(shared bool) (*poll, error) {
 			return nil, fmt.Errorf("epoll: %w", err)
 		}
 		p.shared = os.NewFile(uintptr(epoll), "epoll")
+	} else if p.first, err = sleep.NewInput(epoll); err != nil {
+		p.close()
+		return nil, err
 	}
 	return p, nil
 }
@@ -100,6 +106,9 @@ func (p *poll) stop() {
 }
 
 func (p *poll) close() {
+	if p.first != nil {
+		p.first.Close()
+	}
 	if p.shared != nil {
 		_ = p.shared.Close()
 	} else {
@@ -126,6 +135,10 @@ func (p *poll) wait(events []unix.EpollEvent) (n int, err error) {
 }
 
 func (p *poll) run() {
+	if p.first != nil {
+		// A wait in a system call would keep a processor that the start of the program needs.
+		_ = p.first.Wait(0) // After an error the loop below waits by itself.
+	}
 	events := make([]unix.EpollEvent, 128)
 	for {
 		n, err := p.wait(events)
