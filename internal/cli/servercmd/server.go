@@ -297,12 +297,8 @@ func checkPorts(cfg *config.Config) error {
 		if l.Port == 0 {
 			continue
 		}
-		probe, err := tcpport.Listen(l.Address())
-		if errors.Is(err, syscall.EADDRINUSE) {
+		if err := tcpport.CheckFree(l.Address()); err != nil {
 			return err
-		}
-		if err == nil {
-			_ = probe.Close() // nothing was accepted
 		}
 	}
 	return nil
