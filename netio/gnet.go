@@ -121,8 +121,8 @@ func (e *engine) attachLoop(l *loop) error {
 	g.sockets = map[int32]*Conn{}
 	e.loops = append(e.loops, g)
 	l.waker, l.transport = g, g
-	// A new loop waits in gnet's system call and keeps its processor. If all loops did so, the rest of
-	// the start would stand still for up to 10 ms. An event leads the loop to await, where it parks.
+	// A new loop waits in gnet's system call and keeps its processor. If all loops did so, the
+	// start would stand still for up to 10 ms. An event leads the loop to await, where it parks.
 	return g.handle.Execute(context.Background(), gnet.RunnableFunc(func(context.Context) error {
 		g.poke() // After an error gnet waits by itself.
 		return nil

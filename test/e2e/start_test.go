@@ -98,7 +98,7 @@ func startInTurns(t *testing.T, programs [2]string) {
 	}
 }
 
-// reportInTurns also prints p90, because a start that waits for a processor hardly moves the median.
+// reportInTurns also prints p90, because the median hides starts that wait for a processor.
 func reportInTurns(t *testing.T, figure string, times [2][]float64) {
 	percentile := func(values []float64, p int) float64 { return slices.Sorted(slices.Values(values))[len(values)*p/100] }
 	var ratios []float64
