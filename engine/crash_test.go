@@ -26,6 +26,7 @@ type history struct {
 	promised int64          // everything below was flushed
 	cut      bool           // a truncation was running, so records from cutTo on may be missing
 	cutTo    int64
+	cuts     int             // truncations that have begun
 	next     map[int64]int32 // next sequence by producer
 	epoch    int32           // the newest leader epoch, which never decreases
 	// oneBatch means that only the last batch of each producer is recognised, because Kafka's
@@ -49,6 +50,7 @@ func (h *history) end() int64 {
 func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 	h.epoch = max(h.epoch, 1)
 	for range steps {
+		w.submitter.step([]*Log{l}, []*history{h})
 		switch k := r.IntN(20); {
 		case k < 11:
 			if r.IntN(8) == 0 {
@@ -156,6 +158,7 @@ func (h *history) live(w *world, l *Log, r *rand.Rand, steps int) {
 				} else {
 					h.cutTo = min(h.cutTo, h.batches[0].BaseOffset())
 				}
+				h.cuts++
 				h.promised = min(h.promised, h.cutTo)
 				h.start = min(h.start, h.cutTo)
 				h.inFile = min(h.inFile, h.cutTo)
@@ -339,13 +342,18 @@ func (h *history) checkTxns(w *world, l *Log, got []record.Batch) error {
 // The power fails at each operation on the file system. Any part of the unsynced data and names may
 // reach the disk. All flushed records are there, no other records appear, and the derived state
 // matches the batches.
-func TestCrashAtEveryOperation(t *testing.T) { crashAtEveryOperation(t, false) }
+func TestCrashAtEveryOperation(t *testing.T) { crashAtEveryOperation(t, variant{}) }
 
 // The same holds while appends change between direct writes and the page cache. A killed process
 // loses only batches that await their flush, even if the topic has left the mode fsync meanwhile.
-func TestCrashAtEveryDirectOperation(t *testing.T) { crashAtEveryOperation(t, true) }
+func TestCrashAtEveryDirectOperation(t *testing.T) { crashAtEveryOperation(t, variant{direct: true}) }
 
-func crashAtEveryOperation(t *testing.T, direct bool) {
+// The same holds while submitted writes to the journal run beside all other operations.
+func TestCrashAtEveryOperationWithSubmits(t *testing.T) {
+	crashAtEveryOperation(t, variant{direct: true, submits: new(submitCounts)})
+}
+
+func crashAtEveryOperation(t *testing.T, v variant) {
 	if *crashOne != "" {
 		var seed uint64
 		var op, keep int
@@ -353,13 +361,13 @@ func crashAtEveryOperation(t *testing.T, direct bool) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal("this one crash:", crashOnce(t, seed, op, direct).restart(keep, kept))
+		t.Fatal("this one crash:", crashOnce(t, seed, op, v).restart(keep, kept))
 	}
-	every := crashSized(29, 2, 2)
+	every := v.stride(29, 2, 2)
 	var states, onlyInJournal atomic.Int64
 	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := 0; ; op += every {
-			c := crashOnce(t, seed, op, direct)
+			c := crashOnce(t, seed, op, v)
 			if c.onlyInJournal {
 				onlyInJournal.Add(1)
 			}
@@ -376,10 +384,11 @@ func crashAtEveryOperation(t *testing.T, direct bool) {
 		}
 	})
 	t.Logf("%d crashes; in %d runs only the journal had durable batches", states.Load(), onlyInJournal.Load())
-	if direct && directRuns.Load() == 0 {
+	v.submits.check(t)
+	if v.direct && directRuns.Load() == 0 {
 		t.Error("no run has written directly")
 	}
-	if direct && onlyInJournal.Load() == 0 {
+	if v.direct && onlyInJournal.Load() == 0 {
 		t.Error("no crash came while only the journal had durable batches")
 	}
 }
@@ -397,8 +406,9 @@ type crashed struct {
 }
 
 // crashOnce runs until operation op fails, and all later ones with it.
-func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
-	w := memWorld(t)
+func crashOnce(t *testing.T, seed uint64, op int, v variant) crashed {
+	w, direct := memWorld(t), v.direct
+	w.submitter = v.newSubmitter(w, seed)
 	fs := w.mem()
 	n := 0
 	fs.SetHook(func(kind, name string) error {
@@ -452,7 +462,7 @@ func crashOnce(t *testing.T, seed uint64, op int, direct bool) crashed {
 		config.Durable = op%3 > 0
 	}
 	return crashed{n <= op, onlyInJournal, func(keep int, kept bool) error {
-		return startAgain(t, fs.CrashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
+		return startAgain(t, w.crashClone(rand.New(rand.NewPCG(seed, uint64(op))), keep), config, h, kept)
 	}}
 }
 

@@ -21,15 +21,22 @@ var failures = []*vfs.Short{{Written: 1, Err: syscall.EIO}, {Written: 60, Err: v
 // An operation of the file system fails, alone or with all later ones, and the log is used until it
 // refuses. Then the power fails. All flushed records are there, although the kernel drops the data
 // of a failed sync and reports the error only once.
-func TestEveryOperationFails(t *testing.T) {
-	every := crashSized(23, 3, 1)
+func TestEveryOperationFails(t *testing.T) { failEveryOperation(t, variant{}) }
+
+// The same holds while submitted writes to the journal run beside the operations, and fail, too.
+func TestEveryOperationFailsWithSubmits(t *testing.T) {
+	failEveryOperation(t, variant{submits: new(submitCounts)})
+}
+
+func failEveryOperation(t *testing.T, v variant) {
+	every := v.stride(23, 3, 1)
 	var runs atomic.Int64
 	forCrashSeeds(t, 2, func(seed uint64) error {
 		for op, ended := int(seed%uint64(every)), false; !ended; op += every {
 			for _, short := range failures {
 				for _, all := range []bool{false, true} {
 					for _, failure := range []error{short.Err, short} {
-						run, err := failOnce(t, seed, op, failure, all)
+						run, err := failOnce(t, seed, op, failure, all, v)
 						if err != nil {
 							return fmt.Errorf("seed %d, operation %d fails with %#v, all after it too: %v: %w", seed, op, failure, all, err)
 						}
@@ -45,6 +52,7 @@ func TestEveryOperationFails(t *testing.T) {
 		return nil
 	})
 	t.Logf("%d runs", runs.Load())
+	v.submits.check(t)
 }
 
 // failedRun tells how a run of failOnce went.
@@ -53,8 +61,9 @@ type failedRun struct {
 	failedWrite bool
 }
 
-func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (run failedRun, err error) {
+func failOnce(t *testing.T, seed uint64, op int, failure error, all bool, v variant) (run failedRun, err error) {
 	w := memWorld(t)
+	w.submitter = v.newSubmitter(w, seed+uint64(op))
 	disk := w.mem()
 	n := 0
 	disk.SetHook(func(kind, _ string) error {
@@ -71,11 +80,16 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (run f
 		}
 		return failure
 	})
-	config := Config{SegmentBytes: 700, IndexInterval: 100, RetentionBytes: 1500, Durable: seed%2 == 0}
+	config := Config{SegmentBytes: 700, IndexInterval: 100, RetentionBytes: 1500, Durable: seed%2 == 0 || v.submits != nil}
 	h := &history{next: map[int64]int32{}}
 	r := rand.New(rand.NewPCG(seed, uint64(op)))
 	if w.d, err = OpenDir(w.options()); err == nil {
 		l := w.d.Log("t", testID, 0, config)
+		if v.submits != nil { // most histories are too short to make a journal file
+			w.d.journal.missed = true
+			w.d.journal.tick(w.now)
+			w.pump()
+		}
 		// Each life ends with its first error, and the next one continues if the log accepts work.
 		for range 3 {
 			h.live(w, l, r, 15)
@@ -92,7 +106,7 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (run f
 	}
 	w.jobs = nil
 	disk.SetHook(nil)
-	if err := startAgain(t, disk.CrashClone(r, r.IntN(100)), config, h, false); err != nil {
+	if err := startAgain(t, w.crashClone(r, r.IntN(100)), config, h, false); err != nil {
 		return run, fmt.Errorf("after the power cut: %w", err)
 	}
 	run.ended = n <= op
@@ -101,20 +115,20 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool) (run f
 
 // In this history a truncation cannot open the newest file of producers.
 func TestProducersKeepTheirBatchesAfterAFailedOpen(t *testing.T) {
-	_, err := failOnce(t, 37, 126, syscall.EIO, false)
+	_, err := failOnce(t, 37, 126, syscall.EIO, false, variant{})
 	must(t, err)
 }
 
 // In this history a log closes without room for its file of producers, and is truncated later.
 func TestProducersKeepTheirBatchesAfterACloseOnAFullDisk(t *testing.T) {
-	_, err := failOnce(t, 20261236, 67, syscall.ENOSPC, false)
+	_, err := failOnce(t, 20261236, 67, syscall.ENOSPC, false, variant{})
 	must(t, err)
 }
 
 // In these histories an old snapshot of Kafka cannot be deleted. Our file beside it must stay, too.
 func TestProducersKeepTheirBatchesAfterAFailedDeletion(t *testing.T) {
 	for seed, op := range map[uint64]int{886193119: 244, 221548309: 196} {
-		_, err := failOnce(t, seed, op, syscall.EIO, false)
+		_, err := failOnce(t, seed, op, syscall.EIO, false, variant{})
 		must(t, err)
 	}
 }

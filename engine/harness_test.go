@@ -26,6 +26,8 @@ type world struct {
 	log  *slog.Logger
 	d    *Dir
 	now  int64
+	// submitter starts commits between the operations of a history. It may be nil.
+	submitter *submitter
 
 	mu   sync.Mutex
 	jobs []func()

@@ -18,11 +18,12 @@ import (
 
 // topics are several logs in one directory that share the journal.
 type topics struct {
-	config Config
-	ids    [3]wire.UUID
-	logs   [3]*Log
-	past   [3]*history
-	redone int // logs that took batches from the journal
+	variant variant
+	config  Config
+	ids     [3]wire.UUID
+	logs    [3]*Log
+	past    [3]*history
+	redone  int // logs that took batches from the journal
 }
 
 func (ts *topics) open(w *world) {
@@ -57,7 +58,9 @@ func (ts *topics) live(w *world, r *rand.Rand, rounds int) {
 				}
 			}
 		}
-		if w.d.Commit(ts.logs[:], done[:]) != nil {
+		if w.submitter.step(ts.logs[:], ts.past[:]) {
+			clear(done[:])
+		} else if w.d.Commit(ts.logs[:], done[:]) != nil {
 			return
 		}
 		for i, l := range ts.logs {
@@ -81,12 +84,17 @@ func (ts *topics) live(w *world, r *rand.Rand, rounds int) {
 
 // The power fails at each operation on the file system while several logs share a journal with
 // small files, which are used again and again. After the start, each log has what was promised.
-func TestJournalCrashAtEveryOperation(t *testing.T) { journalCrashes(t, false) }
+func TestJournalCrashAtEveryOperation(t *testing.T) { journalCrashes(t, variant{}) }
 
 // The same holds while the journal takes the batches from the buffers, which the logs share, too.
-func TestJournalCrashWithBuffers(t *testing.T) { journalCrashes(t, true) }
+func TestJournalCrashWithBuffers(t *testing.T) { journalCrashes(t, variant{direct: true}) }
 
-func journalCrashes(t *testing.T, direct bool) {
+// The same holds while submitted writes run beside all other operations, also after each start.
+func TestJournalCrashAtEveryOperationWithSubmits(t *testing.T) {
+	journalCrashes(t, variant{submits: new(submitCounts)})
+}
+
+func journalCrashes(t *testing.T, v variant) {
 	if *crashOne != "" {
 		var seed uint64
 		var op, keep int
@@ -94,13 +102,13 @@ func journalCrashes(t *testing.T, direct bool) {
 		if _, err := fmt.Sscanf(*crashOne, "%d,%d,%d,%t", &seed, &op, &keep, &kept); err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal("this one crash:", journalCrash(t, seed, op, direct, new(atomic.Int64)).restart(keep, kept))
+		t.Fatal("this one crash:", journalCrash(t, seed, op, v, new(atomic.Int64)).restart(keep, kept))
 	}
-	every := crashSized(401, 37, 11)
+	every := v.stride(401, 37, 11)
 	var states, redone, onlyInJournal atomic.Int64
 	forCrashSeeds(t, 4, func(seed uint64) error {
 		for op := int(seed % uint64(every)); ; op += every {
-			c := journalCrash(t, seed, op, direct, &redone)
+			c := journalCrash(t, seed, op, v, &redone)
 			if c.onlyInJournal {
 				onlyInJournal.Add(1)
 			}
@@ -119,7 +127,8 @@ func journalCrashes(t *testing.T, direct bool) {
 	if redone.Load() < states.Load()/2 {
 		t.Errorf("%d logs took batches from the journal in %d crashes", redone.Load(), states.Load())
 	}
-	if direct && onlyInJournal.Load() == 0 {
+	v.submits.check(t)
+	if v.direct && onlyInJournal.Load() == 0 {
 		t.Error("no crash came while only the journal had durable batches")
 	}
 	t.Logf("%d crashes, %d logs took batches from the journal; in %d runs no segment file had them", states.Load(), redone.Load(), onlyInJournal.Load())
@@ -127,13 +136,14 @@ func journalCrashes(t *testing.T, direct bool) {
 
 // In this history a truncation cuts an abort marker, the log rolls, and the power fails.
 func TestAnAbortThatWasCutDoesNotReturn(t *testing.T) {
-	must(t, journalCrash(t, 20261276, 387, false, new(atomic.Int64)).restart(100, false))
+	must(t, journalCrash(t, 20261276, 387, variant{}, new(atomic.Int64)).restart(100, false))
 }
 
 // journalCrash runs until operation op fails, and all later ones with it. Each restart adds the
 // number of logs that took batches from the journal to redone.
-func journalCrash(t *testing.T, seed uint64, op int, direct bool, redone *atomic.Int64) crashed {
-	w := memWorld(t)
+func journalCrash(t *testing.T, seed uint64, op int, v variant, redone *atomic.Int64) crashed {
+	w, direct := memWorld(t), v.direct
+	w.submitter = v.newSubmitter(w, seed)
 	n := 0
 	w.mem().SetHook(func(kind, name string) error {
 		if kind == "read" || kind == "stat" || kind == "readdir" {
@@ -147,7 +157,7 @@ func journalCrash(t *testing.T, seed uint64, op int, direct bool, redone *atomic
 		}
 		return nil
 	})
-	ts := &topics{config: Config{SegmentBytes: 1500, IndexInterval: 100, RetentionBytes: 4000, Durable: true, Alone: true}}
+	ts := &topics{variant: v, config: Config{SegmentBytes: 1500, IndexInterval: 100, RetentionBytes: 4000, Durable: true, Alone: true}}
 	for i := range ts.ids {
 		ts.ids[i], ts.past[i] = testID, &history{next: map[int64]int32{}, direct: direct}
 	}
@@ -170,7 +180,7 @@ func journalCrash(t *testing.T, seed uint64, op int, direct bool, redone *atomic
 	return crashed{n <= op, onlyInJournal, func(keep int, kept bool) (err error) {
 		ts := *ts // a life replaces the histories, and does not change the old ones
 		r := rand.New(rand.NewPCG(seed, uint64(op)))
-		left := w.mem().CrashClone(r, keep)
+		left := w.crashClone(r, keep)
 		for life := range 2 { // each begins with what the last crash has left of the journal
 			if left, err = ts.liveOn(t, left, r, fmt.Sprint("boot ", life), kept); err != nil {
 				return fmt.Errorf("life %d: %w", life, err)
@@ -232,6 +242,7 @@ func (ts *topics) liveOn(t *testing.T, left *vfs.Mem, r *rand.Rand, boot string,
 		some.past[i] = h
 	}
 	ops, n := r.IntN(300), 0
+	w.submitter = ts.variant.newSubmitter(w, uint64(ops))
 	w.mem().SetHook(func(kind, name string) error {
 		if kind == "read" || kind == "stat" || kind == "readdir" {
 			return nil
@@ -258,7 +269,7 @@ func (ts *topics) liveOn(t *testing.T, left *vfs.Mem, r *rand.Rand, boot string,
 	}
 	w.jobs = nil
 	w.mem().SetHook(nil)
-	return w.mem().CrashClone(r, []int{0, 50, 100}[r.IntN(3)]), nil
+	return w.crashClone(r, []int{0, 50, 100}[r.IntN(3)]), nil
 }
 
 // startAgain starts after the crash. Another crash interrupts the first recovery in half of the

@@ -95,6 +95,9 @@ func (j *journal) endSubmitted(err error) {
 	}
 	j.noteWritten()
 	j.submits.Add(1)
+	if *s.err = j.d.Err(); *s.err != nil {
+		return // the directory has gone offline during the write, so no mark may move
+	}
 	for _, t := range j.taken {
 		s.committed[t.at] = t.l.committed(t)
 	}

@@ -113,11 +113,16 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 // The power fails during each write to the journal, and tears it. Writes have up to nine blocks,
 // and the files are reused soon. After the start each log has what was promised, and nothing that
 // was cut.
-func TestCrashAtEveryWriteToTheJournal(t *testing.T) {
-	every := crashSized(16, 3, 1)
+func TestCrashAtEveryWriteToTheJournal(t *testing.T) { crashAtEveryWrite(t, variant{}) }
+
+// The same holds for submitted writes. A shorter write takes the place of one that was cut short.
+func TestTornSubmittedWrites(t *testing.T) { crashAtEveryWrite(t, variant{submits: new(submitCounts)}) }
+
+func crashAtEveryWrite(t *testing.T, v variant) {
+	every := v.stride(16, 3, 1)
 	forCrashSeeds(t, 2, func(seed uint64) error {
 		for write := 0; ; write += every {
-			disk, ts := tearJournal(t, seed, write)
+			disk, ts := tearJournal(t, seed, write, v)
 			if disk == nil {
 				return nil
 			}
@@ -129,12 +134,16 @@ func TestCrashAtEveryWriteToTheJournal(t *testing.T) {
 			}
 		}
 	})
+	if v.submits != nil && !testing.Short() && v.submits.ended.Load() == 0 {
+		t.Error("no submitted write has ended")
+	}
 }
 
 // tearJournal works until the power fails during a write to the journal. It returns nil if there
 // are fewer writes.
-func tearJournal(t *testing.T, seed uint64, write int) (*vfs.Mem, *topics) {
+func tearJournal(t *testing.T, seed uint64, write int, v variant) (*vfs.Mem, *topics) {
 	w := journalWorld(t)
+	w.submitter = v.newSubmitter(w, seed)
 	w.mem().SetHook(func(op, _ string) error {
 		if op == "dsync" {
 			write--
@@ -160,7 +169,9 @@ func tearJournal(t *testing.T, seed uint64, write int) (*vfs.Mem, *topics) {
 			for _, l := range wide {
 				_, _ = w.append(l, batch(1, 11<<10, w.now), 1)
 			}
-			_ = w.d.Commit(wide, make([]bool, len(wide)))
+			if !w.submitter.start(wide, nil) {
+				_ = w.d.Commit(wide, make([]bool, len(wide)))
+			}
 		} else {
 			ts.live(w, r, 3)
 		}

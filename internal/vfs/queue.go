@@ -2,6 +2,9 @@ package vfs
 
 import (
 	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"os"
 	"slices"
 )
 
@@ -75,6 +78,33 @@ func (q *ManualQueue) Hurry() {
 	for len(q.waiting) > 0 {
 		q.end(q.waiting[0])
 	}
+}
+
+// Running reports whether a write has not ended yet.
+func (q *ManualQueue) Running() bool { return len(q.waiting) > 0 }
+
+// Tear adds the running writes to left, which is the disk after a crash. Each write reaches it with
+// none, some or all of its sectors. The writes keep running on their own disk.
+func (q *ManualQueue) Tear(left *Mem, r *rand.Rand) error {
+	for _, w := range q.waiting {
+		f, err := left.OpenFile(w.File.Name(), os.O_RDWR|Dsync, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the crash has removed the name
+		}
+		if err != nil {
+			return err
+		}
+		percent := [...]int{0, 50, 90, 100}[r.IntN(4)]
+		for at := 0; at < len(w.Bytes) && err == nil; at += memSector {
+			if r.IntN(100) < percent {
+				_, err = f.WriteAt(w.Bytes[at:min(at+memSector, len(w.Bytes))], w.Offset+int64(at))
+			}
+		}
+		if err := errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // end writes the bytes, unless it has done so before.
