@@ -41,8 +41,14 @@ func (w *world) promisesRepair() bool {
 func (w *world) damageFiles() {
 	p := w.controller.partition()
 	d := &damaging{w: w, victim: w.node(p.Replicas[w.r.IntN(len(p.Replicas))]), acked: map[int64]place{}}
-	for _, b := range since(w.check.committed, w.check.logs[p.Leader].start+1) {
-		d.acked[b.base] = b
+	var start int64 // an earlier leader may have deleted records that the present one still has
+	for _, id := range p.Replicas {
+		start = max(start, w.check.logs[id].start)
+	}
+	for _, b := range since(w.check.committed, start+1) {
+		if b.base >= start {
+			d.acked[b.base] = b
+		}
 	}
 	w.check.unclean, w.check.off = true, true
 	for i := 0; i < damagesPerRun && w.failure == nil; i++ {

@@ -121,7 +121,9 @@ func (n *node) crash() {
 		n.w.sum.OnlyInJournal++
 	}
 	n.w.check.remember(n)
-	n.off(n.disk.CrashClone(n.w.r, keep))
+	left := n.disk.CrashClone(n.w.r, keep)
+	n.tearWrites(left)
+	n.off(left)
 	if cut {
 		n.boots++
 	}
@@ -178,6 +180,7 @@ func (n *node) off(disk *vfs.Mem) {
 		n.tier.threads.abandon()
 	}
 	n.jobs, n.disk = nil, disk
+	n.writes = vfs.ManualQueue{}
 	n.broken = false
 	n.arming = false
 	n.given = false

@@ -50,6 +50,7 @@ type node struct {
 	dir       *engine.Dir
 	table     *replica.Table
 	watch     *demotion.Watch // nil without demotions
+	writes    vfs.ManualQueue // the submitted writes to the journal
 	jobs      []func()        // background work, run in any order
 	receivers []*replica.Receiver
 	requests  []*request // requests on their way to the controller
@@ -139,7 +140,7 @@ func (n *node) start() {
 			}
 			return t, err
 		},
-		Flush:          replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later}),
+		Flush:          replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later, Inline: n.newInline(later)}),
 		Incarnation:    n.incarnation(),
 		LogEndsChanged: n.reportLogEnds,
 		Follow:         func(r *replica.Receiver) { n.receivers = append(n.receivers, r) },

@@ -57,6 +57,9 @@ func (s *Sum) add(r *Result) {
 	s.Cuts += r.Cuts
 	s.BuffersLost += r.BuffersLost
 	s.OnlyInJournal += r.OnlyInJournal
+	s.Submitted += r.Submitted
+	s.Unfinished += r.Unfinished
+	s.CrashesInWrite += r.CrashesInWrite
 	s.ModeChanges += r.ModeChanges
 	s.Outages += r.Outages
 	s.Demotions += r.Demotions

@@ -34,7 +34,8 @@
 //
 // Two of seven seeds have a bucket, and their brokers run the tiered storage. Type tiering has its
 // invariants. Three of eleven seeds have separate controllers with faults. Type quorum has theirs.
-// Their brokers also forward admin requests, whose invariants are at type forwarding.
+// Their brokers also forward admin requests, whose invariants are at type forwarding. With six of
+// thirteen seeds the brokers submit writes to the journal, which end late, fail or are torn.
 package sim
 
 import (
@@ -90,8 +91,14 @@ type Result struct {
 	BuffersLost int `json:"buffers_lost"`
 	// OnlyInJournal counts the crashes at which a segment file lacked durable batches.
 	OnlyInJournal int `json:"only_in_journal"`
-	ModeChanges   int `json:"mode_changes"` // changes of millrace.durability
-	Damages       int `json:"damaged_files"`
+	// Submitted counts the writes to the journal that have ended in a later event.
+	Submitted int `json:"writes_submitted"`
+	// Unfinished counts the part of them that was cut short.
+	Unfinished int `json:"writes_unfinished"`
+	// CrashesInWrite counts the crashes at which such a write was running.
+	CrashesInWrite int `json:"crashes_in_write"`
+	ModeChanges    int `json:"mode_changes"` // changes of millrace.durability
+	Damages        int `json:"damaged_files"`
 	// Outages counts the times that all brokers have ended, and one has lost the end of its log.
 	Outages   int `json:"outages"`
 	Demotions int `json:"demotions"`
@@ -169,6 +176,8 @@ type policy struct {
 	throttled bool // replication to replicas out of sync is throttled
 	// the run ends with large batches and a move, and frames arrive while a leader reads its log
 	idleMove bool
+	// the brokers submit writes to the journal, and take their ends later
+	submits bool
 	// logs roll rarely
 	largeSegments bool
 	// frames are lost, repeated and reordered within a stream, which TCP does not do
@@ -207,6 +216,7 @@ func Run(o Options) (Result, error) {
 	}
 	w.policy = settle(w.r, count)
 	w.policy.throttled = o.Seed%4 == 3 // not drawn at random, so that older seeds keep their events
+	w.policy.submits = submits(o.Seed)
 	w.policy.changesMode = o.Seed%5 == 1 && !o.Transactions
 	w.policy.idleMove = o.Seed%8 == 7 && !o.Transactions && !isTiered(o.Seed)
 	if isTiered(o.Seed) && w.r.IntN(5) == 0 {
@@ -368,7 +378,9 @@ func (w *world) step() {
 	case x < 490:
 		w.pump()
 	case x < 700:
-		w.anyNode().work()
+		if n := w.anyNode(); n.work() {
+			w.hitWrite(n)
+		}
 	case x < 755:
 		w.produce()
 	case x < 770:

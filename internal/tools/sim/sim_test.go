@@ -46,6 +46,9 @@ func TestSeeds(t *testing.T) {
 		all.Outages == 0 || all.Demotions == 0 || all.Most < Most {
 		t.Error("what the checks are for did not come up")
 	}
+	if all.Submitted == 0 || all.Unfinished == 0 || all.CrashesInWrite == 0 {
+		t.Errorf("%d writes were submitted, %d were cut short, and %d met a crash", all.Submitted, all.Unfinished, all.CrashesInWrite)
+	}
 	for field, n := range reflect.ValueOf(all.Quorum).Fields() {
 		if n.IsZero() {
 			t.Errorf("no seed with separate controllers has reached the case %s", field.Name)
