@@ -51,8 +51,8 @@ const (
 // A letter selects the operation with that name; see world.do. Any other byte selects one from the
 // list of the target, in which a repeated letter is more frequent.
 const (
-	allOperations        = "aiITUCAVQgzenjbBlysSfrtYZDOWdRcHKwxXumMPLNkpqhvoEF"
-	durabilityOperations = "aaaaaiITAVQgzeennjjjjjbByysSfrrttYZDOWdRcHHKwwwxxXuummMkkppqqhhvooEF"
+	allOperations        = "aiITUCAVQgzenjJbBlysSfrtYZDOWdRcHKwxXumMPLNkpqhvoEF"
+	durabilityOperations = "aaaaaiITAVQgzeennjjjjJbByysSfrrttYZDOWdRcHHKwwwxxXuummMkkppqqhhvooEF"
 	removalOperations    = "aaaaaaayiiITTUCCAAVQgerrrtdRRRccccccHHHHKjwxxumPLLkpqhvoE"
 )
 

@@ -79,6 +79,8 @@ func (w *world) do(p *partition, op, argument byte) error {
 			return w.commit([]*partition{p}, argument&2 == 0)
 		}
 		return w.commit(slices.DeleteFunc(slices.Clone(w.partitions), func(p *partition) bool { return p.log == nil }), argument&2 == 0)
+	case 'J':
+		w.submit(p, argument)
 	case 'b':
 		return w.burst(p, argument)
 	case 'B': // an append to each log, and one commit

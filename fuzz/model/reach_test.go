@@ -23,6 +23,9 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			the journal has nine files
 			a journal file is used again
 			a commit with several journal writes
+			a crash during a submitted write
+			an operation waits for a submitted write
+			a submitted write stores a part of its blocks
 			a truncation of records in the journal
 			a direct write
 			a kill with batches in the buffers

@@ -40,6 +40,14 @@ func durabilitySeeds() (s seeds) {
 	s.add(tinySegments|smallThresholds, "l8 v0 f l8 t60 l8 v0 f", "")
 	s.add(fsync|probesAlways|smallThresholds, journaled+"g2 j a j g2 j * a j a j k a j", "t100|v t100")
 
+	// Other operations run between the submit of a write to the journal and its end.
+	s.add(fsync|probesAlways|smallThresholds|twoDirectories, "B B B a J * w a J w a j",
+		"a|a f|a j|r a|t0 a|t200 a|Z200 a|D a|u a|x110|m1 a|M1 a|q4|k|p4|p8|v w|v t0 a|E0 w|E1 w|F0 w|o0 w")
+	s.add(fsync|directWrites|probesAlways, "B B "+stream+"J * w a J w", "l3|l3 s|r a|t200 a|u a|k|p8|v w")
+
+	// A submitted write is refused, lost or cut short, and a shorter one or a void entry takes its place.
+	s.add(fsync|probesAlways|largeJournalFiles, "B B B z160 a n1 a z0 * a J w a j", "J3|J5 w|J7 w|J7 v w v j|J7 t0|J7 w D|J7 x110 w|J1 v w|J1 p8")
+
 	// A kill leaves a sealed segment that is not synced.
 	s.add(probesAlways|smallThresholds, "a f a a h* r a a t255 f", "0|8|24|32")
 	s.add(smallThresholds, "i H255 d128 g0 q h* q p", "60|72")

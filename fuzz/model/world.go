@@ -67,10 +67,11 @@ type world struct {
 	complaint          string // the first message of the engine about a file that must be right
 
 	dirs       engine.Dirs
-	futures    []*engine.Future // the copies of interrupted moves
-	isRunning  bool             // the directories are open
-	wasFull    bool             // the disk has refused a write of this process
-	jobs, rest []func()         // queued jobs of DirOptions.Go and DirOptions.Rest
+	futures    []*engine.Future   // the copies of interrupted moves
+	isRunning  bool               // the directories are open
+	wasFull    bool               // the disk has refused a write of this process
+	jobs, rest []func()           // queued jobs of DirOptions.Go and DirOptions.Rest
+	queues     []*vfs.ManualQueue // one for each submitted write to the journal
 	plan       plan
 	promised   int64          // a sum that changes with each promise
 	journals   map[string]int // number of writes to position 0, by file
@@ -255,7 +256,7 @@ func (w *world) runPlanned(op, argument byte) (*world, error) {
 	if err := w.open(p); err != nil {
 		return w, err
 	}
-	w.arm(planned, strings.IndexByte("jsfrdRcwxXu", op) >= 0)
+	w.arm(planned, strings.IndexByte("jJsfrdRcwxXu", op) >= 0)
 	return w, w.do(p, op, argument)
 }
 
@@ -287,7 +288,7 @@ func (w *world) arm(planned plan, mayAppend bool) {
 // outlivesFullDisk reports whether the model is still exact after an operation has found no space.
 func (w *world) outlivesFullDisk(op byte) bool {
 	isUnknown := func(p *partition) bool { return p.log == nil || p.isChanging || p.log.Failed() }
-	return strings.IndexByte("aiTUCAjsfwx", op) >= 0 && !slices.ContainsFunc(w.partitions, func(p *partition) bool {
+	return strings.IndexByte("aiTUCAjJsfwx", op) >= 0 && !slices.ContainsFunc(w.partitions, func(p *partition) bool {
 		return p.end > 0 && isUnknown(p)
 	}) && len(w.dirs.Failed()) == 0
 }
@@ -446,6 +447,7 @@ func (w *world) fork(how ending) *world {
 	w.observe(false)
 	disk, err := crash(w.disk, how, w.random)
 	w.must(err)
+	w.tearWrites(disk)
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
 	next.past = ", after " + endingNames[how]
 	next.mayHaveStaleCaches = w.mayHaveStaleCaches || how != killed || w.plan.changes > 0
