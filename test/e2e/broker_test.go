@@ -26,6 +26,7 @@ var millrace string // the binary under test
 var named = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
 
 func TestMain(m *testing.M) {
+	brokertest.RunWrapper()
 	// Most tests wait for their brokers, so more of them run than there are processors. The loads of
 	// the full level use a processor each. -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(effort.Pick(2, 1)*runtime.GOMAXPROCS(0))) // the flag exists
