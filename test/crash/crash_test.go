@@ -30,6 +30,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
@@ -55,6 +56,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	brokertest.RunWrapper()
 	// Rounds mostly wait, so more of them run than there are processors. -parallel overrides this.
 	_ = flag.Set("test.parallel", strconv.Itoa(3*runtime.GOMAXPROCS(0))) // the flag exists
 	flag.Parse()

@@ -22,6 +22,17 @@ var small = "1048576"
 // fsync.
 func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int)) {
 	t.Helper()
+	surviveAfter(t, r, nodes, n, func(p *producer) {
+		if r.IntN(3) == 0 { // most lives are too short for the journal
+			p.awaitJournals(nodes)
+			p.more(1 + r.Int64N(200))
+		}
+	}, strike)
+}
+
+// surviveAfter is survive with a func that waits for the state of the nodes before each strike.
+func surviveAfter(t *testing.T, r *rand.Rand, nodes []*node, n int, prepare func(p *producer), strike func(i int)) {
+	t.Helper()
 	brokertest.StartAll(nodes...)
 	settings := map[string]*string{"segment.bytes": &small}
 	two := "2"
@@ -33,10 +44,7 @@ func survive(t *testing.T, r *rand.Rand, nodes []*node, n int, strike func(i int
 	var took []time.Duration
 	for i := range n {
 		p.more(1 + r.Int64N(200))
-		if r.IntN(3) == 0 { // most lives are too short for the journal
-			p.awaitJournals(nodes)
-			p.more(1 + r.Int64N(200))
-		}
+		prepare(p)
 		// any moment between two acknowledgements
 		time.Sleep(time.Duration(r.IntN(2000)) * time.Microsecond)
 		began := time.Now()

@@ -28,6 +28,7 @@ var injections = []string{
 	"pwrite64:error=EIO", "pwrite64:error=ENOSPC", "pwritev:error=EIO", "pwritev:error=ENOSPC",
 	"fallocate:error=EIO", "fallocate:error=ENOSPC", "fallocate:error=EOPNOTSUPP", "ftruncate:error=EIO",
 	"renameat:error=EIO", "renameat:error=ENOSPC", "openat:error=EIO", "openat:error=ENOSPC", "openat:error=EMFILE",
+	"io_submit:error=EIO", "io_submit:delay_enter=300000",
 }
 
 // A system call fails at a random moment after the start of the process. The broker may refuse to
@@ -69,6 +70,12 @@ func TestFailingSystemCalls(t *testing.T) {
 			was, before := p.count.Load(), said(b, "offline until restart")
 			b.Start()
 			b.Command = plain
+			if call == "io_submit" { // it needs the journal, which comes after a second
+				p.slow.Store(true)
+				wait.For(t, "the journal", func() bool { return b.Ended() || usesJournal(b) })
+				p.slow.Store(false)
+				was = p.count.Load() + 300 // the thread that submits needs some time of this load, too
+			}
 			// if nothing happens the broker hangs, and the checks below decide
 			wait.For(t, "the effect of the fault", func() bool {
 				return b.Ended() || said(b, "offline until restart") > before || p.count.Load() > was+300 || time.Since(b.Started) > 3*time.Second
