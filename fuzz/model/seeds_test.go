@@ -42,7 +42,7 @@ func durabilitySeeds() (s seeds) {
 
 	// Other operations run between the submit of a write to the journal and its end.
 	s.add(fsync|probesAlways|smallThresholds|twoDirectories, "B B B a J * w a J w a j",
-		"a|a f|a j|r a|t0 a|t200 a|Z200 a|D a|u a|x110|m1 a|M1 a|q4|k|p4|p8|v w|v t0 a|E0 w|E1 w|F0 w|o0 w")
+		"a|a f|a j|r a|t0 a|t200 a|Z200 a|D a|u a|x110|m1 a|M1 a|q4|k|p4|p8|v w|v t0 a|E0 w|E1 w|E0 f|F0 w|o0 w")
 	s.add(fsync|directWrites|probesAlways, "B B "+stream+"J * w a J w", "l3|l3 s|r a|t200 a|u a|k|p8|v w")
 
 	// A submitted write is refused, lost or cut short, and a shorter one or a void entry takes its place.

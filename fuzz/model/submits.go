@@ -38,7 +38,7 @@ func (w *world) submitTo(d *engine.Dir, list []*partition, fate byte) {
 	committed := make([]bool, len(logs))
 	var err error
 	d.StartCommit(w.newQueue(fate), logs, committed, &err, func() {
-		if err != nil && !w.plan.hasFailed {
+		if d.Err() == nil { // otherwise the next operation meets the error
 			w.must(err)
 		}
 		for i, p := range list {
