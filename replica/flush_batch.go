@@ -122,6 +122,9 @@ func (b *flushBatch) commit() {
 func (b *flushBatch) commitCollected() {
 	b.err = b.dir.Commit(b.logs, b.committed)
 	alone, again := b.respond()
+	if again && b.f.o.Inline(b.jobs.submit) {
+		again = false
+	}
 	switch {
 	case alone != nil: // one partition needs no other job for the sync of its files
 		if again {

@@ -8,10 +8,17 @@ import (
 
 // The limits of a light load.
 const (
-	// The thread closes when it has worked for mostDebt beyond busyPercent of the time. So it takes
+	// The thread closes when it has worked for mostWorked beyond busyPercent of the time. So it takes
 	// 5 ms of work without a pause, and requests seldom queue behind each other.
 	busyPercent = 70
-	mostDebt    = 1500 * time.Microsecond
+	mostWorked  = 1500 * time.Microsecond
+	// Within a round the thread may wait for a processor, for the hypervisor or for a disk. That is no
+	// work, and has a limit of its own. A round that is longer than longRound is compared with the CPU
+	// time, which is read at least after each sampleEvery.
+	stalledPercent = 25
+	mostStalled    = 25 * time.Millisecond
+	longRound      = time.Millisecond
+	sampleEvery    = 5 * time.Millisecond
 
 	// A closed thread opens if the process has used less than lightPercent of one processor for at least
 	// judgedOver. The same load costs more on several threads.
@@ -24,16 +31,25 @@ const (
 
 // overload notices that one thread is not enough. The zero value is ready.
 type overload struct {
-	debt  time.Duration
-	until time.Duration // end of the last round
+	worked, stalled time.Duration // debts
+	until           time.Duration // end of the last round
+	sample          gate          // a recent time, and the CPU time of the process until then
 }
 
-// add counts a round, and reports whether the thread should close.
-func (o *overload) add(from, to time.Duration) bool {
-	o.debt = max(o.debt-(from-o.until)*busyPercent/100, 0)
-	o.debt += (to - from) * (100 - busyPercent) / 100
+// add counts a round, and reports whether the thread should close. used returns the CPU time of the
+// process.
+func (o *overload) add(from, to time.Duration, used func() time.Duration) bool {
+	work, stall := to-from, time.Duration(0)
+	if work > longRound || to-o.sample.since > sampleEvery {
+		before := o.sample.used
+		o.sample.restart(to, used())
+		work = min(work, o.sample.used-before)
+		stall = to - from - work
+	}
+	o.worked = max(o.worked-(from-o.until+stall)*busyPercent/100, 0) + work*(100-busyPercent)/100
+	o.stalled = max(o.stalled-(to-o.until)*stalledPercent/100+stall, 0)
 	o.until = to
-	return o.debt > mostDebt
+	return o.worked > mostWorked || o.stalled > mostStalled
 }
 
 // gate decides whether a closed thread opens. The zero value is ready.

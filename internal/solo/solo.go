@@ -80,19 +80,22 @@ func New(o Options) *Thread { return &Thread{o: o, began: time.Now()} }
 
 func (t *Thread) now() time.Duration { return time.Since(t.began) }
 
-// Later runs f at the end of the current round. It returns false and does not run f if there is no
-// round. f gets the queue for its writes, or nil if there is none. f must not block.
+// Later runs f at the end of the current or the next round. It returns false and does not run f if the
+// thread is closed. f gets the queue for its writes, or nil if there is none. f must not block.
 func (t *Thread) Later(f func(vfs.Queue)) bool {
 	if t == nil {
 		return false
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	taken := t.awake && t.open
-	if taken {
-		t.later = append(t.later, f)
+	if !t.open {
+		return false
 	}
-	return taken
+	t.later = append(t.later, f)
+	if !t.awake && len(t.later) == 1 {
+		t.signal()
+	}
+	return true
 }
 
 // Close sends the guests away for ever, and waits for the end of all writes.
@@ -217,7 +220,7 @@ func (t *Thread) run() {
 		t.mu.Lock()
 		t.runLaterLocked(true)
 		t.awake = false
-		if load.add(woken, t.now()) {
+		if load.add(woken, t.now(), cpuTime) {
 			t.closeLocked()
 		}
 		if !t.open && (t.writes == nil || !t.writes.Running()) {
