@@ -164,7 +164,7 @@ func (f *File) Append(b []byte, position int64) error {
 		return ErrNoRoom
 	}
 	n := copy(blocks, f.last[:before])
-	n += copy(blocks[n:], b)
+	n += copyBatch(blocks[n:], b)
 	clear(blocks[n:])
 	copy(f.last, blocks[n-n%block:n])
 
