@@ -78,6 +78,9 @@ func (c *Conn) readOnce(b []byte) bool {
 	if c.paused {
 		return true
 	}
+	if int(c.in.proven) > len(b) {
+		b = b[:readMin] // the rest of a large frame is read into its own buffer, without a copy
+	}
 	n, err := unix.Read(c.fd, b)
 	if n > 0 {
 		c.loop.looked = 0
