@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -182,6 +183,7 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 			return cli.NewFailure(cli.ExitUsage, "usage", "--port: "+err.Error(), "")
 		}
 	}
+	awaitPredecessor(cfg.DataDirs())
 	admin, err := listenAdmin(cfg, secured != "", f.secrets, log)
 	if err != nil {
 		return err
@@ -277,6 +279,22 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 		return err
 	}
 	return errGrown
+}
+
+// predecessorEnds is how long a start waits for another process to release a data directory.
+const predecessorEnds = 250 * time.Millisecond
+
+// awaitPredecessor lets a start directly after kill -9 succeed. The kernel frees the lock and the ports
+// of a process only after its AIO context, which takes some tens of milliseconds.
+func awaitPredecessor(dirs []string) {
+	if len(dirs) == 0 {
+		return
+	}
+	lock, until := filepath.Join(dirs[0], ".lock"), time.Now().Add(predecessorEnds)
+	for held := vfs.Locked(lock); held && time.Now().Before(until); {
+		held = vfs.Locked(lock)
+		time.Sleep(5 * time.Millisecond) // also after the lock is free, because the ports may follow it
+	}
 }
 
 // isNew reports whether no broker has used one of the data directories.
