@@ -97,6 +97,8 @@ const (
 	journalPerLog = 512 << 10
 	// journalStep is the number of logs that one job syncs in the background.
 	journalStep = 32
+	// journalSettlers is the most jobs that do so at the same time.
+	journalSettlers = 4
 )
 
 const (

@@ -101,6 +101,9 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		if err := j.write(); err != nil {
 			return unlessFull(err) // the files of the logs may need no new block
 		}
+		if err := d.Err(); err != nil {
+			return err // the directory has gone offline during the write, so no mark may move
+		}
 		for _, t := range j.taken {
 			committed[t.at] = t.l.committed(t)
 		}

@@ -165,7 +165,7 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 		}
 		j.d.budget.Release(size)
 	}()
-	direct, step := vfs.Direct, max(threshold.Count(64<<10), 2*journalBlock)
+	direct, step := vfs.Direct, max(threshold.Count(journalEarly), 2*journalBlock)
 	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
 	if errors.Is(err, vfs.ErrNotSupported) {
 		// Each sync writes whole folios, so a file in the page cache must consist of small ones.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
 )
@@ -52,20 +53,55 @@ func (j *journal) settle() {
 			}
 		}
 	}
-	var step func()
-	step = func() {
-		n := min(len(logs), threshold.Count(journalStep))
-		err := j.syncLogs(logs[:n])
-		if logs = logs[n:]; err == nil && len(logs) > 0 {
-			j.d.o.Rest(step)
-			return
-		}
-		if err == nil {
-			err = j.d.table.sync()
-		}
-		j.reuse(full, err)
+	s := &settling{j: j, full: full, logs: logs}
+	s.jobs = min(max(len(logs)/threshold.Count(journalStep), 1), journalSettlers)
+	for range s.jobs - 1 {
+		j.d.o.Rest(s.step)
 	}
-	step()
+	s.step()
+}
+
+// settling is the work of one call of settle. Several jobs share it, because one cannot sync many logs
+// as fast as a good disk fills the journal.
+type settling struct {
+	j    *journal
+	full []*journalFile
+
+	mu   sync.Mutex
+	logs []*Log // logs that no job has taken
+	jobs int    // jobs that have not ended
+	err  error  // first error of a sync
+}
+
+// step syncs some logs, and requests the next step. The last job to end makes the files free.
+func (s *settling) step() {
+	s.mu.Lock()
+	mine := s.logs[:min(len(s.logs), threshold.Count(journalStep))]
+	s.logs = s.logs[len(mine):]
+	s.mu.Unlock()
+	err := s.j.syncLogs(mine)
+
+	s.mu.Lock()
+	if s.err = cmp.Or(s.err, err); s.err != nil {
+		s.logs = nil
+	}
+	more := len(s.logs) > 0
+	if !more {
+		s.jobs--
+	}
+	last := s.jobs == 0
+	err = s.err
+	s.mu.Unlock()
+	if more {
+		s.j.d.o.Rest(s.step)
+	}
+	if !last {
+		return
+	}
+	if err == nil {
+		err = s.j.d.table.sync()
+	}
+	s.j.reuse(s.full, err)
 }
 
 // reuse makes files free whose logs are synced. err is the error of the syncs.

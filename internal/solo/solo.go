@@ -39,12 +39,13 @@ type Options struct {
 
 // Thread does the work of its guests. The methods of a nil Thread refuse all work.
 type Thread struct {
-	o       Options
-	began   time.Time    // the origin of the times of this package
-	retryAt atomic.Int64 // Stay refuses at once before this time
-	waits   atomic.Int32 // calls of Stay since the gate has last judged, up to about mostWaits
-	rounds  atomic.Uint64
-	ended   sync.WaitGroup
+	o             Options
+	began         time.Time    // the origin of the times of this package
+	retryAt       atomic.Int64 // Stay refuses at once before this time
+	waits         atomic.Int32 // calls of Stay since the gate has last judged, up to about mostWaits
+	rounds        atomic.Uint64
+	ended         sync.WaitGroup
+	refusalLogged sync.Once
 
 	// The first opening sets these fields.
 	epoll    int
@@ -159,12 +160,19 @@ func (t *Thread) prepareLocked() (err error) {
 		_ = cmp.Or(unix.Close(t.event), unix.Close(t.epoll))
 		return os.NewSyscallError("epoll_ctl", err)
 	}
-	if t.writes, err = vfs.NewAIO(t.event); err != nil {
+	if t.writes, err = vfs.NewAIO(t.event, t.logRefusal); err != nil {
 		t.o.Log.Info("Linux AIO is not available, so workers write the journal, which costs more CPU time", "err", err)
 	}
 	t.watchdog = time.AfterFunc(time.Hour, t.watch)
 	t.prepared = true
 	return nil
+}
+
+// logRefusal logs the first file that the kernel does not write asynchronously.
+func (t *Thread) logRefusal(name string, err error) {
+	t.refusalLogged.Do(func() {
+		t.o.Log.Info("Linux AIO does not take a file, so workers write it, which costs more CPU time", "path", name, "err", err)
+	})
 }
 
 // closeLocked sends the guests away. The goroutine ends when its writes have ended.

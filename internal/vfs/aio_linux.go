@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,8 +20,9 @@ import (
 // disk's queue, or for a frozen file system, so its caller needs a watchdog. RWF_NOWAIT is no remedy:
 // it refuses each write that has to change the time of the file.
 type AIO struct {
-	ring  *aioRing // its address is also the handle of the context
-	event int
+	ring    *aioRing // its address is also the handle of the context
+	event   int
+	refused func(name string, err error)
 
 	mu     sync.Mutex
 	writes [aioDepth]*Write // running writes; the index is the kernel's tag
@@ -30,10 +32,10 @@ type AIO struct {
 const (
 	// aioDepth is the largest number of running writes. It counts against fs.aio-max-nr.
 	aioDepth = 64
-	// A file system without asynchronous writes does them within io_submit. After mostInstant such
-	// writes in a row, Submit refuses the Write for refusedFor.
-	mostInstant = 8
-	refusedFor  = time.Minute
+	// A file system without asynchronous writes waits for them within io_submit. After mostWaited such
+	// writes in a row, or after an error of io_submit, Submit refuses the Write for refusedFor.
+	mostWaited = 8
+	refusedFor = 10 * time.Second
 )
 
 // The following types and constants are those of linux/aio_abi.h and fs/aio.c.
@@ -68,16 +70,21 @@ const (
 // kernelWrite is the part of a Write that AIO uses. Only the caller of Submit accesses it.
 type kernelWrite struct {
 	request      aioRequest
-	instant      int // writes in a row that had ended when io_submit returned
+	instant      bool // the last write had ended when io_submit returned
+	waited       int  // such writes in a row during which the thread has slept
 	refusedUntil time.Time
 }
 
-var errUnknownRing = errors.New("the kernel reports the ends of writes in an unknown format")
+var (
+	errUnknownRing = errors.New("the kernel reports the ends of writes in an unknown format")
+	errSynchronous = errors.New("the file system waits for the disk within io_submit")
+)
 
 // NewAIO returns a queue that signals on the eventfd event. It fails if the kernel has no AIO, if a
-// policy forbids it, or if other programs have used up fs.aio-max-nr.
-func NewAIO(event int) (*AIO, error) {
-	q := &AIO{event: event}
+// policy forbids it, or if other programs have used up fs.aio-max-nr. Submit calls refused when it stops
+// taking a file for some seconds.
+func NewAIO(event int, refused func(name string, err error)) (*AIO, error) {
+	q := &AIO{event: event, refused: refused}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, aioDepth, uintptr(unsafe.Pointer(&q.ring)), 0); errno != 0 {
 		return nil, os.NewSyscallError("io_setup", errno)
 	}
@@ -114,16 +121,33 @@ func (q *AIO) Submit(w *Write) bool {
 		address: uint64(uintptr(unsafe.Pointer(unsafe.SliceData(w.Bytes)))), length: uint64(len(w.Bytes)),
 	}
 	list, tail := [1]*aioRequest{&k.request}, q.ring.tail.Load()
-	if n, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, uintptr(unsafe.Pointer(q.ring)), 1, uintptr(unsafe.Pointer(&list))); errno != 0 || n != 1 {
+	var sleeps int64
+	if k.instant { // the thread may only have been preempted
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		sleeps = sleepsOfThread()
+	}
+	if _, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, uintptr(unsafe.Pointer(q.ring)), 1, uintptr(unsafe.Pointer(&list))); errno != 0 {
 		q.mu.Lock()
 		q.writes[tag] = nil
 		q.mu.Unlock()
 		q.count.Add(-1)
 		k.refusedUntil = time.Now().Add(refusedFor)
+		q.refused(f.name, os.NewSyscallError("io_submit", errno))
 		return false
 	}
-	k.noteSubmit(q.hasEnded(tag, tail))
+	ended := q.hasEnded(tag, tail)
+	if k.noteSubmit(ended, ended && k.instant && sleepsOfThread() > sleeps) {
+		q.refused(f.name, errSynchronous)
+	}
 	return true
+}
+
+// sleepsOfThread returns how often the calling thread has given up its processor to wait.
+func sleepsOfThread() int64 {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_THREAD, &usage) // the arguments are valid
+	return int64(usage.Nvcsw)
 }
 
 // enter returns the tag of a new write, or -1 if the queue is full.
@@ -158,14 +182,19 @@ func (k *kernelWrite) refused() bool {
 	return !k.refusedUntil.IsZero()
 }
 
-func (k *kernelWrite) noteSubmit(ended bool) {
-	k.instant++
-	if k.instant == mostInstant && ended {
+// noteSubmit notes whether a write had ended when io_submit returned, and whether the thread has slept
+// for it. It reports whether the next writes are refused.
+func (k *kernelWrite) noteSubmit(ended, slept bool) (refuse bool) {
+	k.instant = ended
+	k.waited++
+	refuse = slept && k.waited == mostWaited
+	if refuse {
 		k.refusedUntil = time.Now().Add(refusedFor)
 	}
-	if k.instant == mostInstant || !ended {
-		k.instant = 0
+	if refuse || !slept {
+		k.waited = 0
 	}
+	return refuse
 }
 
 // Hurry implements Queue. It does nothing, because the owner calls Reap by itself.

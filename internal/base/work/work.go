@@ -15,8 +15,8 @@ type Pools struct {
 	Files Pool // file work of engine and segment: open, recover, create, allocate, trim, unlink
 	Flush Pool // fdatasync; files that are synced at the same time share a journal commit
 	// Rest does work that no request waits for: early writeback, flushes of topics with the
-	// durability `os`, and look-ups of host names. It has one goroutine, so that it never takes all
-	// processors.
+	// durability `os`, and look-ups of host names. It has one goroutine for four processors, so that it
+	// never takes them all.
 	Rest  Pool
 	Check Pool // checks and recompression of batches, and long responses
 	Cold  Pool // reads of pages that are not in memory
@@ -29,8 +29,8 @@ const filesAtOnce = 8
 func NewPools() *Pools {
 	w := &Pools{}
 	w.Files.max = filesAtOnce
-	w.Flush.max = 8
-	w.Rest.max = 1
+	w.Flush.max = min(max(8, 2*sleep.Cores()), 64) // a flush writes one log, and a fast disk needs many at once
+	w.Rest.max = min(max(1, sleep.Cores()/4), 16)
 	w.Check.max = sleep.Cores()
 	w.Cold.max = 16
 	return w
