@@ -39,7 +39,7 @@ func BenchmarkJournalLock(b *testing.B) {
 			held, one := []time.Duration{}, batch(1, size, 1000)
 			for b.Loop() {
 				for _, l := range logs {
-					if err := waitFor(l, func() error { _, err := l.Append(one, 0, 1000); return err }); err != nil {
+					if err := waitFor(l, func() error { _, err := l.AppendChecked(one, 0, 1000, Checks{AwaitsFlush: true}); return err }); err != nil {
 						b.Fatal(err)
 					}
 				}

@@ -25,8 +25,15 @@ type flushBatch struct {
 	next    []*Partition
 	running bool
 
-	// The following fields belong to the running commit.
+	flushGroup // the running commit owns it
+}
 
+// overlapFrom is the number of partitions from which the responses of a commit overlap the next one.
+// For fewer, the wake-up of a second worker costs more than the disk gains.
+const overlapFrom = 32
+
+// flushGroup has the partitions of one commit, and its result.
+type flushGroup struct {
 	partitions []*Partition
 	logs       []*engine.Log
 	committed  []bool
@@ -104,10 +111,10 @@ func (b *flushBatch) submit(q vfs.Queue) {
 
 // endSubmitted continues after the write of submit. It must not block.
 func (b *flushBatch) endSubmitted() {
-	alone, again := b.respond()
-	if alone != nil {
+	if alone := b.respond(b.f); alone != nil {
 		b.f.o.Go(alone.flushJob)
 	}
+	again := b.end()
 	if again && !b.f.o.Inline(b.jobs.submit) {
 		b.start()
 	}
@@ -121,7 +128,17 @@ func (b *flushBatch) commit() {
 
 func (b *flushBatch) commitCollected() {
 	b.err = b.dir.Commit(b.logs, b.committed)
-	alone, again := b.respond()
+	if len(b.partitions) >= overlapFrom && b.queued() >= overlapFrom {
+		group := b.flushGroup
+		b.flushGroup = flushGroup{}
+		b.start()
+		if alone := group.respond(b.f); alone != nil {
+			alone.flush()
+		}
+		return
+	}
+	alone := b.respond(b.f)
+	again := b.end()
 	if again && b.f.o.Inline(b.jobs.submit) {
 		again = false
 	}
@@ -136,28 +153,39 @@ func (b *flushBatch) commitCollected() {
 	}
 }
 
-// respond ends the flushes that the commit has covered. The other partitions sync their own files,
-// several at a time. The caller starts that for alone, and with again it starts the next commit.
-func (b *flushBatch) respond() (alone *Partition, again bool) {
-	o := &b.f.o
-	b.f.took.Observe(o.Clock() - b.began)
+// queued returns the number of partitions that wait for the next commit.
+func (b *flushBatch) queued() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.next)
+}
+
+// end ends a commit. If it returns true, the caller starts the next one.
+func (b *flushBatch) end() (again bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.running = len(b.next) > 0
+	return b.running
+}
+
+// respond ends the flushes that the commit has covered, and empties the group. The other partitions
+// sync their own files, several at a time. The caller starts that for alone.
+func (g *flushGroup) respond(f *Flusher) (alone *Partition) {
+	o := &f.o
+	f.took.Observe(o.Clock() - g.began)
 	o.Begin()
-	for i, p := range b.partitions {
+	for i, p := range g.partitions {
 		switch {
-		case b.err != nil || b.committed[i]:
-			p.endFlush(b.err)
+		case g.err != nil || g.committed[i]:
+			p.endFlush(g.err)
 		case alone == nil:
 			alone = p
 		default:
 			o.Go(p.flushJob)
 		}
-		b.partitions[i], b.logs[i] = nil, nil
+		g.partitions[i], g.logs[i] = nil, nil
 	}
 	o.End()
-	b.logs, b.committed = b.logs[:0], b.committed[:0]
-
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.running = len(b.next) > 0
-	return alone, b.running
+	g.logs, g.committed = g.logs[:0], g.committed[:0]
+	return alone
 }
