@@ -88,6 +88,9 @@ func serve(t testing.TB, h Handler, change func(*Options)) (*Server, *logBuffer)
 	if os.Getenv("NETIO_TLS") != "" {
 		o.TLS = func(string) *tls.Config { return testCertificate() }
 	}
+	if f, ok := h.(funcs); ok && os.Getenv("NETIO_SOLO") != "" {
+		h = host(t, f, &o)
+	}
 	s, err := Listen(o, h)
 	if err != nil {
 		t.Fatal(err)

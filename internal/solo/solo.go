@@ -35,6 +35,8 @@ type Options struct {
 	// Begin is called before the guests of a round are served, and End after that.
 	Begin, End func()
 	Log        *slog.Logger
+	// AnyLoad keeps the thread open under a high load and without one. It is for tests.
+	AnyLoad bool
 }
 
 // Thread does the work of its guests. The methods of a nil Thread refuse all work.
@@ -61,7 +63,7 @@ type Thread struct {
 	open     bool
 	running  bool   // the goroutine exists
 	awake    bool   // a round is running, and will look at later and poked before it ends
-	stopped  bool   // Close was called, or the descriptors could not be made
+	stopped  bool   // Close was called
 	prepared bool   // the descriptors exist
 	seen     uint64 // rounds at the last look of the watchdog
 }
@@ -126,17 +128,21 @@ func (t *Thread) Close() {
 // openLocked starts the thread if the load is light.
 func (t *Thread) openLocked() bool {
 	now := t.now()
+	if t.stopped || t.running {
+		t.refuseFor(judgedOver)
+		return false
+	}
 	if int64(now) < t.retryAt.Load() { // another guest has just asked
 		return false
 	}
-	if !t.gate.admits(now, cpuTime(), int(t.waits.Swap(0))) || t.stopped || t.running {
-		t.retryAt.Store(int64(now + judgedOver))
+	if !t.o.AnyLoad && !t.gate.admits(now, cpuTime(), int(t.waits.Swap(0))) {
+		t.refuseFor(judgedOver)
 		return false
 	}
 	if !t.prepared {
 		if err := t.prepareLocked(); err != nil {
 			t.o.Log.Debug("each event loop keeps its own thread", "err", err)
-			t.retryAt.Store(int64(now + time.Minute))
+			t.refuseFor(time.Minute)
 			return false
 		}
 	}
@@ -148,6 +154,10 @@ func (t *Thread) openLocked() bool {
 	return true
 }
 
+// refuseFor makes Stay return at once for some time.
+func (t *Thread) refuseFor(d time.Duration) { t.retryAt.Store(int64(t.now() + d)) }
+
+// prepareLocked creates the descriptors and the watchdog.
 func (t *Thread) prepareLocked() (err error) {
 	if t.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
@@ -181,10 +191,9 @@ func (t *Thread) closeLocked() {
 		return
 	}
 	t.open = false
-	now := t.now()
-	t.gate.restart(now, cpuTime())
+	t.gate.restart(t.now(), cpuTime())
 	t.waits.Store(0)
-	t.retryAt.Store(int64(now + judgedOver))
+	t.refuseFor(judgedOver)
 	for _, g := range t.known {
 		if g != nil {
 			g.releaseLocked()
@@ -207,7 +216,7 @@ func (t *Thread) run() {
 		yielder sleep.Yielder
 		serving []*Guest
 	)
-	for timeout := -1; ; {
+	for timeout := 0; ; { // pokes from before the last close may be left, and later ones then do not signal
 		n, _ := unix.EpollWait(t.epoll, events[:], timeout) // the only error is EINTR
 		woken := t.now()
 		t.rounds.Add(1)
@@ -228,7 +237,7 @@ func (t *Thread) run() {
 		t.mu.Lock()
 		t.runLaterLocked(true)
 		t.awake = false
-		if load.add(woken, t.now(), cpuTime) {
+		if load.add(woken, t.now(), cpuTime) && !t.o.AnyLoad {
 			t.closeLocked()
 		}
 		if !t.open && (t.writes == nil || !t.writes.Running()) {
@@ -304,13 +313,14 @@ func (t *Thread) watch() {
 	t.watchdog.Reset(watchEvery)
 	rounds := t.rounds.Load() - t.seen
 	t.seen += rounds
-	if rounds >= leastRounds {
+	blocked := rounds == 0 && t.awake
+	if !blocked && (rounds >= leastRounds || t.o.AnyLoad) {
 		t.releaseQuietLocked()
 		t.mu.Unlock()
 		return
 	}
 	t.closeLocked()
-	if rounds > 0 || !t.awake {
+	if !blocked {
 		t.mu.Unlock()
 		return
 	}

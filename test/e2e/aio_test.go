@@ -20,6 +20,8 @@ const (
 	journalAsyncFlushes = "millrace_journal_async_flushes_total"
 )
 
+const fileRefused = "Linux AIO does not take a file"
+
 // Under a light load the journal is written with Linux AIO. If a policy forbids that, workers write
 // it. All acknowledged records survive kill -9 in both cases.
 func TestJournalWithAndWithoutAIO(t *testing.T) {
@@ -27,11 +29,11 @@ func TestJournalWithAndWithoutAIO(t *testing.T) {
 	for _, c := range []struct {
 		name, forbidden string
 		hasTried        func(b *broker) bool
-		messages        int
+		message         string // the line of the log that says why there is no AIO
 	}{
-		{"allowed", "", func(b *broker) bool { return b.Scrape("/metrics")[journalAsyncFlushes] > 0 }, 0},
-		{"no io_setup", "io_setup", func(b *broker) bool { return strings.Contains(b.Log(), brokertest.NoAIO) }, 1},
-		{"no io_submit", "io_submit", (*broker).HasAIO, 0},
+		{"allowed", "", func(b *broker) bool { return b.Scrape("/metrics")[journalAsyncFlushes] > 0 }, ""},
+		{"no io_setup", "io_setup", func(b *broker) bool { return strings.Contains(b.Log(), brokertest.NoAIO) }, brokertest.NoAIO},
+		{"no io_submit", "io_submit", func(b *broker) bool { return strings.Contains(b.Log(), fileRefused) }, fileRefused},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -69,8 +71,11 @@ func TestJournalWithAndWithoutAIO(t *testing.T) {
 			b.Kill()
 			stop()
 			log := b.Log()
-			if strings.Count(log, brokertest.NoAIO) != c.messages || strings.Count(log, fmt.Sprint(c.forbidden, ": operation not permitted")) != c.messages {
-				t.Errorf("the log must say %d times why there is no AIO:\n%s", c.messages, log)
+			if c.forbidden == "" && strings.Contains(log, brokertest.NoAIO) {
+				t.Errorf("the log denies AIO:\n%s", log)
+			}
+			if c.forbidden != "" && (strings.Count(log, c.message) != 1 || strings.Count(log, fmt.Sprint(c.forbidden, ": operation not permitted")) != 1) {
+				t.Errorf("the log must say once why there is no AIO:\n%s", log)
 			}
 			b.StartAndAwait()
 			consumeMedium(t, b, sent)
