@@ -65,7 +65,7 @@ func (pf *partitionFiles) salvageFrom(dir string, r batchcheck.Range, maxBytes i
 		case err != nil || !s.Header.Known || s.Header.Next > r.To:
 			return p
 		case s.Header.Next <= p.To:
-		case s.DamagedBytes > 0 && s.Header.Base > p.To:
+		case s.DamagedBytes > 0 && (s.Header.Base > p.To || s.Skipped.From == s.Skipped.To): // the damage had offsets
 			return p
 		default:
 			p.Batches, p.To = append(p.Batches, s.Raw...), s.Header.Next

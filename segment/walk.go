@@ -46,15 +46,33 @@ func (s *Segment) Walk(offset, end int64, epochs batchcheck.Epochs, fn func(batc
 		}
 		s.CountScanned(from, w.Position)
 		reaches := !step.Header.Known || step.Header.Next > offset
-		if reaches && !anchored { // only a good batch before the damage tells its first offset
+		// Only a good batch before the damage tells its first offset.
+		if !anchored && (reaches || step.DamagedBytes > 0) {
 			w, anchored = first, true
 			continue
 		}
 		anchored = true
+		if isLastInDoubt(&w, from, step) {
+			step = batchcheck.Step{Skipped: batchcheck.Range{From: step.Skipped.From, To: end}, DamagedBytes: size - from, Cause: step.Cause}
+			reaches = true
+		}
 		if reaches && (!fn(step) || !step.Header.Known) {
 			return nil
 		}
 	}
+}
+
+// isLastInDoubt reports whether a step from a position has reached the last batch of the file, and
+// that batch may have a wrong base offset. If two batches overlap behind a gap, either may be wrong.
+// No further batch can confirm the second one here, so only the end of the segment can.
+func isLastInDoubt(w *batchcheck.Walker, from int64, step batchcheck.Step) bool {
+	if !step.Header.Known || step.DamagedBytes == 0 || w.Position < w.Size || step.Header.Next == w.Offsets.To {
+		return false
+	}
+	// Without its neighbours, the first skipped batch is good if only the overlap was wrong with it.
+	alone := batchcheck.Walker{File: w.File, Position: from, Size: from + step.DamagedBytes, Offsets: w.Offsets, Epochs: w.Epochs}
+	before, err := alone.Next()
+	return err == nil && before.DamagedBytes == 0 && before.Header.Overlaps(step.Header)
 }
 
 // positionBefore returns the position of a batch that ends below offset, or 0.
