@@ -86,10 +86,8 @@ func (d *Dir) markClean() error {
 			return d.table.file.Sync()
 		}
 	}
-	for dirName := range d.mu.partitionDirs {
-		if r, ok := d.mu.records[keyOf(dirName)]; ok && !r.clean {
-			return d.table.file.Sync()
-		}
+	if !d.unusedAreClean() {
+		return d.table.file.Sync()
 	}
 	if err := d.fs.SyncDir(d.o.Path); err != nil {
 		return err

@@ -238,7 +238,6 @@ func (m marks) tell(f *Folder) {
 	f.Holes = cleaned || f.Swapping
 	f.Unclean, f.MarksErr = m.unclean, m.err
 	if r, ok := m.records[keyOf(f.Name)]; ok && m.ours {
-		f.Unclean = !r.clean
 		f.ID = r.id
 		f.LogStart = r.logStart
 		f.Durable = r.durable
@@ -248,6 +247,7 @@ func (m marks) tell(f *Folder) {
 		}
 		// Retention writes the slot before it renames files, but a power cut may lose that write.
 		f.StartIsExact = (m.stopped && r.clean) || (r.boot != 0 && r.boot == m.boot)
+		f.Unclean = !r.clean || !f.StartIsExact // it may also lose the note that the log was opened
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]

@@ -106,9 +106,7 @@ func (l *Log) initialize(d *Dir) {
 		l.offsets.highWatermark.Store(f.highWatermark)
 		l.slot.startMoved.Store(f.startMoved)
 		l.takeRedoLocked()
-		// After a power failure, a clean slot may be older than the last flush. The log must then
-		// be opened to check it.
-		if readable && f.clean && l.redo == nil && (d.how == stopClean || (f.boot != 0 && f.boot == d.boot)) {
+		if readable && l.redo == nil && d.isExact(&f.logRecord) {
 			l.mu.phase, l.mu.trusted = phaseClosed, true
 			l.offsets.logEnd.Store(f.written)
 			l.offsets.unstable.Store(f.unstable)
@@ -204,8 +202,9 @@ func (x filesCheck) compareJob() {
 	r := l.slot.recordCopy()
 	info, err := l.files.dir.fs.Stat(l.files.path(offsetName(r.activeBase, logSuffix)))
 	same := err == nil && info.Size() == r.activeSize && !l.files.sealedSizeDiffers(r)
-	if same && l.files.dir.how != stopClean && r.written > r.activeBase {
-		// A volume that was mounted again may have lost the record of a roll.
+	if same && r.written > r.activeBase {
+		// A volume that was mounted again may have lost the record of a roll. So may a power failure,
+		// after which releases before 0.5.0 could mark a stop as clean without opening the log.
 		_, err = l.files.dir.fs.Stat(l.files.path(offsetName(r.written, logSuffix)))
 		same = err != nil
 	}
