@@ -222,6 +222,16 @@ func durabilitySeeds() (s seeds) {
 	// A start sets aside a torn tail of several steps.
 	s.add(smallThresholds, "a f z40 a a a a * a f p", "p8|p13")
 
+	// A power cut brings back a clean slot, and the next process stops without using the log.
+	s.add(denseIndex, "z232 T104 a10 q113 a8 a72 a3 p181 q206", "")
+	s.add(tinySegments, "B204 q183 B6 p75 q184", "")
+
+	// A stop does not sync the files of an empty log that it has not opened since a kill.
+	s.add(0, "n1 Z0 n0 k1 a q4", "")
+
+	// The last batch of a segment gets a lower base offset, in a log that may have gaps.
+	s.add(tinySegments, "B0 B0 B0 O236 a8 I143 a154 W101", "")
+
 	// Random scripts.
 	s.add(directWrites|probesAlways|largeSegments|smallThresholds|denseIndex,
 		"a121 R46 B121 a5 c155 R139 a183 j167 K157 t59 k4 z123 i174 a117 t151 w165 x5 I184 r129 e7 o165 w170 p54 t64 a166 u9 w165 a77 y68 "+

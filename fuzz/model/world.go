@@ -246,7 +246,7 @@ func (w *world) runPlanned(op, argument byte) (*world, error) {
 		}
 		// A stop recovers an unused log from the journal with the default interval of the index.
 		wasStale := w.mayHaveStaleCaches || (!w.isAfterCleanStop && slices.ContainsFunc(w.partitions, func(p *partition) bool {
-			return p.log == nil && p.end > 0
+			return p.log == nil && (p.end > 0 || p.revision > 0)
 		}))
 		w = w.replaceBy([2]ending{killed, nothingUnsynced}[argument>>2&1])
 		w.mayHaveStaleCaches, w.isAfterCleanStop = wasStale, true
