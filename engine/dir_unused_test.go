@@ -90,7 +90,8 @@ func TestAStopIsNotCleanWithATornLogWithoutASlot(t *testing.T) {
 			appendDurably(1000)(w, w.d.Log("t", testID, 0, unusedConfig))
 			w.close()
 			must(t, w.fs.Remove("/data/"+tableName))
-			if name := offsetName(0, logSuffix); isTorn {
+			if isTorn {
+				name := offsetName(0, logSuffix)
 				w.spoil(name, int64(len(contentsOf(t, w.fs, "/data/t-0/"+name))), 0, 0, 0, 0, 0, 0, 0, 1)
 			}
 			w.open().close()
