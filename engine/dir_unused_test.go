@@ -118,3 +118,23 @@ func TestAStopIsCleanBesideAStrayDirectory(t *testing.T) {
 		}
 	}
 }
+
+// The journal had the only copy of a record, and the slot does not say that the log was opened.
+func TestALostJournalIsALossOfALogWithAnOutdatedSlot(t *testing.T) {
+	c := Config{Alone: true, Durable: true}
+	w := memWorld(t).open()
+	w.commitOne(w.d.Log("t", testID, 0, c))
+	w.close()
+	l := w.open().d.Log("t", testID, 0, c)
+	table := contentsOf(t, w.fs, "/data/"+tableName)
+	w.commitOne(l)
+	w.kill()
+	must(t, writeFile(w.fs, "/data/"+tableName, table))
+	must(t, w.fs.Remove("/data/"+journalName(1)))
+	w.boot = "boot-2"
+	l = w.open().d.Log("t", testID, 0, c)
+	must(t, w.ready(l))
+	if len(Losses(l)) != 1 {
+		t.Errorf("losses: %v", Losses(l))
+	}
+}

@@ -1,0 +1,44 @@
+package engine
+
+import (
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// Several jobs share the syncs. The journal file is free only when each of them has succeeded.
+func TestSeveralJobsSyncTheLogsOfAJournalFile(t *testing.T) {
+	for _, failing := range []string{"", "/t-0/", "/t-40/", "/t-159/"} {
+		w := memWorld(t).open()
+		logs := make([]*Log, (journalSettlers+1)*journalStep)
+		for i := range logs {
+			logs[i] = w.d.Log("t", testID, int32(i), Config{Durable: true})
+		}
+		w.commitOne(logs[0])
+		for range 2 { // the first commit of a new log syncs its files
+			for _, l := range logs {
+				w.mustAppend(l, batch(1, 10, w.now), 0)
+			}
+			w.commit(logs...)
+		}
+		j := &w.d.journal
+		last := j.sequence - 1
+		w.mem().SetHook(func(op, name string) error {
+			if op == "sync" && failing != "" && strings.Contains(name, failing) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		j.tick(w.now + journalIdle)
+		w.pump()
+		if settled := j.settled.Load() > last; settled != (failing == "") || settled == errors.Is(w.d.Err(), ErrOffline) {
+			t.Errorf("failing %q: settled %v, %v", failing, settled, w.d.Err())
+		}
+		for i, l := range logs {
+			if failing == "" && l.offsets.syncedTo.Load() != l.LogEnd() {
+				t.Errorf("log %d is synced to %d of %d", i, l.offsets.syncedTo.Load(), l.LogEnd())
+			}
+		}
+	}
+}
