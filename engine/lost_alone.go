@@ -116,7 +116,7 @@ func (x logLosses) keepEndOfRedo() {
 func (x logLosses) noteLostJournal() {
 	l := x.l
 	c, r := l.files.config.Load(), &l.slot.record
-	if l.files.dir.journalDamaged && c.Alone && c.Durable && l.mu.phase == phaseUnknown && !r.clean {
+	if l.files.dir.journalDamaged && c.Alone && c.Durable && l.mu.phase == phaseUnknown && !l.files.dir.isExact(r) {
 		l.files.noteLoss(Loss{l.offsets.syncedTo.Load(), -1})
 	}
 }
