@@ -177,7 +177,8 @@ func TestABlockedThreadKeepsNoOtherWork(t *testing.T) {
 
 func TestAGuestIsNotReleasedDuringItsWork(t *testing.T) {
 	t.Parallel()
-	thread, working, thaw := newThread(t, true), make(chan struct{}), make(chan struct{})
+	thread := newThread(t, true)
+	working, thaw := make(chan struct{}), make(chan struct{})
 	v := visit(t, thread, func(event bool) bool {
 		if event {
 			close(working)
