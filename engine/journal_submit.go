@@ -14,6 +14,7 @@ type submission struct {
 	began     int64
 	committed []bool
 	err       *error
+	cutShort  bool // a write has ended with vfs.ErrUnfinished
 }
 
 // StartCommit is Commit for a caller that must not block. It starts one write in q and returns. After
@@ -87,6 +88,10 @@ func (j *journal) endSubmitted(err error) {
 		// The next write takes its place, as after a full disk. The logs sync their own files.
 		j.d.syncs.ended.Add(1)
 		j.refusedAt = j.sequence
+		if !s.cutShort {
+			j.d.o.Log.Warn("a write to the journal was cut short, so its partitions are synced alone; check the limit of file sizes", "path", j.d.o.Path)
+		}
+		s.cutShort = true
 		return
 	}
 	if err = j.endPut(j.current, len(j.buf), s.settled, s.began, err); err != nil {
