@@ -47,7 +47,13 @@ func (w *world) runUntil(invariant string, done func() bool) {
 	if w.tiering != nil {
 		events *= 3
 	}
+	// A reader of the bucket needs a time that grows with the log. So the limit counts from the last
+	// event that has brought one further than it was before.
+	furthest := map[*historyReader]int64{}
 	for limit := w.event + events; w.failure == nil && !done(); w.event++ {
+		if w.tiering != nil && w.tiering.readersAdvance(furthest) {
+			limit = w.event + events
+		}
 		if w.event == limit {
 			w.fail("%s: healed for %d events, and the replicas are not all in sync: %s", invariant, events, w.state())
 			return

@@ -237,6 +237,17 @@ type historyReader struct {
 	finished  bool      // the reader has reached the end
 }
 
+// readersAdvance reports whether a reader that has not finished has passed its place in furthest,
+// and updates that.
+func (t *tiering) readersAdvance(furthest map[*historyReader]int64) (advanced bool) {
+	for _, r := range t.readers {
+		if !r.finished && r.position > furthest[r] {
+			furthest[r], advanced = r.position, true
+		}
+	}
+	return advanced
+}
+
 func (r *historyReader) read(n *node) {
 	const invariant = "remote reads"
 	t, w := r.t, r.t.w
