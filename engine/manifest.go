@@ -267,9 +267,9 @@ func (x manifestWriter) listAfterRoll(r *rolled) error {
 	return manifestOf(l).updateManifest(r.o, nil)
 }
 
-// lowerManifest runs before a log is cut at offset. mark is that of lowerMarks. The caller holds
-// slot.mu.
-func (pf *partitionFiles) lowerManifest(offset, mark int64) error {
+// lowerManifest runs before a log is cut at offset. mark is that of lowerMarks. gaps means that
+// segments may end before the next one begins. The caller holds slot.mu.
+func (pf *partitionFiles) lowerManifest(offset, mark int64, gaps bool) error {
 	m, ok, err := pf.readManifest()
 	if err != nil {
 		return pf.fail(err)
@@ -281,11 +281,28 @@ func (pf *partitionFiles) lowerManifest(offset, mark int64) error {
 		return pf.removeManifest()
 	}
 	m.start = min(m.start, offset)
-	m.segments = m.segments[:len(m.segments)-len(m.from(offset))]
-	if mark < offset {
+	cut, end := m.from(offset), max(m.end(), m.pending.end)
+	m.segments = m.segments[:len(m.segments)-len(cut)]
+	switch {
+	case len(cut) > 0 && (gaps || mark < offset):
+		// A crash may leave the segments behind the cut. Without their entries a gap would be a hole.
+		m.pending = listedSegment{base: min(mark, cut[0].base), end: end, size: anySize}
+	case mark < offset:
 		m.pending = listedSegment{base: mark, end: offset, size: anySize}
 	}
 	return pf.writeManifest(&m)
+}
+
+// endPendingAt notes that a truncation has durably removed the segments behind offset.
+func (m *manifest) endPendingAt(offset int64) {
+	p := &m.pending
+	if p.size != anySize {
+		return
+	}
+	p.end = min(p.end, offset)
+	if p.end <= max(p.base, m.end(), m.start) {
+		*p = listedSegment{}
+	}
 }
 
 // dropManifests removes the manifests of all logs, after a program that ignores them has used the

@@ -49,10 +49,10 @@ func (l *Log) TruncateTo(offset int64) error {
 	if err := l.truncate(o, offset, mark); err != nil {
 		return l.invalidate(o, err)
 	}
-	if mark < offset {
-		return manifestOf(l).updateManifest(l.mu.current(), nil)
+	if mark == offset && !l.hasOffsetGaps.Load() {
+		return nil
 	}
-	return nil
+	return manifestOf(l).updateManifest(l.mu.current(), func(m *manifest) { m.endPendingAt(offset) })
 }
 
 // endCut lets the table follow an open log again after lowerMarks.
@@ -91,7 +91,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	if err := l.files.dir.lowerCleaned(l.files.dirName, offset); err != nil {
 		return l.files.dir.failUnlessFull(err)
 	}
-	if err := l.files.lowerManifest(offset, mark); err != nil {
+	if err := l.files.lowerManifest(offset, mark, l.hasOffsetGaps.Load()); err != nil {
 		return err
 	}
 	r := &l.slot.record

@@ -229,6 +229,9 @@ func durabilitySeeds() (s seeds) {
 	// A stop does not sync the files of an empty log that it has not opened since a kill.
 	s.add(0, "n1 Z0 n0 k1 a q4", "")
 
+	// A power cut during a truncation leaves later segments that end with a gap.
+	s.add(fsync|probesAlways, "g2 g2 Y110 j0 v0 t97 j0", "")
+
 	// The last batch of a segment gets a lower base offset, in a log that may have gaps.
 	s.add(tinySegments, "B0 B0 B0 O236 a8 I143 a154 W101", "")
 

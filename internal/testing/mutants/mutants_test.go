@@ -290,7 +290,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"os.O_RDWR|direct|vfs.Dsync, 0o644)",
 		"os.O_RDWR|direct, 0o644)"},
 	{"submit: an unfinished write promises nothing", "engine TestASubmittedWriteThatDoesNotFinish", "engine/journal_submit.go",
-		"		j.refusedAt = j.sequence\n		return\n",
+		"		s.cutShort = true\n		return\n",
 		"		err = nil\n"},
 	{"submit: an unfinished write may be on the disk", "engine TestBatchesOfAnUnfinishedWriteStayCut", "engine/journal_submit.go",
 		"		j.refusedAt = j.sequence\n",
