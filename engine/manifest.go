@@ -274,11 +274,11 @@ func (pf *partitionFiles) lowerManifest(offset, mark int64, gaps bool) error {
 	if err != nil {
 		return pf.fail(err)
 	}
+	if ok && offset == 0 { // a reset removes the first segment, too
+		return pf.removeManifest()
+	}
 	if !ok || (m.start <= offset && m.end() <= offset && mark == offset) {
 		return nil
-	}
-	if offset == 0 { // a reset removes the first segment, too
-		return pf.removeManifest()
 	}
 	m.start = min(m.start, offset)
 	cut, end := m.from(offset), max(m.end(), m.pending.end)

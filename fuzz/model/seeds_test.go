@@ -232,6 +232,9 @@ func durabilitySeeds() (s seeds) {
 	// A power cut during a truncation leaves later segments that end with a gap.
 	s.add(fsync|probesAlways, "g2 g2 Y110 j0 v0 t97 j0", "")
 
+	// A power cut during a reset meets a manifest that lists no segment.
+	s.add(0xff, "T0 t0 j0 a0 v0 Z255", "")
+
 	// The last batch of a segment gets a lower base offset, in a log that may have gaps.
 	s.add(tinySegments, "B0 B0 B0 O236 a8 I143 a154 W101", "")
 
