@@ -129,8 +129,8 @@ func (e *engine) attachLoop(l *loop) error {
 	}))
 }
 
-// pollerOf finds three private fields of gnet, which netio only reads. It needs them to pause reading
-// and to wait for events.
+// pollerOf finds three private fields of gnet. netio needs them to pause reading, to wait for
+// events, and to repeat the event of the tasks.
 func pollerOf(handle gnet.EventLoop) (fd, tasksEvent int, hasTasks *int32, err error) {
 	defer func() {
 		if p := recover(); p != nil {

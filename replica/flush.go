@@ -30,7 +30,7 @@ func (p *Partition) flushUnlocked(started bool) {
 	}
 }
 
-// queueFlush gives a flush to the flusher. Flushes of `os` topics run one after the other, because
+// queueFlush gives a flush to the flusher. Flushes of `os` topics run few at a time, because
 // no request waits for them. Partitions with the same load are due at the same moment, and four
 // flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {

@@ -14,7 +14,7 @@ type FlusherOptions struct {
 	Go func(job func())
 	// Next is Go for the last step of a flush. The job may run on the same goroutine. nil means Go.
 	Next func(job func())
-	// Rest runs a flush that no request waits for, one after the other. nil means Go.
+	// Rest runs a flush that no request waits for, few at a time. nil means Go.
 	Rest func(job func())
 	// Later runs job about LazyAfter from now. It is used for the background flushes of
 	// `replicated` topics.
