@@ -16,12 +16,13 @@ import "github.com/millrace/millrace/wire"
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
 //	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
 //	   the comparison of logs after restarts
+//	8  handovers of leaderships
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 7
+	NewestLevel int16 = 8
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.
