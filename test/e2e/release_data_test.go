@@ -38,6 +38,12 @@ func TestDataOfRelease0_4_0(t *testing.T) {
 	openDataOf(t, "0.4.0")
 }
 
+// Release 0.5.0 adds the manifests of partitions, and the file with the last trusted time.
+func TestDataOfRelease0_5_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.5.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {

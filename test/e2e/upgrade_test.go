@@ -40,7 +40,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // and so do the features of level 6.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0"} {
+	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"} {
 		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
@@ -173,7 +173,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		c.Nodes[stays].Stop()
 		six.checkRecords(stays, false)
 	}
-	if release == "0.4.0" {
+	if release >= "0.4.0" {
 		restart(stays, old) // the old release can read all that the new one has written
 	}
 	restart(stays, millrace)
