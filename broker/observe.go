@@ -31,15 +31,16 @@ func (h *brokerHalf) openReports() {
 	h.scrubber = scrub.New(scrub.Options{NodeID: h.id, FS: h.options.FS, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.reporter = reporter.New(reporter.Options{
 		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
-		Call:      h.member.Links.Call,
-		Invalid:   func() { h.metrics.unknown.Add(1) },
-		Scrub:     h.scrubber.Begin,
-		Demote:    h.member.Client.Demote,
-		Traffic:   View{h}.reportTraffic,
-		Clients:   func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
-		Groups:    h.lags.report,
-		Bucket:    View{h}.reportBucket,
-		Telemetry: h.reportTelemetry,
+		Call:        h.member.Links.Call,
+		Invalid:     func() { h.metrics.unknown.Add(1) },
+		Scrub:       h.scrubber.Begin,
+		Demote:      h.member.Client.Demote,
+		DemotionLag: h.registration.DemotionLag,
+		Traffic:     View{h}.reportTraffic,
+		Clients:     func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
+		Groups:      h.lags.report,
+		Bucket:      View{h}.reportBucket,
+		Telemetry:   h.reportTelemetry,
 	})
 }
 

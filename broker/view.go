@@ -37,6 +37,9 @@ func (v View) Unready() string {
 	if v.n.registration.RefusesClients() {
 		return "this broker stands still, and other brokers have taken over"
 	}
+	if v.n.registration.FencedForDisk() {
+		return "this broker is fenced, because a disk does not respond"
+	}
 	return ""
 }
 

@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/cluster/demotion"
+	"github.com/millrace/millrace/internal/cluster/staleness"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -38,3 +41,12 @@ func (v View) AwaitsVote() bool {
 // After a change of its address they may have the old one in a DNS cache, and could not use its
 // vote.
 func (v View) UnheardBrokers() []int32 { return v.n.member.Controller.UnheardBrokers() }
+
+// Lagging returns the reason why a rolling restart must wait for this broker although it has been in
+// sync since its start, or "". An overload gives a reason to fewer than half of the brokers.
+func (v View) Lagging() string {
+	if lag := v.n.registration.DemotionLag(); lag > staleness.MaxLag && demotion.MayBeUnready(v.n.image(), v.n.id) {
+		return fmt.Sprintf("catching up: this broker was demoted, and is %d s behind its leaders", lag/1000)
+	}
+	return ""
+}

@@ -28,6 +28,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/engine"
@@ -167,6 +168,8 @@ type Quorum struct {
 	// writeDone is closed at the end of the write that runs in the background. It is nil if there is
 	// none. It belongs to the goroutine.
 	writeDone chan struct{}
+	// writesBegun and writesEnded count the writes that run in the background.
+	writesBegun, writesEnded atomic.Uint64
 
 	mu struct {
 		sync.Mutex
@@ -442,9 +445,11 @@ func (q *Quorum) runWrite(job func()) (ended bool) {
 		return true
 	}
 	done := make(chan struct{})
+	q.writesBegun.Add(1)
 	go func() {
 		defer close(done)
 		job()
+		q.writesEnded.Add(1)
 	}()
 	patience := time.NewTimer(writePatience)
 	defer patience.Stop()
@@ -455,6 +460,14 @@ func (q *Quorum) runWrite(job func()) (ended bool) {
 		q.writeDone = done
 		return false
 	}
+}
+
+// BackgroundWrites returns the number of finished writes for which the voter did not have to wait, and
+// whether one is running. The node keeps applying metadata during such a write, so its image does not
+// show that the disk hangs. Any goroutine may call BackgroundWrites.
+func (q *Quorum) BackgroundWrites() (ended uint64, running bool) {
+	ended = q.writesEnded.Load()
+	return ended, q.writesBegun.Load() > ended
 }
 
 // awaitWrite implements environment.awaitWrite.

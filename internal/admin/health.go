@@ -15,7 +15,7 @@ func (s *Server) livez(w http.ResponseWriter, _ *http.Request) { respond(w, http
 // readyz tells a load balancer whether to send clients to this broker. With the parameter cluster
 // a ready broker describes its cluster to callers on this machine. The health check of a container
 // asks for that, because it has no login for the client listeners. With the parameter in-sync
-// the broker must also have caught up since its start.
+// the broker must also have caught up since its start, and must not lag after a demotion.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	why := s.unready()
 	if why == "" && r.URL.Query().Has("in-sync") {
@@ -63,13 +63,13 @@ func (s *Server) unready() string {
 }
 
 // catchingUp returns what a broker that serves still lacks after its start, or "". A rolling
-// restart must not stop the next node before then. After the first "" the result stays so.
-// Otherwise an overload could take all brokers out of their load balancer.
+// restart must not stop the next node before then. After the first "" only the lag after a demotion
+// counts. Otherwise an overload could take all brokers out of their load balancer.
 func (s *Server) catchingUp() string {
-	if s.caughtUp.Load() {
-		return ""
-	}
 	v := s.view.Load()
+	if s.caughtUp.Load() {
+		return v.Lagging()
+	}
 	if n := v.ReplicasOutOfSync(); n > 0 {
 		return fmt.Sprintf("catching up: replicas that are not in sync yet: %d", n)
 	}

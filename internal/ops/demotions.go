@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/cluster/staleness"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 )
@@ -24,6 +25,18 @@ func (s *Snapshot) Demotions() []observe.Demotion { return observe.DemotionsOf(s
 // IsDemoted reports whether a node is known to be demoted. It then gets no preferred leaderships.
 func (s *Snapshot) IsDemoted(id int32) bool {
 	return slices.ContainsFunc(s.Demotions(), func(d observe.Demotion) bool { return d.Node == id })
+}
+
+// laggingDemoted returns the demoted brokers for which a leader would wait long if an ISR needed them.
+// A broker that has made no report counts as one, unless it is fenced.
+func (s *Snapshot) laggingDemoted() (ids []int32) {
+	for _, d := range s.Demotions() {
+		keepsUp := slices.ContainsFunc(s.Reported, func(n observe.Node) bool { return n.ID == d.Node && n.DemotionLagMs <= staleness.MaxLag })
+		if n := s.Node(d.Node); d.Automatic && !keepsUp && n != nil && !n.Fenced {
+			ids = append(ids, d.Node)
+		}
+	}
+	return ids
 }
 
 // readDemotions adds the reports of the nodes to a survey. Without them a plan is still safe, because

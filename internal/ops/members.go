@@ -33,7 +33,14 @@ func (s *Snapshot) works(id int32) bool { return s.Responds(id) && !slices.Conta
 // TakesPart reports whether a member takes part in the quorum now.
 func (s *Snapshot) TakesPart(m client.Voter) bool {
 	hasCaughtUp := s.Node(m.ID) != nil || m.ID == s.Quorum.Leader || m.CaughtUp != nil
-	return s.works(m.ID) && hasCaughtUp && !slices.Contains(s.Quorum.Behind(), m.ID)
+	return s.works(m.ID) && hasCaughtUp && !storesNothing(m) && !slices.Contains(s.Quorum.Behind(), m.ID)
+}
+
+// storesNothing reports whether a member responds to the leader of the quorum, but does not acknowledge
+// the committed metadata. A node with a hung disk does that, while it applies the metadata from memory.
+func storesNothing(m client.Voter) bool {
+	const patienceMs = 2000
+	return m.Lag > 0 && m.Heard != nil && (m.CaughtUp == nil || *m.CaughtUp > patienceMs)
 }
 
 // OtherVoters returns the voters other than a node: those that take part, and those that do not.

@@ -22,6 +22,7 @@ type StopEffects struct {
 	Offline     []client.PartitionName `json:"offline"`
 	UnderMinISR []client.PartitionName `json:"under_min_isr"`
 	DiskFull    []client.PartitionName `json:"disk_full"` // partitions that would have only replicas on full disks
+	Stalled     []client.PartitionName `json:"stalled"`   // partitions that would wait for a demoted replica that lags
 
 	fewVoters   bool                   // the quorum needs each of its voters
 	fewReplicas []client.PartitionName // partitions that need each of their replicas
@@ -75,12 +76,14 @@ func checkStopOnce(ctx context.Context, cl *client.Cluster, id int32) (*StopEffe
 	}); err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return len(p.ISR) < len(p.Replicas) }) {
+		s.readDemotions(ctx, cl)
+	}
 	d := s.effectsOfStop(id)
 	if d.controller && d.Running { // before 4.0, Kafka does not list a broker that is down
 		return d, nil
 	}
-	if len(d.Offline)+len(d.UnderMinISR) > 0 {
-		s.readDemotions(ctx, cl)
+	if len(d.Offline)+len(d.UnderMinISR)+len(d.Stalled) > 0 {
 		for _, other := range s.Demotions() {
 			if other.Automatic && other.Node != id {
 				d.demoted = append(d.demoted, other.Node)
@@ -107,7 +110,7 @@ func (d *StopEffects) mayPassLater() bool {
 // failed is still listed as in sync.
 func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 	d := &StopEffects{Node: id, Running: s.Responds(id), Offline: []client.PartitionName{},
-		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}}
+		UnderMinISR: []client.PartitionName{}, DiskFull: []client.PartitionName{}, Stalled: []client.PartitionName{}}
 	// Kafka also omits a broker that lacks the listener of the command. Only its replicas show it.
 	hasReplicas := slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) })
 	d.controller = s.Node(id) == nil && !hasReplicas
@@ -118,6 +121,7 @@ func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 			d.Quorum += fmt.Sprintf(" (down: %s)", text.JoinNumbers(down))
 		}
 	}
+	lagging := s.laggingDemoted()
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		if !slices.Contains(p.ISR, id) {
@@ -127,6 +131,7 @@ func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 			return other == id || !s.works(other) || s.Node(other).HasLost(p.PartitionName)
 		})
 		hasRoom := func(id int32) bool { return s.IsUp(id) && !s.Node(id).RefusesProducers(p.PartitionName) }
+		isMissing := func(id int32) bool { return slices.Contains(p.Replicas, id) && !slices.Contains(p.ISR, id) }
 		switch {
 		case len(stay) == 0:
 			d.Offline = append(d.Offline, p.PartitionName)
@@ -134,12 +139,15 @@ func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
 		case hasRoom(id) && !slices.ContainsFunc(stay, hasRoom):
 			d.DiskFull = append(d.DiskFull, p.PartitionName)
+		case 2*len(stay) <= len(p.Replicas) && slices.ContainsFunc(lagging, isMissing):
+			// Without a majority the leader waits for demoted replicas, whatever min.insync.replicas is.
+			d.Stalled = append(d.Stalled, p.PartitionName)
 		}
 		if p.Move == nil && len(p.Replicas) <= max(s.MinISR[p.Topic], 1) {
 			d.fewReplicas = append(d.fewReplicas, p.PartitionName)
 		}
 	}
-	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR)+len(d.DiskFull) == 0
+	d.Safe = d.Quorum == "" && len(d.Offline)+len(d.UnderMinISR)+len(d.DiskFull)+len(d.Stalled) == 0
 	return d
 }
 
@@ -176,6 +184,10 @@ func (d *StopEffects) Err() error {
 		reasons = append(reasons,
 			fmt.Sprintf("%s would have only replicas on full disks (%s)", text.Counted(n, "partition"), client.FormatPartitions(d.DiskFull)))
 	}
+	if n := len(d.Stalled); n > 0 {
+		reasons = append(reasons,
+			fmt.Sprintf("%s would stall until a demoted replica has caught up (%s)", text.Counted(n, "partition"), client.FormatPartitions(d.Stalled)))
+	}
 	if d.unseen != nil {
 		reasons = append(reasons, d.unseen.Error())
 	}
@@ -195,7 +207,7 @@ func (d *StopEffects) remedy() string {
 		return "free some space on the disks that millrace cluster health names"
 	}
 	if needs == nil && d.demoted != nil {
-		return fmt.Sprintf("node %s is demoted because it is slow: mend or restart it first; --wait 10m repeats the check", text.JoinNumbers(d.demoted))
+		return fmt.Sprintf("node %s is demoted because it is slow: fix or restart it first; --wait 10m repeats the check", text.JoinNumbers(d.demoted))
 	}
 	if needs == nil {
 		return "start the nodes that are down, and let them catch up; --wait 10m repeats the check"

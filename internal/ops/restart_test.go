@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 )
 
@@ -129,5 +131,42 @@ func TestAStopCountsNoNodeWithOutdatedMetadata(t *testing.T) {
 	d := stop(2, s, []client.PartitionState{partition(0, 1, 1, 2, 3)}, map[string]int{"t": 2})
 	if !strings.Contains(d.Quorum, "(down: 3)") || len(d.UnderMinISR) != 1 || d.Safe {
 		t.Errorf("%+v", d)
+	}
+}
+
+// A leader waits for a demoted replica once its ISR has no majority, also with min.insync.replicas=1.
+func TestAStopWaitsForADemotedReplicaThatLags(t *testing.T) {
+	for _, c := range []struct {
+		own  []observe.Node
+		safe bool
+	}{{[]observe.Node{{ID: 3, DemotionLagMs: 5000}}, true}, {[]observe.Node{{ID: 3, DemotionLagMs: 5001}}, false}, {nil, false}} {
+		s := withVoters(surveyOf(3, []client.PartitionState{partition(0, 1, 1, 2)}), 1, 2, 3)
+		s.Reported = append(c.own, observe.Node{ID: 1, MetadataOffset: 1, Demotions: []observe.Demotion{{Node: 3, Automatic: true}}})
+		if d := stop(2, s, s.Partitions, map[string]int{"t": 1}); d.Safe != c.safe || (len(d.Stalled) == 0) != c.safe {
+			t.Errorf("with the report %+v: %+v", c.own, d)
+		}
+		if d := s.effectsOfStop(3); !d.Safe {
+			t.Errorf("the demoted node itself cannot be stopped: %+v", d)
+		}
+	}
+}
+
+// A voter whose disk hangs responds and applies the metadata, but acknowledges nothing.
+func TestAStopCountsNoVoterThatStoresNothing(t *testing.T) {
+	heard := new(time.Millisecond)
+	for _, c := range []struct {
+		voter client.Voter
+		safe  bool
+	}{
+		{client.Voter{ID: 3, Lag: 1, Heard: heard, CaughtUp: new(int64(100))}, true},
+		{client.Voter{ID: 3, Lag: 1, Heard: heard, CaughtUp: new(int64(3000))}, false},
+		{client.Voter{ID: 3, Lag: 1, Heard: heard}, false}, // the leader was elected after the disk had stopped
+		{client.Voter{ID: 3, Lag: 1}, true},                // Kafka before 3.3 reports no times
+	} {
+		s := withVoters(surveyOf(3, nil), 1, 2, 3)
+		s.Quorum.Voters[2] = c.voter
+		if d := s.effectsOfStop(2); d.Safe != c.safe {
+			t.Errorf("with the voter %+v: %+v", c.voter, d)
+		}
 	}
 }

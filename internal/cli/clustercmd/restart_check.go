@@ -24,6 +24,7 @@ func newRestartCheck() *cobra.Command {
   a partition goes offline, because no other replica is in sync
   a partition refuses records with acks=all, because fewer than min.insync.replicas stay in sync
   a partition refuses all records, because its other replicas are on full disks
+  a partition stalls, because it needs a demoted replica that is over 5 s behind
 
 For a node with only the controller role, only the quorum matters. Such a node counts as running if the leader of the quorum hears from
 it during the check.

@@ -56,6 +56,7 @@ type Broker struct {
 	ownMetadata ownWatch
 	logEnds     logEndSender
 	watch       selfWatch
+	lag         demotionLag
 
 	endpointsUnknown atomic.Bool // the last request of UpdateEndpoints has had no result
 

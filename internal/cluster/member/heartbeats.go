@@ -40,11 +40,13 @@ func (br *Broker) tick(count int, leader int32) {
 func (br *Broker) tickRegistered(count int, leader int32) {
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
 	br.repeatCordons()
+	br.noteDemotion()
 	br.table.Refill(br.o.Now())
 	br.replicaWatch.Enable(br.demotes())
 	br.replicaWatch.Look()
 	if br.controller.isRecent(leader) || count%ticksEvery == 0 {
 		br.table.Tick(br.o.Now())
+		br.measureLag()
 	}
 	if count%contactEvery == 0 {
 		br.reportDefaults()

@@ -56,14 +56,15 @@ type selfWatch struct {
 	guard        *time.Timer // continues the looks while the goroutine of the heartbeats is blocked
 	guarding     atomic.Bool
 
-	mu       sync.Mutex
-	clients  Clients // zero before the broker serves
-	lookedAt int64
-	closedAt int64 // last time at which CloseWaiting was called or was not due
-	loops    []staleness.Timer
-	image    staleness.Timer
-	disks    []watchedDisk // by index in Options.All
-	heard    map[int32]*heardStanding
+	mu            sync.Mutex
+	clients       Clients // zero before the broker serves
+	lookedAt      int64
+	closedAt      int64 // last time at which CloseWaiting was called or was not due
+	loops         []staleness.Timer
+	image         staleness.Timer
+	metadataWrite staleness.Timer
+	disks         []watchedDisk // by index in Options.All
+	heard         map[int32]*heardStanding
 
 	known struct { // the last result of standingIn
 		index int64
@@ -85,6 +86,13 @@ func (br *Broker) Oversee(c Clients) {
 
 // RefusesClients reports whether the broker stands still, and closes all connections of clients.
 func (br *Broker) RefusesClients() bool { return br.watch.refusing.Load() }
+
+// FencedForDisk reports whether the broker has stopped its heartbeats because a disk hangs, and the
+// controller has fenced it.
+func (br *Broker) FencedForDisk() bool {
+	self := br.image().Broker(br.id)
+	return br.watch.noHeartbeats.Load() && self != nil && self.Fenced
+}
 
 // watchDuring looks at this broker, and then runs work. That may wait for the lock of a partition, so
 // a timer continues the looks meanwhile.
@@ -130,6 +138,9 @@ func (br *Broker) Look() {
 	place.Silent = w.noHeartbeats.Load()
 	steps := staleness.Decide(signs, place)
 	w.noHeartbeats.Store(steps.StopHeartbeats)
+	if steps.StopHeartbeats && !place.Silent && signs.Disk < staleness.FenceAfter {
+		br.o.Log.Error("a disk does not respond: a write to the metadata log has been waiting for ten seconds", "dir", br.o.Metadata.Path())
+	}
 	br.sendClientsAwayLocked(steps, signs, disk, now)
 	heard := w.heard
 	w.mu.Unlock()
@@ -163,6 +174,8 @@ func (br *Broker) signsLocked(now int64) (s staleness.Signs, disk string) {
 	newest, applied := br.image().Index(), br.client.images.applied.Load().Index()
 	s.Image = w.image.Look(uint64(applied), newest > applied, now, loopStep)
 	s.Metadata = br.ownMetadata.behind(newest)
+	written, writing := br.quorum.BackgroundWrites()
+	s.MetadataWrite = w.metadataWrite.Look(written, writing, now, diskStep)
 	if w.disks == nil {
 		w.disks = make([]watchedDisk, len(br.o.All))
 	}
@@ -252,7 +265,6 @@ func standingIn(im *meta.Image, id int32) (s staleness.Standing) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			s.Leads = s.Leads || p.Leader == id
-			s.Awaited = s.Awaited || (len(p.ISR) > 1 && slices.Contains(p.ISR, id))
 			s.Replaced = s.Replaced || (p.Leader != id && p.Leader != meta.NoLeader && slices.Contains(p.Replicas, id))
 		}
 		return true

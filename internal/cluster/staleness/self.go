@@ -18,6 +18,10 @@ const (
 	FenceAfter = 10_000
 )
 
+// MaxLag is the lag in ms of a demoted broker above which no other broker should be stopped. Producers
+// with acks=all would have to wait until the demoted one has caught up.
+const MaxLag = 5000
+
 // A Timer measures for how long some work has made no progress. The zero value is ready for use.
 type Timer struct {
 	ended   uint64
@@ -46,10 +50,15 @@ type Signs struct {
 	Image    int64 // the partitions have been taking their roles of one image
 	Metadata int64 // the controller has had newer metadata, and none has been applied
 	Disk     int64 // a sync has been running in a log directory, and none has ended there
+	// MetadataWrite is the age of a write to the metadata log. A frozen file system blocks it before
+	// any sync begins.
+	MetadataWrite int64
 }
 
 // Stuck reports whether any part stands still.
-func (s Signs) Stuck() bool { return max(s.Loop, s.Image, s.Metadata, s.Disk) >= askAfter }
+func (s Signs) Stuck() bool {
+	return max(s.Loop, s.Image, s.Metadata, s.Disk, s.MetadataWrite) >= askAfter
+}
 
 // Standing has what a broker knows about its place in the cluster. It is zero if the cluster demotes
 // no nodes.
@@ -57,7 +66,6 @@ type Standing struct {
 	Well, Stuck int  // numbers of the other brokers that have said so about themselves
 	Replaced    bool // it is demoted or fenced, and another broker leads one of its partitions
 	Leads       bool // it still leads a partition
-	Awaited     bool // it is still in an ISR with other members
 	Silent      bool // it has stopped its heartbeats; this field is also set without demotions
 }
 
@@ -70,14 +78,14 @@ type Steps struct {
 }
 
 // Decide returns the reactions of a broker. They are steps of one ladder: the demotion moves what
-// other brokers can take, and only then are clients sent away. The fence comes last, if the demotion
-// has not freed the other brokers from waiting for this one.
+// other brokers can take, and only then are clients sent away. The fence comes last, so that the broker
+// gets no new partitions and no check counts on it. It is left out if most other brokers are stalled,
+// too, because none of them could take over.
 func Decide(s Signs, c Standing) Steps {
-	spared := c.Replaced && !c.Awaited
 	return Steps{
 		Report:         c.Well > c.Stuck && (s.Loop >= reportLoopAfter || s.Metadata >= reportMetadataAfter || s.Disk >= reportDiskAfter),
 		CloseWaiting:   c.Replaced && !c.Leads && s.Disk >= CloseAfter,
 		RefuseClients:  c.Replaced && (max(s.Loop, s.Image) >= refuseAfter || s.Metadata >= refuseMetadataAfter),
-		StopHeartbeats: s.Disk >= FenceAfter && (c.Silent || (!spared && c.Stuck <= c.Well)),
+		StopHeartbeats: max(s.Disk, s.MetadataWrite) >= FenceAfter && (c.Silent || c.Stuck <= c.Well),
 	}
 }

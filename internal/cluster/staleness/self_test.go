@@ -47,8 +47,9 @@ func TestDecide(t *testing.T) {
 		{"a blocked image", Signs{Image: 200}, Standing{Well: 2, Replaced: true}, Steps{RefuseClients: true}},
 		{"no metadata arrives", Signs{Metadata: 1000}, Standing{Well: 2, Replaced: true}, Steps{Report: true, RefuseClients: true}},
 		{"a stuck disk", Signs{Disk: 500}, Standing{Well: 2, Replaced: true}, Steps{CloseWaiting: true}},
-		{"it serves its only replicas from other disks", Signs{Disk: 60_000}, Standing{Well: 2, Replaced: true, Leads: true}, Steps{Report: true}},
-		{"an ISR still waits for it", Signs{Disk: 10_000}, Standing{Well: 2, Replaced: true, Leads: true, Awaited: true}, Steps{Report: true, StopHeartbeats: true}},
+		{"it serves its only replicas from other disks", Signs{Disk: 9000}, Standing{Well: 2, Replaced: true, Leads: true}, Steps{Report: true}},
+		{"a demotion does not prevent the fence", Signs{Disk: 10_000}, Standing{Well: 4, Replaced: true, Leads: true}, Steps{Report: true, StopHeartbeats: true}},
+		{"a frozen metadata log", Signs{MetadataWrite: 10_000}, Standing{Well: 4}, Steps{StopHeartbeats: true}},
 		{"the fence lasts", Signs{Disk: 11_000}, Standing{Replaced: true, Leads: true, Silent: true}, Steps{StopHeartbeats: true}},
 		{"it is well again", Signs{}, Standing{Well: 2, Replaced: true, Silent: true}, Steps{}},
 	} {

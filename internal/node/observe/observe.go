@@ -132,6 +132,9 @@ type Node struct {
 	// Demotions has the demoted nodes in the metadata of this node, which ends at MetadataOffset.
 	Demotions      []Demotion `json:"demotions,omitempty"`
 	MetadataOffset int64      `json:"metadata_offset,omitempty"`
+	// DemotionLagMs says how far this node is behind its leaders, from its demotion until it is back in
+	// the ISRs. Releases up to 0.5.0 leave it out.
+	DemotionLagMs int64 `json:"demotion_lag_ms,omitempty"`
 	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
 	Clocks []Clock `json:"clocks,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.

@@ -30,6 +30,7 @@ func Demotions(im *meta.Image) (all []observe.Demotion) {
 func (p *Reporter) addDemotions(n *observe.Node) {
 	im := p.o.Image()
 	n.MetadataOffset, n.Demotions = im.Index(), Demotions(im)
+	n.DemotionLagMs = p.o.DemotionLag()
 	for i := range n.Demotions {
 		if d := &n.Demotions[i]; d.Automatic {
 			d.Backlog = p.o.Table.Backlog(d.Node)

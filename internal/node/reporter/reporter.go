@@ -39,6 +39,8 @@ type Options struct {
 	Invalid  func() // counts an invalid request
 	Scrub    func(observe.ScrubOrder)
 	Demote   func(order demotion.Order, done func(error))
+	// DemotionLag returns observe.Node.DemotionLagMs.
+	DemotionLag func() int64
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)
