@@ -23,17 +23,18 @@ func (h *brokerHalf) newTier() *tier.Service {
 		return nil
 	}
 	return tier.NewOnNode(tier.Options{
-		Config:    h.config,
-		NodeID:    h.id,
-		FS:        h.options.FS,
-		Dirs:      h.disks.Data,
-		Commit:    h.member.Client.ChangeRemote,
-		Controls:  h.actsForController,
-		Now:       h.now,
-		Wall:      h.wall,
-		MayExpire: h.wallClock.MayExpire,
-		Log:       h.log,
-		PartBytes: h.options.partBytes,
+		Config:        h.config,
+		NodeID:        h.id,
+		FS:            h.options.FS,
+		Dirs:          h.disks.Data,
+		Commit:        h.member.Client.ChangeRemote,
+		Controls:      h.actsForController,
+		Now:           h.now,
+		Wall:          h.wall,
+		MayExpire:     h.wallClock.MayExpire,
+		RetentionTime: h.wallClock.RetentionTime,
+		Log:           h.log,
+		PartBytes:     h.options.partBytes,
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -78,5 +79,33 @@ func TestASingleNodeWaitsAfterAJumpOfItsClock(t *testing.T) {
 		skipped.set(time.Hour)
 		clock.set(years + time.Hour)
 		wantStart(1)
+	}
+}
+
+// After a long downtime the records have the age that they had at the stop.
+func TestALowerRetentionFreesTheDiskAfterALongDowntime(t *testing.T) {
+	t.Parallel()
+	clock := new(settableClock)
+	o := Options{DataDir: t.TempDir(), Now: clock.now}
+	n := tryStart(t, o)
+	createTopic(t, n, "t", 1)
+	clock.set(20 * time.Second)
+	wantCode(t, dial(t, n).produce(produceRequest(9, -1, "t", wire.UUID{}, 0, stamped(t, record.None, clock.now()))).ErrorCode, wire.None)
+	clock.set(40 * time.Second)
+	stopNode(t, n)
+	clock.set(years)
+	n = tryStart(t, o)
+	awaitClock(t, n, walltime.Jumped)
+	for want, retention := range []string{"3600000", "10000"} {
+		if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) {
+			return []meta.Record{meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: "t"}, Name: "retention.ms", Value: retention}}, nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		untilImage(t, n, "the setting", func(im *meta.Image) bool { return im == n.image() })
+		n.broker.retain()
+		if start := dial(t, n).list(listRequest(7, "t", 0, -2)).Offset; start != int64(want) {
+			t.Fatalf("with retention.ms=%s the log starts at %d, not at %d", retention, start, want)
+		}
 	}
 }

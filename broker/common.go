@@ -112,7 +112,7 @@ func (n *common) release(clean bool) error {
 	n.listeners.Close()
 	n.workers.Stop()
 	if clean {
-		n.wallClock.Store()
+		n.wallClock.StoreAtStop()
 	}
 	return n.disks.Close(clean)
 }

@@ -26,21 +26,22 @@ func (n *common) openDisks() (err error) {
 	}
 	o.Opening = n.workers.Files.AllowOneMore // each directory has one job that deletes, and that job sleeps
 	o.Dir = engine.DirOptions{
-		Wall:         n.wall,
-		MayExpire:    n.wallClock.MayExpire,
-		Clock:        recorder.Now,
-		FS:           n.options.FS,
-		Go:           n.workers.Files.Go,
-		Rest:         n.workers.Rest.Go,
-		Each:         work.Each,
-		Pause:        func() { time.Sleep(deletionPause) },
-		Log:          n.log,
-		NodeID:       n.id,
-		BootID:       n.options.BootID,
-		AllProducers: n.memoryBudgets().producers,
-		OpenLimit:    &n.openLogs,
-		ReserveBytes: reserveBytes,
-		Cache:        newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
+		Wall:          n.wall,
+		MayExpire:     n.wallClock.MayExpire,
+		RetentionTime: n.wallClock.RetentionTime,
+		Clock:         recorder.Now,
+		FS:            n.options.FS,
+		Go:            n.workers.Files.Go,
+		Rest:          n.workers.Rest.Go,
+		Each:          work.Each,
+		Pause:         func() { time.Sleep(deletionPause) },
+		Log:           n.log,
+		NodeID:        n.id,
+		BootID:        n.options.BootID,
+		AllProducers:  n.memoryBudgets().producers,
+		OpenLimit:     &n.openLogs,
+		ReserveBytes:  reserveBytes,
+		Cache:         newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
 	}
 	o.Dir.UncheckedReads = !n.config.Bool("millrace.read.validation")
 	if n.disks, err = logdirs.Open(o); err != nil {

@@ -66,9 +66,12 @@ type DirOptions struct {
 	// Wall returns ms since 1970, for timestamps, retention and compaction. Time-outs use the
 	// arguments called now, which should come from a monotonic clock. nil: now is used for both.
 	Wall func() int64
-	// MayExpire reports whether Wall can be trusted. If not, retention, compaction and the expiry of
-	// producers remove nothing because of its age. nil: it always can.
+	// MayExpire reports whether Wall can be trusted. If not, compaction and the expiry of producers
+	// remove nothing because of its age. nil: it always can.
 	MayExpire func() bool
+	// RetentionTime replaces Wall for retention while MayExpire is false. It returns a time that has
+	// certainly passed, or 0. nil: retention deletes nothing by age meanwhile.
+	RetentionTime func() int64
 	// Clock returns ns of a monotonic clock, to measure the writes of the journal. While they are
 	// delayed, the journal takes fewer bytes. nil: it always takes the most.
 	Clock func() int64
@@ -121,4 +124,12 @@ func (d *Dir) expiryTime(now int64) int64 {
 		return wall
 	}
 	return 0
+}
+
+// retentionTime is expiryTime for the retention of segments, which continues after a jump of the clock.
+func (d *Dir) retentionTime(now int64) int64 {
+	if wall := d.expiryTime(now); wall != 0 || d.o.RetentionTime == nil {
+		return wall
+	}
+	return d.o.RetentionTime()
 }

@@ -96,7 +96,7 @@ func (l *Log) nothingToRetain(now int64, c *Config, hasCopy bool) bool {
 		return true
 	}
 	// An earlier version did not store the age of a segment whose records have no timestamps.
-	wall := l.files.dir.expiryTime(now)
+	wall := l.files.dir.retentionTime(now)
 	age := wall - r.oldest
 	ageUnknown := r.oldest < 0 || (hasCopy && age < 0 && wall != 0)
 	expired := c.RetentionMs >= 0 && (age > c.RetentionMs || ageUnknown) && r.size > 0
@@ -106,7 +106,8 @@ func (l *Log) nothingToRetain(now int64, c *Config, hasCopy bool) bool {
 // countDeletable returns the number of oldest segments that may be deleted, by Kafka's rules. With
 // hasCopy, a segment with a timestamp in the future has the age of its last write.
 func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, hasCopy bool) (n int, err error) {
-	now = l.files.dir.expiryTime(now) // it is compared with timestamps
+	wall := l.files.dir.wall(now)
+	now = l.files.dir.retentionTime(now) // it is compared with timestamps
 	total := o.list.size()
 	for i, s := range o.list.segments {
 		last := i == len(o.list.segments)-1
@@ -124,14 +125,14 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 			if err != nil {
 				return 0, err
 			}
-			if timestamp > now && hasCopy {
+			if timestamp > wall && hasCopy {
 				written, err := s.Written()
 				if err != nil {
 					return 0, err
 				}
 				timestamp = written.UnixMilli()
-			} else if timestamp > now {
-				l.files.warnOfFuture(s.Base(), timestamp, now)
+			} else if timestamp > wall {
+				l.files.warnOfFuture(s.Base(), timestamp, wall)
 			}
 			over = timestamp >= 0 && now-timestamp > c.RetentionMs
 		}

@@ -31,7 +31,7 @@ func checkClocks(s *Snapshot) Result {
 		if f.Jumped {
 			r.add(Finding{
 				Severity: Weak,
-				Text: fmt.Sprintf("the clock of node %d has jumped %s %s, or the node was down; it deletes nothing by time for an hour",
+				Text: fmt.Sprintf("the clock of node %d has jumped %s %s, or the node was down; for an hour, retention counts from the last trusted time",
 					id, size, direction),
 				Remedy: "if the time is wrong, correct it within that hour",
 			})

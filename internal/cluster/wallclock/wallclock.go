@@ -82,9 +82,15 @@ func (c *Clock) Load(fsys vfs.FS, dir string) {
 // format returns the content of the file. The first time is repeated, so that damage is noticed.
 func format(m walltime.Memory) string { return fmt.Sprintf("%d %d %[1]d\n", m.TrustedAt, m.JumpedAt) }
 
-// Store writes the time for the next start, about once in an hour and after a jump. After an error the
-// next call tries again.
-func (c *Clock) Store() {
+// Store writes the time for the next start, unless the stored one is less than a minute old. After an
+// error the next call tries again.
+func (c *Clock) Store() { c.store(walltime.Tolerance) }
+
+// StoreAtStop writes the exact time. After a long downtime retention counts from it, and could not
+// delete later records.
+func (c *Clock) StoreAtStop() { c.store(0) }
+
+func (c *Clock) store(maxAge int64) {
 	c.mu.Lock()
 	state := c.verdictLocked().State
 	m := c.judge.Memory(c.o.Boot())
@@ -92,7 +98,7 @@ func (c *Clock) Store() {
 	c.fileMu.Lock()
 	defer c.fileMu.Unlock()
 	within := func(a, b, limit int64) bool { return a-b < limit && b-a < limit }
-	current := within(m.TrustedAt, c.stored.TrustedAt, walltime.Hold) && within(m.JumpedAt, c.stored.JumpedAt, walltime.Tolerance)
+	current := within(m.TrustedAt, c.stored.TrustedAt, maxAge) && within(m.JumpedAt, c.stored.JumpedAt, walltime.Tolerance)
 	if current || state == walltime.Unknown || state == walltime.Disagrees {
 		return
 	}
@@ -119,6 +125,9 @@ func (c *Clock) Stamp(wall, monotonic int64) int64 {
 // MayExpire reports whether this node may delete anything because of its age.
 func (c *Clock) MayExpire() bool { return c.Verdict().State == walltime.Trusted }
 
+// RetentionTime returns walltime.Verdict.RetentionTime.
+func (c *Clock) RetentionTime() int64 { return c.Verdict().RetentionTime }
+
 // Verdict judges the clock now.
 func (c *Clock) Verdict() walltime.Verdict {
 	c.mu.Lock()
@@ -133,7 +142,8 @@ func (c *Clock) verdictLocked() walltime.Verdict {
 	switch was := c.latest.Swap(&judged{v, offset}); {
 	case was == nil || was.State == v.State:
 	case v.State == walltime.Jumped:
-		c.o.Log.Warn("the clock has jumped, or is far from the time of the last run; this node deletes nothing by time for an hour", "aheadMs", v.AheadMs)
+		c.o.Log.Warn("the clock has jumped, or is far from the time of the last run; for an hour, retention counts from the last trusted time",
+			"aheadMs", v.AheadMs)
 	case v.State == walltime.Disagrees:
 		c.o.Log.Warn("the clock disagrees with the other nodes; this node deletes nothing by time until they agree", "aheadMs", v.AheadMs)
 	case v.State == walltime.Trusted && was.State != walltime.Unknown:

@@ -1,8 +1,9 @@
 // Package walltime decides whether a node may trust its wall clock. It reads no clock itself.
 //
-// A node deletes nothing by time while its clock disagrees with the majority of the nodes, or has
-// jumped recently. All times are in ms. A clock is known by its offset: its wall time minus the time
-// since the boot of this machine. The offset is constant until somebody sets the clock.
+// A node deletes nothing by time while its clock disagrees with the majority of the nodes. After
+// a jump only retention continues, and it counts from the last trusted time. All times are in ms. A
+// clock is known by its offset: its wall time minus the time since the boot of this machine. The offset
+// is constant until somebody sets the clock.
 package walltime
 
 import (
@@ -28,7 +29,7 @@ const (
 // State is the judgement of a clock.
 type State string
 
-// A node deletes by time only in the state Trusted.
+// A node deletes by its wall time only in the state Trusted.
 const (
 	Trusted   State = "trusted"
 	Unknown   State = "unknown"   // too few nodes have responded
@@ -56,6 +57,9 @@ type Verdict struct {
 	// Correction is added to the clock for timestamps. Otherwise a node that is behind would write
 	// times that the other nodes take for expired.
 	Correction int64
+	// RetentionTime is the time up to which records have certainly aged, or 0 if that is unknown. After
+	// a jump it is the earlier of the times with and without the jump, so it is safe whichever is right.
+	RetentionTime int64
 	// Others has the nodes whose clocks disagree with the majority to which this node belongs.
 	Others []Fault
 }
@@ -160,6 +164,9 @@ func (j *Judge) Verdict(wall, boot int64) Verdict {
 		v.State, v.AheadMs = Jumped, j.offset-j.settled
 	} else if !known {
 		v.State = Unknown
+	}
+	if known {
+		v.RetentionTime = min(wall, j.settled+boot)
 	}
 	for id, r := range j.readings {
 		if known && r.Wall != 0 && !near(r.offset(), j.offset) && 2*countNear(offsets, r.offset()) <= len(offsets) {

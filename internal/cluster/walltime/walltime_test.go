@@ -92,3 +92,27 @@ func TestTheOnlyVoterWaitsForObservers(t *testing.T) {
 		}
 	}
 }
+
+func TestRetentionCountsFromTheLastTrustedTime(t *testing.T) {
+	const weekend = 3 * MaxDowntime
+	after := func(downtime int64) *Judge {
+		return NewJudge(0, epoch+downtime, 0, Tolerance, Memory{TrustedAt: epoch})
+	}
+	for _, c := range []struct {
+		name                string
+		judge               *Judge
+		ahead, uptime, want int64
+	}{
+		{"after a weekend", after(weekend), weekend, 5, epoch + 5},
+		{"an hour later", after(weekend), weekend, Hold, epoch + weekend + Hold},
+		{"a jump forward", judgeOf(0, 0), year, 5, epoch + 5},
+		{"a jump back", judgeOf(0, 0), -year, 5, epoch - year + 5},
+		{"a jump beside older releases", judgeOf(3, 0, old, old), year, 5, epoch + 5},
+		{"no other node has responded", judgeOf(3, year), 2 * year, 5, 0},
+		{"the other nodes disagree", judgeOf(3, year, 0, 0), year, 5, 0},
+	} {
+		if v := c.judge.Verdict(epoch+c.ahead+c.uptime, c.uptime); v.RetentionTime != c.want {
+			t.Errorf("%s: %+v, want the time %d", c.name, v, c.want)
+		}
+	}
+}

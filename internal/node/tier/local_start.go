@@ -103,7 +103,7 @@ func (ls *localStarts) raise(p *replica.Partition, c *config.TopicConfig) (*meta
 		return nil, err
 	}
 	if local := log.LogStart(); start <= local {
-		start = keptFromBelow(l, all, local, log.Size(), c, ls.s.expiryTime())
+		start = keptFromBelow(l, all, local, log.Size(), c, ls.s.retentionTime())
 	}
 	if known && start <= all {
 		return nil, nil

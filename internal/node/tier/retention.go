@@ -108,7 +108,7 @@ func (r *retention) next() {
 // expiredTo returns the offset below which the total retention keeps no record. The size of the log
 // is that of the list, plus the local bytes above it.
 func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (start int64, err error) {
-	log, wall := p.Log(), r.s.expiryTime()
+	log, wall := p.Log(), r.s.retentionTime()
 	segments, l := engine.SegmentsOf(log), p.RemoteList()
 	from, size := max(l.End(), log.LogStart()), l.Bytes()
 	start = p.LogStart()
@@ -170,4 +170,12 @@ func (s *Service) expiryTime() int64 {
 		return wall
 	}
 	return 0
+}
+
+// retentionTime is expiryTime for the retention of segments, which continues after a jump of the clock.
+func (s *Service) retentionTime() int64 {
+	if wall := s.expiryTime(); wall != 0 || s.o.RetentionTime == nil {
+		return wall
+	}
+	return s.o.RetentionTime()
 }

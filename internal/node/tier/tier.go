@@ -53,8 +53,11 @@ type Options struct {
 	Wall  func() int64   // ms since 1970
 	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
 	MayExpire func() bool
-	Rand      func() uint64
-	Log       *slog.Logger
+	// RetentionTime replaces Wall for retention while MayExpire is false. It returns a time that has
+	// certainly passed, or 0. nil: retention deletes nothing by age meanwhile.
+	RetentionTime func() int64
+	Rand          func() uint64
+	Log           *slog.Logger
 	// PartBytes is the largest size of a part. 0: remote.PartBytes.
 	PartBytes int
 }
