@@ -78,7 +78,7 @@ func (c *three) untilTiered(what string, done func() bool) {
 
 func TestFollowersServeTheBucketAndAreElectedWithoutIt(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	server, _, settings := newS3(t)
 	c.more = [3][]string{settings, settings, settings}
 	c.startTiered([]int32{1, 2, 3}, "local.retention.bytes=0")
@@ -110,7 +110,7 @@ func TestFollowersServeTheBucketAndAreElectedWithoutIt(t *testing.T) {
 // The new leader has all records in one local segment, and the bucket has them, too.
 func TestANewLeaderCountsNoByteTwiceAndNeedsTheSameBucket(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	shared, other := []string{"millrace.bucket=file://" + t.TempDir()}, t.TempDir()
 	c.more = [3][]string{shared, shared, {"millrace.bucket=file://" + other}}
 	c.startTiered([]int32{1, 2, 3})
@@ -139,7 +139,7 @@ func TestANewLeaderCountsNoByteTwiceAndNeedsTheSameBucket(t *testing.T) {
 
 func TestANewReplicaCopiesOnlyTheTailIfTheSettingSaysSo(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	shared := []string{"millrace.bucket=file://" + t.TempDir()}
 	c.more = [3][]string{shared, shared, shared}
 	c.startTiered([]int32{1})
@@ -192,7 +192,7 @@ func (c *three) assign(replicas ...int32) {
 }
 
 func newTieredThree(t *testing.T, replicas []int32, settings ...string) *three {
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	shared := []string{"millrace.bucket=file://" + t.TempDir()}
 	c.more = [3][]string{shared, shared, shared}
 	c.startTiered(replicas, settings...)

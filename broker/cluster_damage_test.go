@@ -36,7 +36,7 @@ func (c *three) overwrite(i int, partition string, at int64) {
 // open its log, it is copied whole, and the damaged files are kept.
 func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
 	p, _ := c.administer("t")
@@ -77,7 +77,7 @@ func TestADamagedReplicaIsFetchedAgain(t *testing.T) {
 // fsync. It must not lead while another replica is eligible, because that one would drop them.
 func TestANodeWithADamagedJournalDoesNotLead(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
 	p, _ := c.administer("t")

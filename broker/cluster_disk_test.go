@@ -15,7 +15,7 @@ import (
 // continues.
 func TestANodeWithAFailedDiskGivesUp(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	disk := &faultyFS{FS: vfs.OS, word: "t-0"}
 	gaveUp := make(chan error, 1)
 	c.fs[0], c.gaveUp[0] = disk, func(err error) {

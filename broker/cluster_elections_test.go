@@ -89,7 +89,7 @@ func TestWhereUncleanElectionsAreAllowed(t *testing.T) {
 // requested, the stale replica becomes the leader, and the log reports it.
 func TestUncleanElectionsOfLeaderlessPartitions(t *testing.T) {
 	t.Parallel()
-	c, log := newThree(t), new(logText)
+	c, log := newThree(t).withoutDemotion(), new(logText)
 	c.log = slog.New(slog.NewTextHandler(log, nil))
 	c.start(0, 1, 2)
 	untilImage(t, c.nodes[0], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })

@@ -17,7 +17,7 @@ import (
 // of the metrics share a link with those of the replicas in sync, and responses keep their order.
 func TestLogEndsDoNotWaitForTheDiskOfTheirLeader(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	untilImage(t, c.nodes[0], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
 	const partitions = lookOnLoop + 500

@@ -14,7 +14,7 @@ import (
 // that leader for five seconds.
 func TestMetadataWaitsForAFailover(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	dead := c.leader()
 	id := int32(dead + 1)

@@ -32,7 +32,7 @@ func (f *fillingFS) FreeBytes(string) (int64, error) {
 // back only when it has room again.
 func TestANodeWithAFullDiskHandsItsLeadershipsOver(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	disk := &fillingFS{FS: vfs.OS}
 	c.fs[0] = disk
 	c.start(0, 1, 2)

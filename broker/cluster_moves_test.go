@@ -53,7 +53,7 @@ func (c *three) folders(topic string) (at []string) {
 // three. No record is lost, and a broker without a replica deletes its folder.
 func TestReassignment(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreate(t, c.nodes[0], "t", 1)
 	old := c.nodes[0].image().TopicByName("t").Partitions[0].Leader
@@ -107,7 +107,7 @@ func TestReassignment(t *testing.T) {
 // leader is elected, and the deletion of the topic removes all folders.
 func TestAdministrationOfCopies(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 3))
 	p, admin := c.administer("t")

@@ -38,7 +38,7 @@ func rackOf(n *Node) string { return fmt.Sprint("r", n.id) }
 // records (KIP-392).
 func TestFollowersServeTheirRack(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	leader, follower, third, id := c.inRacks("t")
 	atLeader, atFollower := dial(t, leader), dial(t, follower)
 	fill(atLeader, "t", 0, "a", "b")
@@ -111,7 +111,7 @@ func (r *readers) of(n *Node) int {
 // the leader again after a second, and is not sent there any more.
 func TestAConsumerReadsBesideIt(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	leader, follower, _, _ := c.inRacks("t")
 	ctx := testContext(t)
 	p := newClient(t, leader, append(quick(), kgo.DefaultProduceTopic("t"))...)
@@ -152,7 +152,7 @@ func TestAConsumerReadsBesideIt(t *testing.T) {
 // are not the leader name it (KIP-320, KIP-951).
 func TestLeaderEpochsAndHintsOfThree(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	old, _, _, id := c.inRacks("t")
 	fill(dial(t, old), "t", 0, "a")
 	before := old.image().TopicByID(id).Partitions[0].LeaderEpoch

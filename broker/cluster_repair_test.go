@@ -90,7 +90,7 @@ func (c *three) roll(topic string) {
 // startWithSegments starts a cluster whose topic t has the segments 0, 4, 8 and 12 and the active one
 // 16. Each has four batches of one record. The cleaner leaves them alone.
 func startWithSegments(t *testing.T, settings ...string) (c *three, sent []int) {
-	c = newThree(t)
+	c = newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1, append(settings, "min.compaction.lag.ms", "86400000")...))
 	for _, n := range c.nodes {
@@ -198,7 +198,7 @@ func TestACompactedReplicaIsCopiedWholeIfNoPieceFits(t *testing.T) {
 // damaged.
 func TestDamagedOffsetsGetACoordinator(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
 	_, admin := c.administer("t")

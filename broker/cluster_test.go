@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +31,7 @@ type three struct {
 	nodes   [3]*Node // nil while one is down
 	fs      [3]vfs.FS
 	gaveUp  [3]func(err error) // Options.Fatal; nil: that is an error
+	common  []string           // settings of all nodes
 	more    [3][]string        // settings
 	clocks  [3]func() int64    // Options.Now
 	log     *slog.Logger       // log of all nodes; nil: silent
@@ -58,6 +60,15 @@ func newThree(t *testing.T) *three {
 	return c
 }
 
+const noDemotion = "millrace.demotion.enable=false"
+
+// withoutDemotion is for a test that relies on certain leaders or ISRs. On a busy machine any node can
+// be late enough to be demoted.
+func (c *three) withoutDemotion() *three {
+	c.common = append(c.common, noDemotion)
+	return c
+}
+
 // With these times a busy machine causes no election and fences no node. The others notice a killed
 // node at once, because its port refuses connections. The tests in test/e2e have the default times.
 const (
@@ -72,8 +83,8 @@ func (c *three) start(which ...int) {
 	for _, i := range which {
 		all.Go(func() {
 			_, at, _ := strings.Cut(strings.Split(c.voters, ",")[i], "@")
-			o, err := config.Load("", append([]string{fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + c.voters,
-				"listeners=PLAINTEXT://" + c.clients[i] + ",CONTROLLER://" + at, "num.partitions=1", "offsets.topic.num.partitions=6", longSession}, c.more[i]...))
+			o, err := config.Load("", slices.Concat([]string{fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + c.voters,
+				"listeners=PLAINTEXT://" + c.clients[i] + ",CONTROLLER://" + at, "num.partitions=1", "offsets.topic.num.partitions=6", longSession}, c.common, c.more[i]))
 			if err != nil {
 				c.t.Error(err)
 				return
@@ -191,7 +202,7 @@ func mustCreateCopies(t *testing.T, n *Node, q *kmsg.CreateTopicsRequest) {
 // Three nodes form one cluster. Each accepts requests that only the leader can decide.
 func TestThreeNodesAreOneCluster(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
 		untilImage(t, n, "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
@@ -321,7 +332,7 @@ func TestTheLeaderDies(t *testing.T) {
 // application.
 func TestAStoppingBrokerSaysWhereToGo(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.redirectFor = patience / 4
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {

@@ -236,7 +236,7 @@ func TestFoldersMovedByHand(t *testing.T) {
 // continues with the others.
 func TestLeadershipLeavesAFailedDirectory(t *testing.T) {
 	t.Parallel()
-	c, d := newThree(t), newTwoDisks(t)
+	c, d := newThree(t).withoutDemotion(), newTwoDisks(t)
 	c.dirs[0] = ""
 	c.fs[0] = d.fs
 	c.more[0] = []string{"log.dirs=" + d.a + "," + d.b}

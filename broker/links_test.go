@@ -35,7 +35,7 @@ func TestOneLogDirectoryUnderTwoNames(t *testing.T) {
 // is back, it continues with its records.
 func TestAReplicaOnAMissingDisk(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
 	p, _ := c.administer("t")

@@ -141,7 +141,7 @@ func TestReplicaMovesWhileClientsWork(t *testing.T) {
 
 func TestLeaderAndFollowersMoveWhileClientsWork(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	var dirs [3][2]string
 	for i := range dirs {
 		dirs[i] = [2]string{filepath.Join(c.dirs[i], "a"), filepath.Join(c.dirs[i], "b")}

@@ -56,7 +56,7 @@ func TestAFolderFromABackupIsServedAtOnce(t *testing.T) {
 // the others, even if it was the leader before.
 func TestAReplicaFromABackupCatchesUp(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreateCopies(t, c.nodes[1], copies("t", 1))
 	p, _ := c.administer("t")

@@ -109,7 +109,7 @@ func TestTheRegistryTakesCertificates(t *testing.T) {
 // node that does not lead, so they need their principal on the link.
 func TestRightsOnSubjects(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	for i := range c.more {
 		c.more[i] = []string{withRegistry, standardAuthorizer, "super.users=User:admin"}
 	}

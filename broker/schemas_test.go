@@ -222,7 +222,7 @@ func (c *three) leaderOfSchemas() (index int) {
 // another registry.
 func TestOneListenerIsEnoughForACluster(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.more[0] = []string{withRegistry}
 	c.start(0, 1, 2)
 	r := registryOf(t, c.nodes[0])
@@ -252,7 +252,7 @@ func TestOneListenerIsEnoughForACluster(t *testing.T) {
 // The metadata of the leader stands still, so it does not learn that it has been deposed.
 func TestADeposedLeaderDeniesNoSchema(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.more = [3][]string{{withRegistry}, {withRegistry}, {withRegistry}}
 	c.start(0, 1, 2)
 	registryOf(t, c.nodes[0]).Want(200, "POST /subjects/a/versions", avroBody("A"), `"id":1,`)

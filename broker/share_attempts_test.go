@@ -264,7 +264,7 @@ func TestACleanStopEndsNoAttempt(t *testing.T) {
 // The worker asks the next leader as soon as that one leads, and never tells the last one.
 func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	var disks [3]*faultyFS
 	for i := range c.more {
 		disks[i] = &faultyFS{FS: vfs.OS, word: "__cluster_metadata"}

@@ -455,7 +455,7 @@ func TestDeadLettersNeedThePermissionOfTheirTopic(t *testing.T) {
 // The leader, the share coordinator and the dead letter topic are on different nodes.
 func TestSharePartitionOutlivesItsCoordinatorAndItsLeader(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	for i := range c.more {
 		c.more[i] = fewShards
 	}

@@ -136,7 +136,7 @@ func TestTelemetryOfOthersNeedsTheRightToDescribeTheCluster(t *testing.T) {
 // The client pushes to one node, uses another one, and the third one makes the report.
 func TestTelemetryIsJoinedAcrossNodes(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThree(t).withoutDemotion()
 	c.start(0, 1, 2)
 	mustCreate(t, c.nodes[0], "t", 1)
 	untilImage(t, c.nodes[0], "the topic", func(im *meta.Image) bool { return im.TopicByName("t") != nil })

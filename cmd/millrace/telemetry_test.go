@@ -59,7 +59,7 @@ func TestTelemetryOnAndOff(t *testing.T) {
 func TestTelemetryStatusWithAFrozenBroker(t *testing.T) {
 	effort.OnlyFull(t, "each report waits three seconds for the frozen broker")
 	t.Parallel()
-	c := brokertest.NewCluster(t, binary, []string{t.TempDir(), t.TempDir(), t.TempDir()}, "broker.session.timeout.ms=120000")
+	c := brokertest.NewCluster(t, binary, []string{t.TempDir(), t.TempDir(), t.TempDir()}, brokertest.NoDemotion, "broker.session.timeout.ms=120000")
 	c.Start(0, 1, 2)
 	controller, _ := c.Controller(c.Client())
 	commands := tool(t, "-b", c.At.Clients[controller])

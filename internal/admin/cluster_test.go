@@ -40,6 +40,9 @@ type trio struct {
 	admin    *kadm.Client
 }
 
+// noDemotion keeps leaders and ISRs in place on a busy machine, for tests that count them.
+const noDemotion = "millrace.demotion.enable=false"
+
 func startTrio(t *testing.T, settings ...string) *trio {
 	c := &trio{t: t, settings: settings, disk: disk{FS: vfs.OS}}
 	var held []net.Listener
@@ -220,7 +223,7 @@ func (c *trio) compare() (wrong []string) {
 // Dashboards add up the nodes. Each sum is right while nodes, partitions and disks fail and return.
 func TestSumsOverThreeNodes(t *testing.T) {
 	t.Parallel()
-	c := startTrio(t)
+	c := startTrio(t, noDemotion)
 	two := "2"
 	c.create("safe", 6, 3, nil)
 	c.create("strict", 3, 2, map[string]*string{"min.insync.replicas": &two})
@@ -287,7 +290,7 @@ func TestSumsOverThreeNodes(t *testing.T) {
 // Each committed offset of each group is in the metrics of one node, with its lag, whichever broker
 // leads the partition.
 func TestLagsOverThreeNodes(t *testing.T) {
-	c := startTrio(t)
+	c := startTrio(t, noDemotion)
 	const (
 		partitions = 6
 		records    = 100
@@ -345,7 +348,7 @@ func TestLagsOverThreeNodes(t *testing.T) {
 }
 
 func TestFollowersDoNotCountRecordsOfClients(t *testing.T) {
-	c := startTrio(t)
+	c := startTrio(t, noDemotion)
 	c.create("copied", 1, 3, map[string]*string{"min.insync.replicas": new("3")})
 	if err := c.client.ProduceSync(within(t), &kgo.Record{Topic: "copied", Value: []byte("once")}).FirstErr(); err != nil {
 		t.Fatal(err)

@@ -69,7 +69,7 @@ func Text(text string) (*Config, error) {
 // newLoader returns a loader with other defaults for some settings. Later ones are stronger.
 func newLoader(defaults ...map[string]string) *loader {
 	l := &loader{set: map[string]value{}}
-	for _, some := range append(defaults, steadyDefaults()) {
+	for _, some := range defaults {
 		for name, text := range some {
 			l.set[name] = value{text, "", Default}
 		}

@@ -138,9 +138,6 @@ func (c *cluster) millrace(i int, binary string, more []string) ([]string, error
 		}
 	}
 	settings := append(view.Settings(i), "millrace.admin.listener=off", "group.initial.rebalance.delay.ms=0")
-	if c.links != nil {
-		settings = append(settings, "millrace.demotion.enable=true")
-	}
 	if c.at.IsSeparate() && i < nodes {
 		listeners, err := c.brokerListeners(i)
 		if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -39,7 +40,7 @@ func TestDifferentialCluster(t *testing.T) {
 	if *useStored {
 		// The cluster is idle for a minute, until it notices the lost directory. So it starts now
 		// and runs beside the next tests.
-		other := newTrio(t, false)
+		other := newTrio(t, false, brokertest.NoDemotion)
 		var running sync.WaitGroup
 		running.Go(other.live)
 		t.Parallel()
@@ -48,7 +49,7 @@ func TestDifferentialCluster(t *testing.T) {
 		return
 	}
 	t.Parallel() // it waits most of the time
-	kafka, other := newTrio(t, true), newTrio(t, false)
+	kafka, other := newTrio(t, true), newTrio(t, false, brokertest.NoDemotion)
 	both(kafka.live, other.live)
 	if t.Failed() {
 		return // the observations are not complete, so they are neither compared nor stored

@@ -71,7 +71,8 @@ type damagedCluster struct {
 
 func newDamagedCluster(t *testing.T) *damagedCluster {
 	c := &damagedCluster{r: random(t), keys: map[string]string{}, offsets: map[string]int64{}}
-	c.Cluster = brokertest.NewCluster(t, millrace, make([]string, 3), "offsets.topic.num.partitions=2", "log.cleaner.backoff.ms=200")
+	c.Cluster = brokertest.NewCluster(t, millrace, make([]string, 3), brokertest.NoDemotion, // the test chooses the leaders
+		"offsets.topic.num.partitions=2", "log.cleaner.backoff.ms=200")
 	c.victim = c.Nodes[c.r.IntN(3)]
 	c.tool = brokertest.Tool{T: t, Program: millrace}.With("-b", strings.Join(c.At.Clients, ","))
 	c.Start(0, 1, 2)

@@ -84,6 +84,7 @@ func startJudged(t *testing.T, count int, settings ...string) *judged {
 		disk.freeMiB.Store(500)
 		c.disks = append(c.disks, disk)
 		cfg, err := config.Load("", append([]string{fmt.Sprint("node.id=", i+1), "process.roles=broker,controller", "controller.listener.names=CONTROLLER",
+			brokertest.NoDemotion, // each verdict must have only the cause that the test sets
 			"listeners=PLAINTEXT://" + c.at.Clients[i] + ",CONTROLLER://" + c.at.Controllers[i], "controller.quorum.voters=" + c.at.Voters()}, settings...))
 		if err != nil {
 			t.Fatal(err)

@@ -68,7 +68,7 @@ func wantValues(t *testing.T, address, topic, want string, flags ...string) {
 
 func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 	t.Parallel()
-	c, dir := newThree(t), t.TempDir()
+	c, dir := newThreeWithoutDemotion(t), t.TempDir()
 	c.topic(c.Client(), "t", 1, 2)
 	c.write("t", "a")
 	c.Nodes[1].Stop()
@@ -97,7 +97,7 @@ func TestABackupNamesRecordsAboveTheHighWatermark(t *testing.T) {
 // The only replica of two topics is first offline, and then returns with an empty disk.
 func TestABackupKeepsTheLastCopy(t *testing.T) {
 	t.Parallel()
-	c, dir := prepareThree(t), t.TempDir()
+	c, dir := prepareThree(t).withoutDemotion(), t.TempDir()
 	c.Set("offsets.topic.num.partitions=1", "log.cleaner.backoff.ms=10")
 	c.Start(0, 1, 2)
 	client, address := c.Client(), c.At.Clients[0]

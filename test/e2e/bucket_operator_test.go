@@ -168,7 +168,7 @@ func TestTieredTopicsInAChangingCluster(t *testing.T) {
 	effort.OnlyFull(t, "it moves partitions in a cluster of four")
 	t.Parallel()
 	program, bucket := binary.Path(t), t.TempDir()
-	c := brokertest.NewCluster(t, program, make([]string, 4), "millrace.bucket=file://"+bucket)
+	c := brokertest.NewCluster(t, program, make([]string, 4), brokertest.NoDemotion, "millrace.bucket=file://"+bucket)
 	c.Start(0, 1, 2, 3)
 	offline := brokertest.Tool{T: t, Program: program}
 	tool := offline.With("-b", c.At.Clients[0])

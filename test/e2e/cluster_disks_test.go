@@ -76,7 +76,7 @@ func TestFullDiskOfAFollower(t *testing.T) {
 	disk := smallDisk(t, size>>20)
 	ballast := filepath.Join(disk, "ballast")
 	testfile.Write(t, ballast, make([]byte, other))
-	c := newThree(t, "", "", filepath.Join(disk, "data"))
+	c := newThreeWithoutDemotion(t, "", "", filepath.Join(disk, "data"))
 	client := c.Client()
 	c.topic(client, "t", 1, 2, 3)
 	c.AwaitInSync(kadm.NewClient(client), "t")

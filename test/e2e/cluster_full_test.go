@@ -18,7 +18,7 @@ func TestNearlyFullDiskOfALeader(t *testing.T) {
 	t.Parallel()
 	const size = 64 << 20
 	disk := smallDisk(t, size>>20)
-	c := newThree(t, "", "", filepath.Join(disk, "data"))
+	c := newThreeWithoutDemotion(t, "", "", filepath.Join(disk, "data"))
 	client := c.Client()
 	admin := kadm.NewClient(client)
 	c.topic(client, "t", 3, 1, 2)

@@ -22,7 +22,7 @@ func TestLeadershipReturnsAfterRestarts(t *testing.T) {
 	if !effort.Full() { // the full level compares two delays
 		t.Parallel()
 	}
-	c := prepareThree(t)
+	c := prepareThree(t).withoutDemotion()
 	c.Set("leader.imbalance.check.interval.seconds=" + effort.Pick("1", "3"))
 	c.Start(0, 1, 2)
 	client := c.Client()

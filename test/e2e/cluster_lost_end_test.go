@@ -25,7 +25,7 @@ type lostEnd struct {
 }
 
 func newLostEnd(t *testing.T) *lostEnd {
-	c := &lostEnd{three: prepareThree(t)}
+	c := &lostEnd{three: prepareThree(t).withoutDemotion()}
 	c.Set("offsets.topic.num.partitions=3")
 	c.Start(0, 1, 2)
 	c.topic(c.Client(), "t", 1, 2, 3)

@@ -46,6 +46,20 @@ func prepareThree(t *testing.T, dirs ...string) *three {
 	return c
 }
 
+// withoutDemotion sets brokertest.NoDemotion for the next start of each node.
+func (c *three) withoutDemotion() *three {
+	c.Set(brokertest.NoDemotion)
+	return c
+}
+
+// newThreeWithoutDemotion is newThree with brokertest.NoDemotion.
+func newThreeWithoutDemotion(t *testing.T, dirs ...string) *three {
+	t.Helper()
+	c := prepareThree(t, dirs...).withoutDemotion()
+	c.Start(0, 1, 2)
+	return c
+}
+
 // Nodes of a cluster are killed one after the other while topics are created and deleted. No
 // created topic is lost, and no deleted one returns.
 func TestKilledNodesLoseNoTopic(t *testing.T) {

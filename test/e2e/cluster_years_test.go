@@ -180,7 +180,7 @@ func TestTwoVotersLeaveAtOnce(t *testing.T) {
 
 func outliveFounders(t *testing.T, kills bool) {
 	const partitions = 6
-	f := newFleet(t)
+	f := newFleet(t, brokertest.NoDemotion)
 	f.Must(0, fmt.Sprint("topic create orders -c retention.ms=7d -p ", partitions))
 	// Each retry of the producer may cost a TLS handshake and a login.
 	const pause = 200 * time.Millisecond

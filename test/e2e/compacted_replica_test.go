@@ -17,7 +17,7 @@ import (
 // it serves neither the deleted record nor the aborted one.
 func TestReplicaThatWasAwayServesNoDeletedRecord(t *testing.T) {
 	t.Parallel()
-	c := prepareThree(t)
+	c := prepareThree(t).withoutDemotion()
 	c.Set("log.cleaner.backoff.ms=10", "log.cleanup.policy=compact", "log.cleaner.delete.retention.ms=1", "log.cleaner.min.cleanable.ratio=0",
 		"log.segment.bytes=1048576", "transaction.state.log.num.partitions=1")
 	c.Start(0, 1, 2)

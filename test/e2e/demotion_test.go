@@ -19,7 +19,7 @@ import (
 func TestAHangingFollowerIsDemotedAndRecalled(t *testing.T) {
 	t.Parallel()
 	program := binary.Path(t)
-	c := brokertest.NewCluster(t, program, make([]string, 3), "broker.session.timeout.ms=600000", "replica.lag.time.max.ms=600000")
+	c := brokertest.NewCluster(t, program, make([]string, 3), brokertest.NoDemotion, "broker.session.timeout.ms=600000", "replica.lag.time.max.ms=600000")
 	c.Start(0, 1, 2)
 	client := c.Client(append(brokertest.FastRetries(), kgo.DefaultProduceTopic("t"))...)
 	admin := kadm.NewClient(client)
@@ -60,7 +60,7 @@ func TestAHangingFollowerIsDemotedAndRecalled(t *testing.T) {
 func TestAnOperatorDemotesAndPromotesABroker(t *testing.T) {
 	t.Parallel()
 	program := binary.Path(t)
-	c := brokertest.NewCluster(t, program, make([]string, 3), "millrace.admin.listener=127.0.0.1:0", "broker.session.timeout.ms=600000")
+	c := brokertest.NewCluster(t, program, make([]string, 3), brokertest.NoDemotion, "millrace.admin.listener=127.0.0.1:0", "broker.session.timeout.ms=600000")
 	c.Start(0, 1, 2)
 	admin := kadm.NewClient(c.Client(brokertest.FastRetries()...))
 	tool := brokertest.Tool{T: t, Program: program}.With("-b", c.At.Clients[0])

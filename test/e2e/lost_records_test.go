@@ -37,7 +37,7 @@ func TestAReplicaGetsRemovedSegmentsBack(t *testing.T) {
 	} {
 		t.Run(policy, func(t *testing.T) {
 			t.Parallel()
-			c := prepareThree(t)
+			c := prepareThree(t).withoutDemotion()
 			c.Set("log.cleanup.policy="+policy, "log.segment.bytes=1048576")
 			c.Start(0, 1, 2)
 			client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -138,7 +138,7 @@ func emptyDirs(t *testing.T, nodes ...*brokertest.Node) {
 
 func TestRecoverFromTheLastVoter(t *testing.T) {
 	t.Parallel()
-	c := brokertest.NewCluster(t, binary.Path(t), []string{"", "", ""})
+	c := brokertest.NewCluster(t, binary.Path(t), []string{"", "", ""}, brokertest.NoDemotion)
 	c.Start(0, 1, 2)
 	last, tool := c.Nodes[2], commands(t, "-b", c.At.Clients[2])
 	tool.Until(0, "topic create kept --replicas 3")

@@ -18,7 +18,7 @@ import (
 // stall.
 func TestClusterSlowNamesAPausedFollower(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThreeWithoutDemotion(t)
 	client := c.Client()
 	c.topic(client, "pay", 1, 2, 3)
 	produce := func() {

@@ -13,7 +13,7 @@ import (
 // node is missing, they show the data of the others and name the missing part.
 func TestToolsShowWhatIsThere(t *testing.T) {
 	t.Parallel()
-	c := newThree(t)
+	c := newThreeWithoutDemotion(t)
 	const topic = "parts"
 	commands(t, "-b", c.Nodes[0].Kafka).Succeed("", "topic", "create", topic, "-p", "3", "-r", "1")
 	for p := range 3 {

@@ -23,7 +23,7 @@ import (
 // continues. Readers of committed records see each transaction whole or not at all.
 func TestTransactionCoordinatorKilledBeforeTheMarkers(t *testing.T) {
 	t.Parallel()
-	c := prepareThree(t)
+	c := prepareThree(t).withoutDemotion()
 	c.Set("transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=2", "transaction.state.log.min.isr=1")
 	c.Start(0, 1, 2)
 	client := c.Client()

@@ -54,6 +54,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	if release >= "0.4.0" {
 		c.Set("millrace.schemas.listener=127.0.0.1:0")
 	}
+	if release >= "0.5.0" { // earlier releases keep the cluster below the level of demotions
+		c.Set(brokertest.NoDemotion)
+	}
 	c.Start(0, 1, 2)
 	client := c.Client()
 	admin := kadm.NewClient(client)

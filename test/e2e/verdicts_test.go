@@ -30,7 +30,7 @@ type operated struct {
 // newOperated starts nodes. settings returns the further settings of the node with an id.
 func newOperated(t *testing.T, count int, settings func(id int) []string) *operated {
 	t.Helper()
-	c := brokertest.NewCluster(t, binary.Path(t), make([]string, count),
+	c := brokertest.NewCluster(t, binary.Path(t), make([]string, count), brokertest.NoDemotion,
 		"broker.session.timeout.ms=30000", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
 	for i := 0; settings != nil && i < count; i++ {
 		c.Nodes[i].Set(settings(i + 1)...)

@@ -12,7 +12,7 @@ import (
 
 func TestClusterVerify(t *testing.T) {
 	t.Parallel()
-	c := brokertest.NewCluster(t, binary.Path(t), make([]string, 3))
+	c := brokertest.NewCluster(t, binary.Path(t), make([]string, 3), brokertest.NoDemotion)
 	c.Start(0, 1, 2)
 	tool := brokertest.Tool{T: t, Program: binary.Path(t)}.With("-b", strings.Join(c.At.Clients, ","))
 	tool.Until(0, "cluster health -o json", `"records_checked_at": null`)

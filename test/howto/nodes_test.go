@@ -31,9 +31,9 @@ func (p *page) single(settings ...string) *brokertest.Node {
 }
 
 // cluster starts three voters with the topic orders, and points the commands to them. An empty name
-// stands for a new directory.
+// stands for a new directory. A page runs each check once, so no node may be demoted meanwhile.
 func (p *page) cluster(dirs ...string) *brokertest.Cluster {
-	c := brokertest.NewCluster(p.T, binary.Path(p), append(dirs, make([]string, 3-len(dirs))...), patience)
+	c := brokertest.NewCluster(p.T, binary.Path(p), append(dirs, make([]string, 3-len(dirs))...), patience, brokertest.NoDemotion)
 	c.Start(0, 1, 2)
 	p.use(c.At.Clients...)
 	p.fill(3)
@@ -44,7 +44,7 @@ func (p *page) cluster(dirs ...string) *brokertest.Cluster {
 func (p *page) join(c *brokertest.Cluster) *brokertest.Node {
 	at := brokertest.Addresses(p, 1)
 	dir := p.TempDir()
-	n := p.node("node.id=4", "log.dirs="+dir, "controller.quorum.voters="+c.At.Voters(), patience,
+	n := p.node("node.id=4", "log.dirs="+dir, "controller.quorum.voters="+c.At.Voters(), patience, brokertest.NoDemotion,
 		"listeners=PLAINTEXT://"+at.Clients[0]+",CONTROLLER://"+at.Controllers[0]).StartAndAwait()
 	n.Dir = dir
 	p.awaitBrokers(4)

@@ -14,8 +14,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	_ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions
 )
 
 const variable = "MILLRACE_TEST_BINARY"

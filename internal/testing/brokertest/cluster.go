@@ -15,6 +15,10 @@ import (
 	"github.com/millrace/millrace/internal/tools/brokerproc"
 )
 
+// NoDemotion is the setting for a test that relies on certain leaders or ISRs, or that needs a stalled
+// node to stay in sync. On a busy machine any node can be late enough to be demoted.
+const NoDemotion = "millrace.demotion.enable=false"
+
 // Cluster is some nodes whose addresses stay the same after a restart. The node with the id i+1 has
 // index i. A test may replace a node that does not run.
 type Cluster struct {

@@ -194,7 +194,6 @@ var packages = []rule{
 	{0, "internal/testing/page", ""},
 	{0, "internal/testing/pushtest", ""},
 	{0, "internal/testing/secondreader", ""},
-	{0, "internal/testing/steady", ""},
 	{0, "internal/testing/trace", ""},
 	{8, "bench", ""}, // uses a broker only over TCP; may use wire for encoded batches
 }

@@ -1,3 +1,0 @@
-package broker
-
-import _ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions

@@ -1,3 +1,0 @@
-package admin
-
-import _ "github.com/millrace/millrace/internal/testing/steady" // no automatic demotions
