@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"fmt"
+
+	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -9,7 +12,8 @@ import (
 // ElectLeaders, versions 0-2: elects the preferred leaders, or unclean ones.
 //
 //   - meta.ElectLeaders decides, with the codes and messages of Kafka. The response is sent when
-//     the elections are durable and this broker knows them.
+//     the elections are durable and this broker knows them. A preferred election whose handover is
+//     cancelled gets PREFERRED_LEADER_NOT_AVAILABLE.
 //   - If all partitions are requested, Kafka lists every topic, even those without a result. Here
 //     those are omitted.
 
@@ -29,13 +33,19 @@ func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersReque
 		return
 	}
 	var results []meta.PartitionResult
-	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	decide := func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, h.member.Controller.Rules())
 		return rs, err
-	}, func(err error) response {
+	}
+	ended := func(im *meta.Image) {
+		if meta.ElectionType(req.ElectionType) == meta.PreferredElection {
+			refuseCancelled(im, results)
+		}
+	}
+	h.proposeMoves(c, decide, ended, func(err error) response {
 		resp := new(wire.ElectLeadersResponse)
 		resp.Default()
 		if err != nil {
@@ -46,6 +56,41 @@ func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersReque
 		addElectionResults(resp, topics, results)
 		return resp
 	})
+}
+
+// proposeMoves is propose for a decision that may begin handovers. The response waits for their end, and
+// ended gets the image of that time.
+func (h *controllerHalf) proposeMoves(
+	c *call, decide func(*meta.Image, int64) ([]meta.Record, error), ended func(*meta.Image), build func(err error) response,
+) {
+	h.proposeWith(c, func(propose forward.Propose, done func(error)) {
+		propose(decide, func(im *meta.Image, err error) {
+			if err != nil {
+				done(err)
+				return
+			}
+			h.member.Client.AfterHandovers(im, func(im *meta.Image) {
+				ended(im)
+				done(nil)
+			})
+		})
+	}, responder{build: build})
+}
+
+// refuseCancelled corrects the results of preferred elections that have not taken effect.
+func refuseCancelled(im *meta.Image, results []meta.PartitionResult) {
+	for i := range results {
+		r := &results[i]
+		t := im.TopicByName(r.Topic)
+		if r.Code != wire.None || t == nil {
+			continue
+		}
+		if p := t.Partition(r.Partition); p != nil && p.Leader != p.Replicas[0] {
+			r.Code = wire.PreferredLeaderNotAvailable
+			r.Message = fmt.Sprintf("The leader did not hand over to broker %d within %d ms. Repeat the election when all replicas have caught up.",
+				p.Replicas[0], meta.HandoverTimeoutMs)
+		}
+	}
 }
 
 // allRefused returns an error for each partition of a request that has failed as a whole.

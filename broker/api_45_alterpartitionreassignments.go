@@ -28,13 +28,13 @@ func (h *controllerHalf) handleAlterPartitionReassignments(c *call, req *wire.Al
 		return
 	}
 	var results []meta.PartitionResult
-	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+	h.proposeMoves(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		if !c.allowedOnCluster(meta.OpAlter) {
 			return nil, errClusterDenied
 		}
 		rs, results = meta.AlterPartitionReassignments(im, asked, !req.AllowReplicationFactorChange, h.member.Controller.Rules())
 		return rs, nil
-	}, func(err error) response {
+	}, func(*meta.Image) {}, func(err error) response {
 		resp := new(wire.AlterPartitionReassignmentsResponse)
 		resp.Default()
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange

@@ -14,6 +14,9 @@ type ISRChange struct {
 	PartitionEpoch int32
 	ISR            []Member
 	Recovering     bool
+	// HandsOver completes a Handover: the leader has stopped appending, and the members of ISR have its
+	// whole log. ISR may then lack the leader.
+	HandsOver bool `json:",omitempty"`
 }
 
 // Member is a replica in the incarnation that has caught up. A later incarnation may have lost
@@ -38,8 +41,8 @@ type ISRResult struct {
 }
 
 // AlterPartition decides on the requests of a leader for its partitions, each on its own (KIP-497).
-// Each has a result. A change that completes a reassignment may remove the leader. Then the change
-// is made, and its result is NEW_LEADER_ELECTED, as in Kafka.
+// Each has a result. A change that completes a reassignment or a handover may replace the leader.
+// Then the change is made, and its result is NEW_LEADER_ELECTED, as in Kafka.
 func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRChange, rules *Rules) ([]Record, []ISRResult, error) {
 	if b := im.Broker(broker); b == nil || b.Epoch != brokerEpoch {
 		return nil, nil, wire.StaleBrokerEpoch
@@ -73,6 +76,10 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 		if len(c.isr) == len(p.ISR) && covers(c.isr, p.ISR) { // the same ISR in another order
 			c.isr = p.ISR
 		}
+		if ask.HandsOver {
+			c.full = rules.Full
+			c.completeHandover()
+		}
 		if r, ok := c.record(); ok {
 			rs, done[of] = append(rs, r), true
 			p = pool.apply(p, &r)
@@ -83,6 +90,9 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 		}
 		results[i] = ISRResult{Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, ISR: p.ISR,
 			MinISR: p.MinISR(c.rules.MinISR), Recovering: p.Recovering}
+	}
+	if len(rs) > 0 && im.stopping(broker) {
+		rs = append(rs, BrokerShutdownRecord{broker, brokerEpoch})
 	}
 	return rs, results, nil
 }
@@ -110,7 +120,9 @@ func checkISRChange(im *Image, broker int32, t *Topic, ask *ISRChange) wire.Code
 		return wire.InvalidRequest
 	case ask.PartitionEpoch < p.PartitionEpoch:
 		return wire.InvalidUpdateVersion
-	case !ask.has(p.Leader), ask.Recovering && len(ask.ISR) > 1, ask.Recovering && !p.Recovering:
+	case ask.HandsOver && (p.Handover == NoHandover || len(ask.ISR) == 0):
+		return wire.InvalidRequest
+	case !ask.has(p.Leader) && !ask.HandsOver, ask.Recovering && len(ask.ISR) > 1, ask.Recovering && !p.Recovering:
 		return wire.InvalidRequest
 	}
 	for i, m := range ask.ISR {
@@ -120,7 +132,9 @@ func checkISRChange(im *Image, broker int32, t *Topic, ask *ISRChange) wire.Code
 	}
 	for _, m := range ask.ISR {
 		b := im.Broker(m.ID)
-		if b == nil || b.Fenced || b.ShutdownOffset > 0 || im.Offline(p, m.ID) {
+		// During a handover, a stopping broker may stay in the ISR until the controller removes it.
+		mayStop := p.Handover != NoHandover && contains(p.ISR, m.ID)
+		if b == nil || b.Fenced || (b.ShutdownOffset > 0 && !mayStop) || im.Offline(p, m.ID) {
 			return wire.IneligibleReplica
 		}
 		// A member without epoch may stay in the ISR. A new incarnation would have left it when it

@@ -31,6 +31,8 @@ func (r *Rules) topics(im *Image) func(t *Topic) TopicRules {
 //  2. eligible finds the eligible leader replicas.
 //  3. elect chooses the leader.
 //  4. record compares the result with the present state and returns the fields that differ.
+//
+// If these steps would replace a running leader, planHandover postpones the first and the third.
 type change struct {
 	im     *Image
 	topic  *Topic
@@ -55,12 +57,14 @@ type change struct {
 	recovered bool
 	// comparison is the next state of the comparison of logs. record removes what no longer applies.
 	comparison Comparison
+	handover   Handover
+	handedOver bool // the election need not wait for the leader any longer
 }
 
 func newChange(im *Image, t *Topic, number int32, rules TopicRules) *change {
 	was := &t.Partitions[number]
 	c := &change{im: im, topic: t, number: number, was: was, rules: rules, replicas: was.Replicas, isr: was.ISR,
-		mayLead: im.active, lost: NoLeader, comparison: was.comparison()}
+		mayLead: im.active, lost: NoLeader, comparison: was.comparison(), handover: was.Handover}
 	c.directory = func(id int32) wire.UUID { return new(directoryChooser).choose(im, id) }
 	if was.Reassignment != nil {
 		c.adding, c.removing = was.Reassignment.Adding, was.Reassignment.Removing
@@ -73,9 +77,14 @@ func newChange(im *Image, t *Topic, number int32, rules TopicRules) *change {
 
 // record returns the record that makes the change. ok is false if nothing changes.
 func (c *change) record() (r PartitionChangeRecord, ok bool) {
-	c.completeReassignment()
-	c.elr = c.eligible()
-	leader, dirty := c.elect()
+	leader, dirty := c.was.Leader, false
+	if c.planHandover() {
+		c.elr = c.eligible()
+	} else {
+		c.completeReassignment()
+		c.elr = c.eligible()
+		leader, dirty = c.elect()
+	}
 	switch {
 	case dirty:
 		c.isr, c.elr = []int32{leader}, nil
@@ -97,13 +106,14 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	r.ELR = changed(c.was.ELR, c.elr)
 	r.LastKnownELR = changed(c.was.LastKnownELR, c.lastKnown(leader))
 	r.Comparison = c.changedComparison(leader, dirty)
+	r.Handover = c.changedHandover(leader)
 	moving := c.was.moving()
 	r.Adding, r.Removing = changed(moving.Adding, c.adding), changed(moving.Removing, c.removing)
 	if r.Replicas != nil || c.wiped {
 		r.Dirs = c.dirs()
 	}
 	ok = r.Leader != LeaderUnchanged || r.Recovered || r.Replicas != nil || r.ISR != nil || r.ELR != nil || r.LastKnownELR != nil ||
-		r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Comparison != nil
+		r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Comparison != nil || r.Handover != nil
 	return r, ok
 }
 

@@ -56,7 +56,9 @@ const (
 // newest returns the latest version of this kind that the code knows.
 func (k kind) newest() byte {
 	switch k {
-	case kindPartition, kindPartitionChange, kindBrokerRegistration:
+	case kindPartition, kindPartitionChange:
+		return 3
+	case kindBrokerRegistration:
 		return 2
 	}
 	return 0
@@ -69,11 +71,17 @@ func versionOf(r Record) byte {
 	switch r := r.(type) {
 	case PartitionRecord:
 		p := &r.Partition
+		if p.Handover != NoHandover {
+			return 3
+		}
 		if p.Comparison != nil {
 			return 2
 		}
 		newer = p.Dirs != nil || p.Reassignment != nil || p.LastUncleanEpoch != 0 || p.Recovering
 	case PartitionChangeRecord:
+		if r.Handover != nil {
+			return 3
+		}
 		if r.Comparison != nil {
 			return 2
 		}
@@ -139,7 +147,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = binary.AppendVarint(dst, int64(p.LastUncleanEpoch))
 			dst = appendFlag(dst, p.Recovering)
 		}
-		if version >= 2 {
+		if version >= 3 {
+			dst = appendFlag(append(dst, byte(p.Handover)), p.Comparison != nil)
+		}
+		if p.Comparison != nil {
 			dst = p.Comparison.append(dst)
 		}
 	case PartitionChangeRecord:
@@ -157,7 +168,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendFlag(dst, r.Unclean)
 			dst = appendFlag(dst, r.Recovered)
 		}
-		if version >= 2 {
+		if version >= 3 {
+			dst = appendFlag(append(dst, byte(*r.Handover)), r.Comparison != nil)
+		}
+		if r.Comparison != nil {
 			dst = r.Comparison.append(dst)
 		}
 	case RemoveTopicRecord:

@@ -45,7 +45,10 @@ func (d *decoder) record(k kind, version byte) Record {
 			p.LastUncleanEpoch = d.int32()
 			p.Recovering = d.flag()
 		}
-		if version >= 2 {
+		if version >= 3 {
+			r.Partition.Handover = d.handover()
+		}
+		if version == 2 || (version >= 3 && d.flag()) {
 			r.Partition.Comparison = d.comparison()
 		}
 		return r
@@ -59,7 +62,10 @@ func (d *decoder) record(k kind, version byte) Record {
 			r.Unclean = d.flag()
 			r.Recovered = d.flag()
 		}
-		if version >= 2 {
+		if version >= 3 {
+			r.Handover = new(d.handover())
+		}
+		if version == 2 || (version >= 3 && d.flag()) {
 			r.Comparison = d.comparison()
 		}
 		return r

@@ -58,8 +58,8 @@ func (im *Image) Demotion(node int32) Demotion {
 func (im *Image) Demotions() []Demotion { return im.demotions }
 
 // NeedsDemoted reports whether a demoted replica belongs into the ISR all the same. That is so if the
-// other members are too few, or if a reassignment waits only for demoted replicas. minISR is the
-// topic's min.insync.replicas.
+// other members are too few or all in one other rack, or if a reassignment waits only for demoted
+// replicas. minISR is the topic's min.insync.replicas.
 //
 // The leader adds such a replica, and the controller removes any other. Both use this rule, so they
 // do not undo each other's changes.
@@ -72,7 +72,7 @@ func (im *Image) needsDemoted(p *Partition, isr []int32, id int32, minISR int) b
 	if contains(isr, id) {
 		others--
 	}
-	if others < p.ISRFloor(minISR) {
+	if others < p.ISRFloor(minISR) || im.AddsSecondRack(isr, id) {
 		return true
 	}
 	moving := p.Reassignment
@@ -84,6 +84,31 @@ func (im *Image) needsDemoted(p *Partition, isr []int32, id int32, minISR int) b
 		awaited = minus(p.Replicas, moving.Removing...)
 	}
 	return !slices.ContainsFunc(awaited, func(other int32) bool { return !contains(isr, other) && im.Demotion(other).Step == 0 })
+}
+
+// AddsSecondRack reports whether the other members of an ISR all share one rack, and the broker is in
+// another. Below level 8 it is false, because the controller and the leaders must agree on the rule.
+func (im *Image) AddsSecondRack(isr []int32, id int32) bool {
+	own := im.rackOf(id)
+	shared := own
+	for _, other := range isr {
+		if other == id {
+			continue
+		}
+		rack := im.rackOf(other)
+		if rack == own || (shared != own && rack != shared) {
+			return false
+		}
+		shared = rack
+	}
+	return shared != own && im.Level() >= HandoverLevel
+}
+
+func (im *Image) rackOf(id int32) string {
+	if b := im.Broker(id); b != nil {
+		return b.Rack
+	}
+	return ""
 }
 
 // ISRFloor returns the size below which no demotion shrinks the ISR. It is min.insync.replicas, and at
@@ -104,14 +129,21 @@ func EnforceDemotions(im *Image, rules *Rules) []Record {
 		c.election = online
 		if im.Demotion(leader).LeadsNothing() {
 			c.election = withRoom
-			leader, _ = c.elect()
-		}
-		for _, id := range c.was.ISR {
-			if id != leader && im.Demotion(id).Step > 0 && !im.needsDemoted(c.was, c.isr, id, c.rules.MinISR) {
-				c.isr = minus(c.isr, id)
+			if !c.canHandOver() {
+				leader, _ = c.elect()
 			}
 		}
+		c.removeDemoted(leader)
 	})
+}
+
+// removeDemoted removes the demoted followers of a leader from the ISR, as far as it does not need them.
+func (c *change) removeDemoted(leader int32) {
+	for _, id := range c.was.ISR {
+		if id != leader && c.im.Demotion(id).Step > 0 && !c.im.needsDemoted(c.was, c.isr, id, c.rules.MinISR) {
+			c.isr = minus(c.isr, id)
+		}
+	}
 }
 
 func (im *Image) demoted(id int32) bool { return im.Demotion(id).Active() }

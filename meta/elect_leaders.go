@@ -99,6 +99,9 @@ func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*T
 	if r, ok := c.record(); ok {
 		return append(rs, r), wire.None, ""
 	}
+	if kind == PreferredElection && c.handover == HandoverToPreferred {
+		return rs, wire.None, "" // the handover is in progress already
+	}
 	if kind == PreferredElection {
 		return rs, wire.PreferredLeaderNotAvailable, wire.PreferredLeaderNotAvailable.Message()
 	}

@@ -115,12 +115,21 @@ func unfence(im *Image, b *Broker, rules *Rules) []Record {
 const maxMoves = 1000
 
 // handOver removes a broker that is about to stop from ISRs, beginning with the partitions that it
-// leads.
+// leads. Those with a successor in the ISR are only marked, and the broker then completes each Handover.
 func handOver(im *Image, b *Broker, rules *Rules) []Record {
-	rs := im.sweep(rules, maxMoves, func(p *Partition) bool { return p.Leader == b.ID }, leaveISR(im, b.ID))
+	leave := leaveISR(im, b.ID)
+	rs := im.sweep(rules, maxMoves, func(p *Partition) bool { return p.Leader == b.ID }, func(c *change) {
+		c.mayLead = func(id int32) bool { return id != b.ID && im.active(id) }
+		if !c.planHandover() {
+			leave(c)
+		}
+	})
 	if more := maxMoves - len(rs); more > 0 {
 		follows := func(p *Partition) bool { return p.Leader != b.ID && contains(p.ISR, b.ID) }
-		rs = append(rs, im.sweep(rules, more, follows, leaveISR(im, b.ID))...)
+		rs = append(rs, im.sweep(rules, more, follows, leave)...)
+	}
+	if len(rs) == 0 && b.ShutdownOffset > 0 {
+		return nil
 	}
 	return append(rs, BrokerShutdownRecord{b.ID, b.Epoch})
 }

@@ -91,6 +91,8 @@ type Partition struct {
 	LastUncleanEpoch int32
 	// Recovering is true from an unclean election until the leader reports that it has recovered.
 	Recovering bool
+	// Handover is set while the leader is to pass the partition to another replica.
+	Handover Handover
 }
 
 // Reassignment is a change of replicas that waits until the new replicas are in sync. Until then

@@ -104,6 +104,9 @@ func (s *listPool) apply(p Partition, r *PartitionChangeRecord) Partition {
 	if r.Comparison != nil {
 		p.Comparison = s.shareComparison(r.Comparison)
 	}
+	if r.Handover != nil {
+		p.Handover = *r.Handover
+	}
 	if r.Recovered {
 		p.Recovering = false
 	}

@@ -39,6 +39,9 @@ func Describe(r Record) string {
 		if r.Recovered {
 			b.WriteString(" recovered")
 		}
+		if r.Handover != nil {
+			fmt.Fprintf(&b, " handover=%s", *r.Handover)
+		}
 		if r.Comparison != nil {
 			b.WriteString(r.Comparison.text())
 		}
@@ -215,6 +218,9 @@ func (p Partition) String() string {
 	}
 	if p.Recovering {
 		b.WriteString(" recovering")
+	}
+	if p.Handover != NoHandover {
+		fmt.Fprintf(&b, " handover=%s", p.Handover)
 	}
 	if p.Comparison != nil {
 		b.WriteString(p.Comparison.text())

@@ -66,7 +66,7 @@ func reassign(
 	c.directory = func(id int32) wire.UUID { return chooser.choose(im, id) }
 	var err *Refusal
 	if ask.Cancel {
-		err = c.revert()
+		err = c.cancelReassignment()
 	} else {
 		err = c.reassign(im, ask.Replicas, sameFactor)
 	}
@@ -96,6 +96,20 @@ func (c *change) reassign(im *Image, target []int32, sameFactor bool) *Refusal {
 	c.replicas = slices.Concat(target, removing)
 	c.adding = slices.Sorted(slices.Values(minus(c.replicas, original...)))
 	c.removing = removing
+	return nil
+}
+
+// cancelReassignment reverts the reassignment. If one of the added replicas leads, it has to hand over
+// first. Until then the added replicas also count as removed.
+func (c *change) cancelReassignment() *Refusal {
+	postponed := *c
+	if err := c.revert(); err != nil {
+		return err
+	}
+	postponed.removing = postponed.adding
+	if contains(postponed.adding, c.was.Leader) && postponed.planHandover() {
+		*c = postponed
+	}
 	return nil
 }
 

@@ -38,6 +38,8 @@ type PartitionChangeRecord struct {
 	Recovered    bool // the leader has recovered from an unclean election
 	// Comparison replaces the state of the comparison of logs. nil leaves it, and an empty one ends it.
 	Comparison *Comparison
+	// Handover replaces the mark of a planned leader change. nil leaves it.
+	Handover *Handover
 }
 
 // LeaderUnchanged as the Leader of a PartitionChangeRecord keeps the leader and its epoch.

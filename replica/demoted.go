@@ -113,9 +113,9 @@ func staysOut(im *meta.Image, m *meta.Partition, id int32, c *config.TopicConfig
 	return im.Demotion(id).Step > 0 && !im.NeedsDemoted(m, id, int(c.MinInsyncReplicas))
 }
 
-// recallLocked makes the high watermark wait for demoted followers while the ISR is too small without
-// them. So a demotion never leaves a record with fewer copies than it would have had. A follower that
-// lags for LagMax would have left the ISR anyway. now is in ms, or 0 if it is unknown.
+// recallLocked makes the high watermark wait for demoted followers while the ISR is too small or in
+// one rack without them. So a demotion never leaves a record with fewer copies than it would have had. A
+// follower that lags for LagMax would have left the ISR anyway. now is in ms, or 0 if it is unknown.
 func (p *Partition) recallLocked(c *config.TopicConfig, now int64) {
 	l := p.mu.leading
 	if l == nil {
@@ -130,7 +130,8 @@ func (p *Partition) recallLocked(c *config.TopicConfig, now int64) {
 		}
 		// The end of a demotion does not end the wait, because the follower is not back in the ISR yet.
 		returning := f.recalled && f.isEligible(im) && !im.Offline(m, f.id)
-		f.recalled = short && !f.lagging && !l.inSync(f.id) && (returning || isDemotedCopy(im, m, f.id))
+		needed := short || (!l.inSync(f.id) && im.AddsSecondRack(m.ISR, f.id))
+		f.recalled = needed && !f.lagging && !l.inSync(f.id) && (returning || isDemotedCopy(im, m, f.id))
 	}
 }
 

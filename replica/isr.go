@@ -73,7 +73,8 @@ func (p *Partition) tick(now int64) {
 		p.mu.Unlock()
 		return
 	}
-	stay := l.tick(now, p.Log().LogEnd(), c, o.LagMax, o.AskMax)
+	lagMax := p.tickHandoverLocked(c, now, &wake)
+	stay := l.tick(now, p.Log().LogEnd(), c, lagMax, o.AskMax)
 	p.recallLocked(c, now)
 	switch {
 	case l.change != nil && !l.change.waits:
@@ -103,6 +104,9 @@ func (p *Partition) ISRAnswered(change *ISRChange, code wire.Code, known bool) {
 	if l == nil || l.change != change {
 		p.mu.Unlock()
 		return
+	}
+	if change.HandsOver && known && (code == wire.NewLeaderElected || code == wire.FencedLeaderEpoch) {
+		l.handover.accepted = true
 	}
 	var done *AckWaiter
 	if l.answered(code, known) {
@@ -164,7 +168,7 @@ func (l *leading) answered(code wire.Code, known bool) (refused bool) {
 		change.waits = false // the next Tick asks again
 	case code == wire.None || code == wire.NewLeaderElected || code == wire.FencedLeaderEpoch || code == wire.InvalidUpdateVersion:
 		// The next image shows the outcome.
-	case code == wire.IneligibleReplica && (!change.unsure || len(l.doubts) < maxDoubts):
+	case code == wire.IneligibleReplica && !change.HandsOver && (!change.unsure || len(l.doubts) < maxDoubts):
 		if change.unsure {
 			l.doubts = append(l.doubts, doubt{change: change})
 		}

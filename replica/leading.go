@@ -36,8 +36,9 @@ type leading struct {
 	change *ISRChange
 	// doubts are refused changes of which an earlier copy may still be accepted. Their members
 	// count as well.
-	doubts []doubt
-	probe  *probe // nil before the first measurement
+	doubts   []doubt
+	probe    *probe    // nil before the first measurement
+	handover *handover // nil unless the leadership is about to move
 }
 
 // follower is the progress of one other replica, as it has reported it.

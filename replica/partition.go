@@ -15,8 +15,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// ErrWait is engine.ErrWait: the log needs background work first. WhenReady reports when to try
-// again.
+// ErrWait is engine.ErrWait: the log needs background work first, or its leader is handing it over.
+// WhenReady reports when to try again.
 var ErrWait = engine.ErrWait
 
 // ErrDamaged means that the log is damaged and no other replica can take over. This stays so until
@@ -25,7 +25,7 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 
 // Partition is this broker's replica of one partition. The cluster image decides its role:
 // Table.Apply calls become, which makes the partition lead or follow in a new leader epoch. A
-// change of the leader fails the produce requests that wait, and wakes the parked fetches.
+// change of the leader wakes the parked fetches. After a failover the waiting produce requests fail.
 //
 // On the leader, Append writes a batch to the log and tells the streams of the followers that there
 // is more to send. Then the progress of the replicas moves: the leader's own with the append or
@@ -41,6 +41,7 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 //
 //	flushState    whether a flush runs or is due
 //	leading       the progress of the followers, and the decisions about the ISR
+//	handover      the steps of a planned change of the leader
 //	subscription  the leader's side of the protocol with one follower
 //	following     the follower's side of it, which finds its place in the leader's log
 //
@@ -54,6 +55,7 @@ type Partition struct {
 	Topic  *Topic
 	Index  int32
 	opened atomic.Bool // written under mu: highWatermark is known
+	sealed atomic.Bool // written under mu: appends wait for the end of a handover
 
 	// log and flushBatch are written under mu. They change when the replica moves to another
 	// directory.
@@ -164,10 +166,14 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	p.mu.Lock()
 	c := p.Topic.Config()
 	flush, err := p.writableLocked(c, o.All)
+	if err == nil && p.sealed.Load() {
+		err = ErrWait
+	}
 	if err == nil && o.IfLogEnd != nil && *o.IfLogEnd != p.Log().LogEnd() {
 		err = ErrLogEndChanged
 	}
 	if err == nil {
+		p.noteUnprotectedLocked(b, &o)
 		checks := engine.Checks{Verify: true, Guard: o.Guard, Coordinator: o.Coordinator, AwaitsFlush: o.All && c.Durability == config.Fsync}
 		a, err = p.Log().AppendChecked(b, p.LeaderEpoch(), o.Now, checks)
 	}
@@ -224,7 +230,7 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	if p.mu.leading != nil {
 		p.mu.leading.notifyRecords(&wake)
 	}
-	done := p.advanceLocked(c, &wake)
+	done := p.commitLocked(c, &wake) // a handover must not advance before w is queued
 	// A duplicate may be below the high watermark of an earlier mode, and not yet where this mode
 	// promises.
 	if o.All && (a.LastOffset >= p.highWatermark.Load() || (a.Duplicate && a.LastOffset >= p.storedToLocked(c))) {
@@ -356,10 +362,20 @@ func (p *Partition) publishHighWatermarkLocked(to int64, wake *woken) bool {
 	return true
 }
 
-// advanceLocked raises the high watermark as far as the replicas in sync allow. It returns the
+// advanceLocked reacts to the progress of a replica: it commits records, and continues a handover. Its
+// results are those of commitLocked.
+func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter {
+	done := p.commitLocked(c, wake)
+	if p.mu.state.Handover != meta.NoHandover {
+		p.advanceHandoverLocked(c, wake)
+	}
+	return done
+}
+
+// commitLocked raises the high watermark as far as the replicas in sync allow. It returns the
 // produce requests that are complete, and adds the fetches that have enough bytes to wake. The
 // caller finishes the first and fires the second after unlock.
-func (p *Partition) advanceLocked(c *config.TopicConfig, wake *woken) *AckWaiter {
+func (p *Partition) commitLocked(c *config.TopicConfig, wake *woken) *AckWaiter {
 	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.Log().Failed() {
 		return nil // too few replicas in sync commit nothing, whatever the acks (KIP-966)
 	}
@@ -388,6 +404,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	var done *AckWaiter
 	p.mu.Lock()
 	changed := m.LeaderEpoch != p.LeaderEpoch() || m.Leader != p.mu.state.Leader
+	was := p.mu.state
 	p.mu.state = m
 	var due []early
 	if changed && p.mu.early != nil {
@@ -408,6 +425,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 		p.wakeAllLocked(&wake)
 		p.table.unready.take(p, &wake)
 	}
+	handedOver := p.applyHandoverLocked(was, &wake)
 	left, entered := p.changeRoleLocked(self, m, im, r, changed, &wake)
 	p.recallLocked(p.Topic.Config(), 0)
 	var flushesTail bool
@@ -420,7 +438,9 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 			reopens = err != nil
 		}
 		p.enterEpochLocked()
-		if !p.leads() || reopens {
+		if handedOver {
+			done = p.mu.acks.takeAll(nil, p.table.o.Flush.o.Clock())
+		} else if !p.leads() || reopens {
 			done = p.mu.acks.takeAll(wire.NotLeaderOrFollower, p.table.o.Flush.o.Clock())
 		}
 	}
@@ -507,6 +527,7 @@ func (p *Partition) remove() {
 	p.mu.Lock()
 	p.setRoleLocked(p.LeaderEpoch(), roleRemoved)
 	p.acknowledged.Store(0)
+	p.unsealLocked(&wake)
 	left := p.mu.following
 	p.mu.leading.end(&wake)
 	p.mu.leading, p.mu.following = nil, nil

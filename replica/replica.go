@@ -94,6 +94,8 @@ type Table struct {
 	gone    removed
 	damaged atomic.Pointer[[]meta.Replica] // the result of Damaged
 
+	unprotectedAt atomic.Int64 // see UnprotectedAt
+
 	repairs    repairs
 	throttle   throttle
 	isrChanges isrChanges

@@ -32,6 +32,9 @@ func (p *Partition) AppendMarkers(ms []engine.Marker, now int64, errs []error, w
 	flush, err := p.writableLocked(c, true)
 	var a engine.Appended
 	var bytes int
+	if err == nil && p.sealed.Load() {
+		err = ErrWait
+	}
 	if err == nil {
 		a, bytes, err = p.Log().AppendMarkers(ms, p.LeaderEpoch(), now, errs)
 	}

@@ -14,10 +14,13 @@ type unready struct {
 }
 
 // WhenReady calls f once, on any goroutine, when the work behind an ErrWait has ended. On the leader
-// it also does so when the role of the partition changes.
+// it also does so when the role of the partition changes. A sealed log calls at the end of its handover.
 func (p *Partition) WhenReady(f func()) {
 	if p.leads() {
 		f = p.table.unready.add(p, f)
+		if p.sealed.Load() {
+			return
+		}
 	}
 	p.Log().WhenReady(f)
 }

@@ -43,7 +43,11 @@ func (w *Writer) appendHere(p *replica.Partition, batch record.Batch) error {
 	ack := &replica.AckWaiter{Done: func(_ *replica.AckWaiter, err error) { result <- err }}
 	for {
 		_, pending, err := p.Append(batch, replica.AppendOptions{All: true, Now: w.o.Now()}, ack)
-		if errors.Is(err, replica.ErrWait) && p.Log().Await(w.stop) {
+		if errors.Is(err, replica.ErrWait) {
+			p.WhenReady(func() { result <- nil })
+			if err := w.await(result); err != nil {
+				return err
+			}
 			continue
 		}
 		if !pending {

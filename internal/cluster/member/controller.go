@@ -160,6 +160,7 @@ func (c *Controller) tick() {
 		c.fence(id, "no heartbeat came in time")
 	}
 	c.reviewDemotions(im)
+	c.reviewHandovers(im)
 	c.elections.hold(c, im, time.Now())
 }
 

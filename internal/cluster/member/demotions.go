@@ -119,14 +119,16 @@ func (c *Client) sendSuspicion(report *suspicion) {
 }
 
 // Demote asks the controller to demote a broker for an operator, or to end its demotions. done is called
-// when this node has the decision. It must not be called on an event loop.
+// when the leaderships have moved. It must not be called on an event loop.
 func (c *Client) Demote(order demotion.Order, done func(error)) {
 	if im := c.image(); im.Level() < meta.DemotionLevel { // an older controller would ignore the request
 		_, err := order.Decide(im, c.controller.Rules())
 		done(err)
 		return
 	}
-	c.askController(&controllerRequest{Demote: &order}, func(b *controllerResponse) { done(b.err()) })
+	c.askController(&controllerRequest{Demote: &order}, func(b *controllerResponse) {
+		c.AfterHandovers(c.image(), func(*meta.Image) { done(b.err()) })
+	})
 }
 
 func (c *Controller) moment() demotion.Time { return demotion.Time{Now: c.o.Now(), Wall: c.o.Wall()} }

@@ -9,10 +9,11 @@ import (
 // elections holds the elections that the controller starts by itself. The goroutine of
 // Member.run owns it. It is reset when another node becomes controller.
 type elections struct {
-	uncleanAt time.Time   // time of the next search for partitions without a leader
-	looked    *meta.Image // image in which the last search found nothing to elect
-	relieveAt time.Time   // time of the next search for leaders on full disks
-	balanceAt time.Time   // time of the next balancing of the leaders; zero: not planned yet
+	uncleanAt time.Time          // time of the next search for partitions without a leader
+	looked    *meta.Image        // image in which the last search found nothing to elect
+	relieveAt time.Time          // time of the next search for leaders on full disks
+	balanceAt time.Time          // time of the next balancing of the leaders; zero: not planned yet
+	handovers *handoverDeadlines // nil before the first review
 }
 
 // uncleanEvery is the time between two searches for partitions without a leader whose topic allows
@@ -71,7 +72,7 @@ func (e *elections) hold(c *Controller, im *meta.Image, now time.Time) {
 }
 
 // elect proposes the elections that decide finds. done gets the number of partitions with a new
-// leader.
+// leader or a new handover.
 func (c *Controller) elect(decide func(*meta.Image, *meta.Rules) ([]meta.Record, bool), done func(moved int)) {
 	moved := 0
 	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
@@ -79,7 +80,7 @@ func (c *Controller) elect(decide func(*meta.Image, *meta.Rules) ([]meta.Record,
 		moved = 0
 		for _, r := range rs {
 			// Some records change only other fields of a partition.
-			if change, ok := r.(meta.PartitionChangeRecord); ok && change.Leader >= 0 {
+			if change, ok := r.(meta.PartitionChangeRecord); ok && (change.Leader >= 0 || change.Handover != nil) {
 				moved++
 			}
 		}

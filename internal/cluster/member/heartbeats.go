@@ -26,7 +26,7 @@ const contactEvery = 10
 
 // leaveFor is how long a broker that shuts down waits for the controller to move its leaderships.
 // Each heartbeat moves a batch of them. If too few other brokers run, the time passes without a
-// result.
+// result. Once the controller has taken the request, the broker also waits for its handovers.
 const leaveFor = time.Second
 
 // tick sends the heartbeats of this broker and checks the in-sync replicas of its partitions.
@@ -118,11 +118,21 @@ func (br *Broker) Leave(timeout time.Duration) (moved bool) {
 		return false
 	}
 	br.leaving.Store(true)
-	select {
-	case <-br.mayLeave:
-		moved = true
-	case <-time.After(min(timeout, leaveFor)):
+	moved = br.awaitLeave(min(timeout, leaveFor))
+	if !moved && handsOver(br.image(), br.id) {
+		moved = br.awaitLeave(min(timeout-leaveFor, handoverWait))
+	}
+	if !moved {
 		br.o.Log.Warn("shutting down before the controller has moved all leaderships")
 	}
 	return moved
+}
+
+func (br *Broker) awaitLeave(timeout time.Duration) bool {
+	select {
+	case <-br.mayLeave:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
 }

@@ -2,6 +2,7 @@ package member
 
 import (
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
@@ -52,7 +53,7 @@ func (q *isrChanges) add(change *replica.ISRChange) {
 
 // ask sends requests until no change is left. If a response does not come in time, the result is
 // unknown. Package replica then repeats the change, and also when the controller has changed,
-// because the new controller may have completed it. This func repeats nothing.
+// because the new controller may have completed it. Only a handover is repeated sooner.
 func (q *isrChanges) ask() {
 	q.mu.Lock()
 	n := min(len(q.mu.list), maxISRChanges)
@@ -77,6 +78,9 @@ func (q *isrChanges) ask() {
 				code = b.Altered[i]
 			}
 			change.Of.ISRAnswered(change, code, known)
+			if change.HandsOver && !known && q.client.Repeats(time.Time{}) {
+				time.AfterFunc(askAgain, change.Repeat)
+			}
 		}
 		q.ask()
 	})

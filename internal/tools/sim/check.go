@@ -388,10 +388,29 @@ func (c *checker) acked(n *node, next int64) {
 	if n.given {
 		c.w.fail("failed sync: broker %d acknowledges up to %d, and its disk has failed", n.id, next)
 	}
+	if n.view().Leader != n.id {
+		c.handedOver(n, next)
+		return
+	}
 	if next > c.committedEnd() {
 		c.w.fail("commit quorum: broker %d acknowledges up to %d, committed is %d", n.id, next, c.committedEnd())
 	}
 	if s := &c.logs[n.id]; isFsync(n.image.TopicByName(topicName)) && s.known && s.flushed < next {
 		c.w.fail("commit quorum: broker %d acknowledges up to %d in the mode fsync, and has flushed %d", n.id, next, s.flushed)
 	}
+}
+
+// handedOver takes an acknowledgement that a broker gives at the end of its handover, without a high
+// watermark. The records count as committed, so from now on each candidate must have them.
+func (c *checker) handedOver(n *node, next int64) {
+	if isr := n.view().ISR; len(isr) < c.w.policy.minISR || slices.Contains(isr, n.id) {
+		c.w.fail("commit quorum: broker %d acknowledges up to %d after a handover to the ISR %v", n.id, next, isr)
+	}
+	s := &c.logs[n.id]
+	if !c.same(s, min(next, c.committedEnd())) {
+		c.w.fail("leader completeness: broker %d hands over [0,%d), which is not what was committed before", n.id, next)
+	}
+	fresh := since(below(s.batches, next), c.committedEnd())
+	c.once(fresh)
+	c.committed = append(slices.Clip(c.committed), fresh...)
 }

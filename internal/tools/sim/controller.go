@@ -20,6 +20,7 @@ type controller struct {
 	rules     meta.Rules
 	sessions  *meta.Sessions // sessions of the last leader; only with separate controllers
 	logEnds   *meta.LogEnds
+	handovers meta.Handovers
 	responses []*request // responses on their way to the brokers
 }
 
@@ -242,11 +243,12 @@ func (c *controller) heartbeat(n *node) {
 	c.commit(fmt.Sprintf(what, n.id), rs...)
 }
 
-// notice fences a broker that is known to be gone, or that has sent no heartbeat.
+// notice ends late handovers, and fences a broker that is known to be gone or has sent no heartbeat.
 func (c *controller) notice() {
 	if !c.w.quorum.decides() {
 		return
 	}
+	c.commit("review of handovers", c.handovers.Review(c.newest(), c.w.now, &c.rules)...)
 	id, ok := c.gone()
 	if !ok {
 		id, ok = c.sessions.Expired(c.newest(), c.w.now)
