@@ -33,10 +33,20 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
-help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-15s %s\n", $$1, $$2}'
+# Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
+HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
+  Further checks of a change=race|api|compat.*|console|gate|lint-.*;\
+  Faults and fuzzing=sim|crash.*|chaos.*|fuzz.*|mutants|soak;\
+  Benchmarks=bench.*|growth|figures;\
+  Packages and releases=.*
+
+help:
+	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' -v groups='$(HELP_GROUPS)' '\
+	  BEGIN { n = split(groups, group, "; *|=") } \
+	  { for (i = 1; $$1 !~ "^(" group[i + 1] ")$$"; i += 2); list[i] = list[i] sprintf("  make %-15s %s\n", $$1, $$2) } \
+	  END { for (i = 1; i < n; i += 2) printf "%s%s\n%s", (i > 1 ? "\n" : ""), group[i], list[i] }'
 
 build: ## build the static binary bin/millrace
 	@echo "building $(BIN) (the first build fetches and compiles its modules: a minute or two on two cores)" >&2
@@ -109,12 +119,37 @@ bench-soak-page: ## write docs/soak.md and its chart from the stored result; FRO
 growth: ## measure CPU and start by partitions, connections and bytes, and draw docs/growth.svg
 	$(GO) test ./test/e2e -count=1 -v -run TestGrowth -timeout 30m -growth $(CURDIR)/docs/growth.svg
 
-# -count=1 turns off Go's cache of results, which does not know that a test depends on the binary.
-test: build ## unit and integration tests against the real binary; FULL=1: with their full sizes; SEED=N: with other random choices
+# test and test-all divide the tests between them. test-all has the following packages, which start the binary or the go
+# command, simulate, or measure. The longest come first, so that no core is idle at the end.
+LONG_PACKAGES := ./test/e2e ./cmd/... ./test/... ./examples/... ./kafkatest/... ./bench/... ./fuzz/... ./internal/tools/... ./internal/testing/...
+UNIT_PACKAGES  = $$($(GO) list ./... | grep -vxF "$$($(GO) list $(LONG_PACKAGES))")
+# These tests of test/e2e are the end-to-end pass of test: records and groups across kill -9, and the failover of a cluster.
+E2E_PASS      := ^(TestKillUnderLoad|TestKillUnderGroups|TestKilledLeadersLoseNoRecord)$$
+
+# Go's test cache does not see the variables that a package reads before its first test, so it serves only the defaults.
+UNCACHED = $(if $(MILLRACE_TEST_FULL)$(MILLRACE_TEST_SEED)$(TESTFLAGS),-count=1)
+# $(call gotest,SUFFIX) runs go test. With JSON=NAME.json it stores the events in NAME<SUFFIX>.json.
+gotest   = $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=$(1).json)) -- -vet=off -timeout $(if $(FULL),60m,20m) $(UNCACHED)
+# A cached result depends on the modification time of the binary (internal/testing/binary), which each go build renews.
+# This copy changes only with its content.
+TESTED  := $(CURDIR)/bin/tested/millrace
+
+test: $(if $(PKG),,build) ## the unit tests and one end-to-end pass with the real binary; PKG="engine test/e2e": all tests of these packages; FULL=1: full sizes; SEED=N: other random choices
+	@.ci/need strace
+ifeq ($(PKG),)
+	@cmp -s $(BIN) $(TESTED) || install -D $(BIN) $(TESTED)
+	@export MILLRACE_TEST_BINARY=$(TESTED); status=0; \
+	  $(call gotest) $(TESTFLAGS) $(UNIT_PACKAGES) || status=1; \
+	  $(call gotest,-e2e) -run '$(E2E_PASS)' $(TESTFLAGS) ./test/e2e && exit $$status
+else
+	$(call gotest) -count=1 $(addprefix ./,$(PKG:./%=%)) $(TESTFLAGS)
+endif
+
+test-all: build ## all Go tests that test leaves out: commands, clusters, upgrades from earlier releases, tools, the manual; FULL=1 and SEED=N as for test
 	@.ci/need strace
 	@read -r _ oldest <internal/testing/binary/releases.txt; git cat-file -e $$oldest 2>/dev/null || \
 	  echo "skipped: the tests that build an earlier release, which need a clone with the whole history (git fetch --unshallow)"
-	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -vet=off -count=1 -timeout $(if $(FULL),60m,20m) $(TESTFLAGS) ./...
+	$(WITH_BINARY) $(call gotest) -count=1 -skip '$(E2E_PASS)' $(TESTFLAGS) $(LONG_PACKAGES)
 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE := TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
@@ -172,7 +207,7 @@ soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under
 	$(GO) test ./test/compat -tags compat -count=1 -v -run 'TestCompaction|TestProduceDuring|TestPrograms' -timeout 60m -records 200000 -compaction.mib 2048 -compaction.keys 1000000 -compaction.kills 10 -compaction.quiet 28s
 
 COMPAT = $(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat
-# `make test` runs the examples in Go.
+# `make test-all` runs the examples in Go.
 EXAMPLES = $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=-examples.json)) -- -tags compat -vet=off -count=1 -run '^Test(Python|Java)$$' ./examples
 
 compat: build ## third-party clients and tools against the real binary, compared with Apache Kafka (installs them first)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -77,16 +78,30 @@ var recordInputs = sync.OnceValue(func() error {
 	if err != nil {
 		return nil // a test binary that runs outside the module has no cached result
 	}
-	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || !entry.IsDir() || path == root {
-			return nil // a directory that another test has just removed is no source
-		}
-		if name := entry.Name(); strings.HasPrefix(name, ".") || name == "bin" || name == "dist" || name == "testdata" || name == "node_modules" {
-			return filepath.SkipDir
-		}
-		return nil
-	})
+	// The go command does not log this open. A logged one would make the result depend on the times of
+	// .git and bin, which change with each make.
+	fd, err := unix.Open(root, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("opening %s: %w", root, err)
+	}
+	dir := os.NewFile(uintptr(fd), root)
+	defer dir.Close()
+	names, err := dir.Readdirnames(0)
+	for _, name := range slices.DeleteFunc(names, hasNoSources) {
+		// A directory that another test has just removed is no source, so errors do not matter.
+		_ = filepath.WalkDir(filepath.Join(root, name), func(_ string, entry fs.DirEntry, err error) error {
+			if err == nil && entry.IsDir() && hasNoSources(entry.Name()) {
+				return filepath.SkipDir
+			}
+			return nil
+		})
+	}
+	return err
 })
+
+func hasNoSources(name string) bool {
+	return strings.HasPrefix(name, ".") || name == "bin" || name == "dist" || name == "testdata" || name == "node_modules"
+}
 
 // startDir is the directory of the package under test. A test may change the working directory
 // later.

@@ -36,7 +36,7 @@ func Pick[T any](quick, full T) T {
 func OnlyFull(t testing.TB, reason string) {
 	t.Helper()
 	if !Full() {
-		t.Skipf("%s: `make test FULL=1` runs it", reason)
+		t.Skipf("%s: it runs with FULL=1", reason)
 	}
 }
 
