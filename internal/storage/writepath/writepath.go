@@ -1,5 +1,5 @@
 // Package writepath has the rules that choose how appends reach the disk. It is pure: segment and
-// engine report what is appended, and do what the rules say. ARCHITECTURE.md has a table of the ways.
+// engine report what is appended, and do what the rules say. ARCHITECTURE.md has them as a table.
 //
 // There are two independent choices. An append goes to the page cache or to buffers (Stream). A flush
 // is a write of the journal, which many logs share, or a sync of the log's own file (Budget, Commits).
