@@ -16,7 +16,8 @@ import (
 
 // failover measures the end of a leader by kill -9.
 func (s *session) failover(ctx context.Context) (t summary.Table, err error) {
-	t.Rows, err = s.inTurns(ctx, fewPairs, []summary.Row{{Label: "`kill -9` of the leader", Unit: "ms"}}, func(kind int) (sample, error) {
+	rows := []summary.Row{{ID: "failover", Label: "`kill -9` of the leader", Unit: "ms"}}
+	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, startLimit)
 		defer cancel()
 		longest, err := s.brokers[kind].killLeader(ctx)

@@ -59,7 +59,7 @@ func (s *session) sustainedPeak(ctx context.Context) (t summary.Table, err error
 		return t, err
 	}
 	t, err = s.withFullTopic(ctx, s.brokers[:], func(l load) (summary.Table, error) {
-		return s.measure(ctx, l.label, fewPairs, []figure{rate.quoted("peak"), cpuPerGB}, func(kind int) (*bench.Result, error) {
+		return s.measure(ctx, l.label, fewPairs, []figure{rate, cpuPerGB}, func(kind int) (*bench.Result, error) {
 			return s.brokers[kind].runOnFullTopic(ctx, l)
 		})
 	})

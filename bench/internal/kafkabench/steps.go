@@ -55,7 +55,7 @@ func (s *session) steps() []step {
 	}
 	first := []step{
 		s.load("everyday", "4", load{label: "50 MB/s, 4 partitions", spec: everyday, leading: true},
-			median.quoted("median"), p99.quoted("p99"), cpuPerGB.quoted("cpu"), machinePerGB),
+			median.quoted("median"), p99, cpuPerGB.quoted("cpu"), machinePerGB),
 		s.load("everyday", "100", load{label: "50 MB/s, 100 partitions", spec: wide, leading: true}, median, p99, cpuPerGB, machinePerGB),
 		s.load("java", "plain", load{label: "Java clients, no keys", spec: java, java: true, leading: true}, median, p99, cpuPerGB),
 		s.load("java", "keys", load{label: "Java clients, 1,000 keys", spec: java, java: true, keys: 1000, leading: true}, median, p99, cpuPerGB),

@@ -18,11 +18,12 @@ func series(broker int) int { return 1 - broker }
 func (s *Summary) drawDefaults() string {
 	var f chart.Bars
 	for _, r := range s.quoted() {
-		g := chart.BarFigure{Name: strings.ToUpper(r.Label[:1]) + r.Label[1:], Label: func(v float64) string { return format(v, r.Unit) }}
+		name := strings.ReplaceAll(strings.ToUpper(r.Label[:1])+r.Label[1:], "`", "")
+		g := chart.BarFigure{Name: name, Label: func(v float64) string { return format(v, r.Unit) }}
 		for i, name := range Brokers {
 			g.Bars = append(g.Bars, chart.Bar{Name: name, Series: series(i), Value: r.mean(i)})
 		}
 		f.Figures = append(f.Figures, g)
 	}
-	return chart.File(f, chartWidth, "Default settings, one node", "A longer bar is better only for the rate.")
+	return chart.File(f, chartWidth, "Default settings", "A longer bar is better only for the rate.")
 }

@@ -24,7 +24,7 @@ var placeholder = regexp.MustCompile(`(?m)^\{\{([a-z]+)\}\}\n`)
 var Brokers = [2]string{"Kafka", "Millrace"}
 
 // Quoted lists the rows that the README repeats, by their ids.
-var Quoted = []string{"median", "p99", "cpu", "peak", "memory", "start"}
+var Quoted = []string{"start", "memory", "cpu", "failover", "median", "slow-median", "slow-burst"}
 
 // notMeasured takes the place of a table whose steps have not run.
 const notMeasured = "This run did not measure the table.\n"
@@ -218,8 +218,10 @@ func (s *Summary) inReadme(readme string) (string, error) {
 		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(Brokers)[:3]...))
 	}
 	table := markdown(rows)
-	below := "The load of 50 MB/s has batches of 16 KiB, and its times are from produce to consume. The last two columns are the 95 % interval " +
-		"of the ratio. Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
+	below := "The load of 50 MB/s has batches of 16 KiB, and medians are latencies from produce to consume. " +
+		"The row with the kill shows how long a producer waits for the failover among three nodes. The slow disk allows 500 write IOPS. " +
+		"The last two columns are the 95 % interval of the ratio. " +
+		"Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
 	if strings.Contains(table, disturbedMark) {
 		below += " Other work disturbed a row with" + disturbedMark + "."
 	}
