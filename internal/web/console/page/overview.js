@@ -59,7 +59,7 @@ function Picture({ o, controls, stale }) {
       ${o.readers.map((r, i) => clientCard(`reader ${i}`, r))}${more(o.more_readers, "consumer")}
       ${!o.groups.length && !o.readers.length && !o.more_groups && html`<p class="card vacant">No client reads now.<code>millrace consume greetings</code></p>`}
     </div></section>
-    <p class="legend"><span><i class="chip leader">0</i> leader</span><span><i class="chip">0</i> follower</span><span><i class="chip behind">0</i> out of sync</span></p>
+    <p class="legend"><span>Partitions:</span><span><i class="chip leader" /> leader</span><span><i class="chip" /> follower</span><span><i class="chip behind" /> out of sync</span></p>
   </div>`;
 }
 
