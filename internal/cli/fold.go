@@ -35,8 +35,8 @@ func fold(text string, width int) string {
 	}
 	var lines []string
 	for line := range strings.SplitSeq(text, "\n") {
-		if n := len(lines); n > 0 && len(lines[n-1]) > helpWidth*2/3 && line != "" && line[0] != ' ' && lines[n-1][0] != ' ' {
-			lines[n-1] += " " + line // the line continues a paragraph
+		if n := len(lines); n > 0 && continues(lines[n-1], line) {
+			lines[n-1] += " " + strings.TrimLeft(line, " ")
 			continue
 		}
 		lines = append(lines, line)
@@ -62,6 +62,19 @@ func fold(text string, width int) string {
 		b.WriteString(Wrap(line, indent, width))
 	}
 	return b.String()
+}
+
+// continues reports whether a line was wrapped off the previous one, in a paragraph or in the second
+// column of a list. fold joins such lines first, because wrapping them again would leave single words.
+func continues(previous, line string) bool {
+	if len(previous) <= helpWidth*2/3 || line == "" {
+		return false
+	}
+	indent := len(line) - len(strings.TrimLeft(line, " "))
+	if previous[0] != ' ' {
+		return indent == 0
+	}
+	return !isCommandLine(previous) && indent == len(secondColumn().FindString(previous))-1
 }
 
 // Fit wraps every line that is wider than the terminal. Further lines are indented by indent more

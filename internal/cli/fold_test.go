@@ -34,3 +34,11 @@ x               1
 		t.Errorf("to a program:\n%s", got)
 	}
 }
+
+func TestAWrappedFlagIsJoinedBeforeItIsFolded(t *testing.T) {
+	first := "  --flag   " + strings.Repeat("word ", 23) + "word"
+	const next = "\n  --next   text"
+	if got, want := fold(first+"\n           the rest"+next, 120), fold(first+" the rest", 120)+next; got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
