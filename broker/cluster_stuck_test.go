@@ -239,19 +239,21 @@ func TestANodeWithAStuckDiskSaysWhereToGo(t *testing.T) {
 		initialized := transactor.send(initRequest)
 		onlyCopy := c.produce(dial(t, c.sick), "single", single)
 
-		for i, result := range results {
-			if code := wire.Code(result().ErrorCode); code != wire.NotLeaderOrFollower {
-				t.Errorf("record %d: %v", i, code)
+		// The first two records are on the new ISR, so an error would make their producer store them twice.
+		for i, want := range []wire.Code{wire.None, wire.None, wire.NotLeaderOrFollower, wire.NotLeaderOrFollower} {
+			if code := wire.Code(results[i]().ErrorCode); code != want {
+				t.Errorf("record %d: %v, want %v", i, code, want)
 			}
 		}
+		// A coordinator may see the acknowledgement of its batch first, or the end of its leadership.
 		commit := kmsg.NewPtrOffsetCommitResponse()
 		committer.receive(commit, 8, committed)
-		if code := wire.Code(commit.Topics[0].Partitions[0].ErrorCode); code != wire.NotCoordinator {
+		if code := wire.Code(commit.Topics[0].Partitions[0].ErrorCode); code != wire.None && code != wire.NotCoordinator {
 			t.Errorf("the commit: %v", code)
 		}
 		identity := kmsg.NewPtrInitProducerIDResponse()
 		transactor.receive(identity, 4, initialized)
-		if code := wire.Code(identity.ErrorCode); code != wire.NotCoordinator {
+		if code := wire.Code(identity.ErrorCode); code != wire.None && code != wire.NotCoordinator {
 			t.Errorf("the transactional producer: %v", code)
 		}
 		records := kmsg.NewPtrFetchResponse()

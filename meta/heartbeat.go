@@ -18,6 +18,8 @@ type Heartbeat struct {
 	// Damaged lists replicas that lack records which were synced to disk. The broker repeats them
 	// as long as other brokers rely on these replicas.
 	Damaged []Replica `json:",omitempty"`
+	// SentAt is the time in ms on the broker's monotonic clock. It is 0 below level 8.
+	SentAt int64 `json:",omitempty"`
 }
 
 // Replica names a replica of the broker, with the leader epoch that the broker knows.

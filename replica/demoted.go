@@ -99,6 +99,18 @@ func (l *leading) cancelProbe() {
 	}
 }
 
+// reportBehindLocked reports the demoted followers that lack records which the log had at the previous Tick.
+func (p *Partition) reportBehindLocked(c *config.TopicConfig) {
+	l, im := p.mu.leading, p.table.image.Load()
+	for i := range l.followers {
+		f := &l.followers[i]
+		if f.sub != nil && f.progress(c) < l.endAtTick && p.table.o.Watch.Enabled() && isDemotedCopy(im, p.mu.state, f.id) {
+			p.table.o.Watch.StillBehind(demotion.Replica{Node: f.id, Epoch: f.brokerEpoch})
+		}
+	}
+	l.endAtTick = p.Log().LogEnd()
+}
+
 // isDemotedCopy reports whether a replica would probably be in the ISR but for a demotion.
 func isDemotedCopy(im *meta.Image, m *meta.Partition, id int32) bool {
 	if im.Demotion(id).Step == 0 || im.Offline(m, id) || (m.Reassignment != nil && slices.Contains(m.Reassignment.Adding, id)) {

@@ -40,7 +40,9 @@ const (
 // advanceHandoverLocked moves the handover of a marked partition to its next phase, if it can.
 func (p *Partition) advanceHandoverLocked(c *config.TopicConfig, wake *woken) {
 	l, self := p.mu.leading, p.table.o.NodeID
-	if l == nil || !p.mu.epochStartSet || p.table.o.AlterISR == nil {
+	// A log that was never opened has taken no records, and a stalled disk may keep it closed.
+	unused := !p.opened.Load() && p.remote.Load() == nil
+	if l == nil || (!p.mu.epochStartSet && !unused) || p.table.o.AlterISR == nil {
 		return
 	}
 	end := p.Log().LogEnd()
@@ -52,7 +54,7 @@ func (p *Partition) advanceHandoverLocked(c *config.TopicConfig, wake *woken) {
 	leavesISR := staysOut(p.table.image.Load(), p.mu.state, self, c)
 	caughtUpTo := func(offset int64) bool {
 		first := p.mu.acks.first
-		return followersHave >= offset && (leavesISR || first == nil || first.end > offset)
+		return (unused || followersHave >= offset) && (leavesISR || first == nil || first.end > offset)
 	}
 	if !p.sealed.Load() && (h.abandoned || (!caughtUpTo(h.catchUpTo) && !p.table.isStopping())) {
 		return
@@ -63,7 +65,7 @@ func (p *Partition) advanceHandoverLocked(c *config.TopicConfig, wake *woken) {
 	}
 	isr := slices.Clone(l.isr)
 	if leavesISR {
-		h.successorsHaveLog = true
+		h.successorsHaveLog = !unused
 		isr = slices.DeleteFunc(isr, func(m meta.Member) bool { return m.ID == self })
 	}
 	p.proposeLocked(isr, wake)

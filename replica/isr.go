@@ -76,6 +76,7 @@ func (p *Partition) tick(now int64) {
 	lagMax := p.tickHandoverLocked(c, now, &wake)
 	stay := l.tick(now, p.Log().LogEnd(), c, lagMax, o.AskMax)
 	p.recallLocked(c, now)
+	p.reportBehindLocked(c)
 	switch {
 	case l.change != nil && !l.change.waits:
 		l.change.waits, l.change.unsure = true, true

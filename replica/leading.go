@@ -36,9 +36,10 @@ type leading struct {
 	change *ISRChange
 	// doubts are refused changes of which an earlier copy may still be accepted. Their members
 	// count as well.
-	doubts   []doubt
-	probe    *probe    // nil before the first measurement
-	handover *handover // nil unless the leadership is about to move
+	doubts    []doubt
+	probe     *probe    // nil before the first measurement
+	handover  *handover // nil unless the leadership is about to move
+	endAtTick int64     // the log end at the last Tick
 }
 
 // follower is the progress of one other replica, as it has reported it.

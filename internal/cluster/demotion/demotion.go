@@ -32,14 +32,17 @@ type Suspicion struct {
 	Step     meta.DemotionStep // the step that the evidence justifies
 	Cause    string
 	Evidence string // one sentence for operators, without a full stop
-	Late     int64  // ms by which the node was late
+	// Late is the time in ms by which the node was late. 0 only says that a demoted node has not caught up.
+	Late int64
+	// Blocked is a node's report that it cannot hand its partitions over, and asks for a failover.
+	Blocked bool `json:",omitempty"`
 }
 
 // maxText limits the bytes of a cause and of an evidence.
 const maxText = 300
 
 func (s *Suspicion) valid() bool {
-	return (s.Step == meta.DemotedFromISRs || s.Step == meta.DemotedFromLeading) && len(s.Cause) <= maxText && len(s.Evidence) <= maxText
+	return (s.Step == meta.DemotedFromISRs || s.Step == meta.DemotedFromLeading) && s.Late >= 0 && len(s.Cause) <= maxText && len(s.Evidence) <= maxText
 }
 
 // EpochOf returns the epoch of the registration of a broker or a controller, or -1.

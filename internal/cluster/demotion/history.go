@@ -52,7 +52,8 @@ type past struct {
 	delays               int
 	delayed              int64
 
-	reportedAt int64
+	reportedAt, reportedLate int64 // time and delay of the last report
+	behindAt                 int64 // time of the last report by StillBehind
 }
 
 func (h *history) of(r *Replica) *past {

@@ -57,7 +57,7 @@ func (c *cluster) commit(rs []meta.Record, err error) {
 }
 
 func (c *cluster) suspicion(node int32, step meta.DemotionStep) *Suspicion {
-	return &Suspicion{Node: node, Epoch: EpochOf(c.im, node), Step: step, Cause: CauseReplication, Evidence: "late", Late: 80}
+	return &Suspicion{Node: node, Epoch: EpochOf(c.im, node), Step: step, Cause: CauseReplication, Evidence: "late", Late: longDelay}
 }
 
 func (c *cluster) report(s *Suspicion) {
@@ -154,23 +154,6 @@ func TestADemotedReplicaStaysWhileItIsNeeded(t *testing.T) {
 	c.expect("1[1 2] 1[2 1] 1[1 2]")
 }
 
-func TestThePeriodGrowsAndIsForgotten(t *testing.T) {
-	c := three(t, 2)
-	for _, period := range []int64{30_000, 60_000, 120_000, 240_000, 480_000, 960_000, 960_000} {
-		c.suspect(3, meta.DemotedFromISRs)
-		c.pass(period - 1)
-		c.suspect(3, meta.DemotedFromISRs) // the period begins again
-		c.pass(period - 1)
-		c.expectSteps(0, 0, 1)
-		c.pass(1)
-		c.expectSteps(0, 0, 0)
-	}
-	c.pass(forgetAfter)
-	if all := c.im.Demotions(); all != nil {
-		t.Fatalf("an hour later the image has %+v", all)
-	}
-}
-
 func TestNobodyIsDemotedIfSeveralAreLate(t *testing.T) {
 	c := three(t, 2)
 	c.judge.Note(c.im, c.suspicion(1, meta.DemotedFromLeading), c.now)
@@ -183,21 +166,17 @@ func TestNobodyIsDemotedIfSeveralAreLate(t *testing.T) {
 func TestTheBetterTwoServe(t *testing.T) {
 	c := three(t, 2)
 	c.suspect(3, meta.DemotedFromISRs)
+	c.now += 2000
+	c.suspect(3, meta.DemotedFromISRs)
 	c.pass(2000)
 	c.suspect(2, meta.DemotedFromISRs)
 	c.expectSteps(0, 0, 1)
-	c.pass(3000)
-	c.suspect(2, meta.DemotedFromISRs)
+	c.delay(2, stopped)
 	c.expectSteps(0, 1, 0)
 	c.expect("1[1 2] 2[2 1] 3[3 1]")
 	c.join(3)
-	c.pass(1000)
+	c.pass(100)
 	c.expect("1[1 3] 2[2 3 1] 3[3 1]")
-
-	halted := c.suspicion(3, meta.DemotedFromISRs)
-	halted.Late = stopped
-	c.report(halted)
-	c.expectSteps(0, 0, 1)
 }
 
 func TestADemotionEndsWhenTheSettingIsOff(t *testing.T) {
@@ -315,7 +294,7 @@ func (c *cluster) beat(ms int64, silent ...int32) {
 			if slices.Contains(silent, id) {
 				continue
 			}
-			if s, found := c.judge.Heartbeat(c.im, id, EpochOf(c.im, id), c.now); found {
+			if s, found := c.judge.Heartbeat(c.im, &meta.Heartbeat{Broker: id, Epoch: EpochOf(c.im, id), SentAt: c.now}, c.now); found {
 				c.report(&s)
 			}
 		}

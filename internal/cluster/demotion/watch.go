@@ -15,7 +15,7 @@ import (
 const (
 	firstLook = 45
 	nextLook  = 12
-	slowLook  = 100 // once a probe is older than reportEvery
+	slowLook  = 100 // once the delay has been reported as long
 	minLooks  = 3
 
 	reportEvery = 250 // the shortest time between two reports about a node
@@ -220,7 +220,7 @@ func (w *Watch) Look() {
 
 // nextLookAt returns the time until the next look at a probe of this age.
 func nextLookAt(age int64) int64 {
-	if age > reportEvery {
+	if age > longDelay+slowLook {
 		return slowLook
 	}
 	return max(firstLook-age, nextLook)
@@ -297,8 +297,20 @@ func (w *Watch) assessLocked(r *Replica, began, others, now int64) {
 		w.reportLocked(r, late, others, 1, now)
 	default:
 		if count, total := past.addDelay(began+others, began+r.took); count >= manyDelays && total >= rules.repeated {
-			w.reportLocked(r, late, others, count, now)
+			w.reportLocked(r, total, others, count, now)
 		}
+	}
+}
+
+// StillBehind reports that a demoted follower has not caught up, which keeps it demoted. The probes see
+// that only while requests with acks=all arrive.
+func (w *Watch) StillBehind(r Replica) {
+	now := w.o.Now()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if past := w.history.of(&r); now-past.behindAt >= reportEvery {
+		past.behindAt = now
+		w.o.Report(Suspicion{Node: r.Node, Epoch: r.Epoch, Step: meta.DemotedFromISRs, Cause: CauseReplication, Evidence: "it has not caught up"})
 	}
 }
 
@@ -312,10 +324,11 @@ func (w *Watch) rulesFor(r *Replica) *rules {
 func (w *Watch) reportLocked(r *Replica, late, others int64, count int, now int64) {
 	r.reported = true
 	past := w.history.of(r)
-	if past.reportedAt > 0 && now-past.reportedAt < reportEvery {
+	turnsLong := late >= longDelay && past.reportedLate < longDelay // the Judge waits for this report
+	if past.reportedAt > 0 && now-past.reportedAt < reportEvery && !turnsLong {
 		return
 	}
-	past.reportedAt = now
+	past.reportedAt, past.reportedLate = now, late
 	s := Suspicion{Node: r.Node, Epoch: r.Epoch, Step: meta.DemotedFromISRs, Cause: CauseReplication, Late: late}
 	s.Evidence = fmt.Sprintf("leader %d saw it %d ms behind the other replicas, which had a record after %d ms", w.o.Self, late, others)
 	if r.Node == w.o.Self {
@@ -323,7 +336,7 @@ func (w *Watch) reportLocked(r *Replica, late, others int64, count int, now int6
 		s.Evidence = fmt.Sprintf("its own flush was %d ms behind its followers, which had a record after %d ms", late, others)
 	}
 	if count > 1 {
-		s.Evidence += fmt.Sprintf("; it was late %d times within %d ms", count, delaysWithin)
+		s.Evidence += fmt.Sprintf("; that is the sum of %d delays within %d ms", count, delaysWithin)
 	}
 	w.o.Report(s)
 }

@@ -97,8 +97,17 @@ func TestAStalledFollowerIsReportedDuringTheStall(t *testing.T) {
 	began := b.now
 	b.write(1, 2, 8000)
 	b.expectOnly(3, meta.DemotedFromISRs)
-	if after := b.reported - began; after > 90 || len(b.reports) < 8000/(reportEvery+slowLook) || len(b.reports) > 8000/reportEvery {
+	if after := b.reported - began; after > 90 || len(b.reports) < 8000/(reportEvery+slowLook) || len(b.reports) > 1+8000/reportEvery {
 		t.Fatalf("%d reports, the first after %d ms", len(b.reports), after)
+	}
+}
+
+func TestADelayIsReportedAgainAsSoonAsItIsLong(t *testing.T) {
+	b := newBench(t)
+	b.writeFor(2000, 1, 2, 2)
+	b.write(1, 2, longDelay+2*nextLook)
+	if len(b.reports) != 2 || b.reports[1].Late < longDelay {
+		t.Fatalf("the reports are %+v", b.reports)
 	}
 }
 

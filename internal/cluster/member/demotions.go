@@ -73,7 +73,7 @@ func (c *Client) Suspect(s demotion.Suspicion) {
 		all.open = map[int32]*suspicion{}
 	}
 	old := all.open[s.Node]
-	if old != nil && !old.decided && old.Step >= s.Step {
+	if old != nil && !old.decided && old.Step >= s.Step && (old.Blocked || !s.Blocked) {
 		return
 	}
 	report := &suspicion{Suspicion: s, until: time.Now().Add(suspectFor), asked: map[int32]bool{}}
@@ -144,9 +144,16 @@ func (c *Controller) decideSuspicion(s *demotion.Suspicion, done func(*meta.Imag
 		done(c.image(), nil)
 		return
 	}
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		return c.judge.Decide(im, s, c.moment(), c.Rules())
-	}, done)
+	var records []meta.Record
+	c.quorum.Propose(func(im *meta.Image, _ int64) (_ []meta.Record, err error) {
+		records, err = c.judge.Decide(im, s, c.moment(), c.Rules())
+		return records, err
+	}, func(im *meta.Image, err error) {
+		if err == nil {
+			c.logFailedHandovers(records, s.Evidence)
+		}
+		done(im, err)
+	})
 }
 
 // notePauses looks for a broker whose heartbeats pause, if this node is the controller.
@@ -154,7 +161,7 @@ func (c *Controller) notePauses(h *meta.Heartbeat) {
 	if c.quorum.Leader() != c.id || !c.demotes() {
 		return
 	}
-	if s, found := c.judge.Heartbeat(c.image(), h.Broker, h.Epoch, c.o.Now()); found {
+	if s, found := c.judge.Heartbeat(c.image(), h, c.o.Now()); found {
 		c.decideSuspicion(&s, func(*meta.Image, error) {}) // the next pause repeats it
 	}
 }
@@ -183,7 +190,7 @@ func (c *Controller) logDemotions(old, new *meta.Image) {
 		was := old.Demotion(d.Node)
 		if d.Step > was.Step {
 			c.o.Log.Warn("a node is demoted because it is slower than the others", "demoted", d.Node, "cause", d.Cause, "evidence", d.Evidence,
-				"leadershipsMove", d.LeadsNothing(), "returnsWhenWellFor", time.Duration(demotion.Period(d))*time.Millisecond)
+				"leadershipsMove", d.LeadsNothing(), "returnsWhenWellFor", demotion.Period*time.Millisecond)
 		}
 		if d.ByOperator && !was.ByOperator {
 			c.o.Log.Info("an operator has demoted a node, so its leaderships move", "demoted", d.Node)

@@ -70,6 +70,9 @@ func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
 		WantFence: br.Stale(),
 	}}
+	if br.image().Level() >= meta.HandoverLevel {
+		request.Heartbeat.SentAt = br.o.Now()
+	}
 	message, onResponse := request.encode(), br.onHeartbeatResponse
 	br.client.controller.decideRequest(request, onResponse)
 	br.image().EachNode(func(other *meta.Node) bool {

@@ -132,6 +132,8 @@ func (br *Broker) Look() {
 	var ask []int32
 	if signs.Stuck() && br.demotes() {
 		place, ask = br.standingLocked(now), br.takeBrokersToAskLocked()
+		at := br.table.UnprotectedAt()
+		place.Unprotected = at > 0 && now-at < 2*staleness.Patience
 	} else {
 		w.heard = nil
 	}
@@ -155,6 +157,7 @@ func (br *Broker) Look() {
 		}
 		br.client.Suspect(demotion.Suspicion{
 			Node: br.id, Epoch: br.start.epoch.Load(), Step: meta.DemotedFromLeading, Cause: cause, Evidence: evidence, Late: late,
+			Blocked: steps.Failover,
 		})
 	}
 }
@@ -265,6 +268,7 @@ func standingIn(im *meta.Image, id int32) (s staleness.Standing) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			s.Leads = s.Leads || p.Leader == id
+			s.HandsOver = s.HandsOver || (p.Leader == id && p.Handover != meta.NoHandover)
 			s.Replaced = s.Replaced || (p.Leader != id && p.Leader != meta.NoLeader && slices.Contains(p.Replicas, id))
 		}
 		return true

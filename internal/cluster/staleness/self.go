@@ -9,9 +9,12 @@ const (
 	reportLoopAfter     = 300
 	reportMetadataAfter = 1000
 	reportDiskAfter     = 2000
-	// Once other brokers have taken over, it sends its clients away after these times.
+	// After these times it counts as blocked: it cannot hand its partitions over or respond to clients.
 	refuseAfter         = 200
 	refuseMetadataAfter = 500
+	// Patience replaces them while a failover could lose or duplicate records. A disk that stalls may
+	// block a write, too, and then waiting for it does less harm.
+	Patience = 5000
 	// CloseAfter is also the age from which a request counts as stuck.
 	CloseAfter = 500
 	// FenceAfter is the time after which the cluster fences a broker that stands still.
@@ -66,12 +69,15 @@ type Standing struct {
 	Well, Stuck int  // numbers of the other brokers that have said so about themselves
 	Replaced    bool // it is demoted or fenced, and another broker leads one of its partitions
 	Leads       bool // it still leads a partition
+	HandsOver   bool // it is to hand a partition over
+	Unprotected bool // it has recently taken records without acks=all or without idempotence
 	Silent      bool // it has stopped its heartbeats; this field is also set without demotions
 }
 
 // Steps has the reactions of a broker to its Signs.
 type Steps struct {
 	Report         bool // it asks the controller for its demotion
+	Failover       bool // the report also asks for elections that do not wait for this broker
 	CloseWaiting   bool // it closes the connections with a stuck request
 	RefuseClients  bool // it closes all connections of clients, also new ones
 	StopHeartbeats bool // it lets its session expire
@@ -82,10 +88,17 @@ type Steps struct {
 // gets no new partitions and no check counts on it. It is left out if most other brokers are stalled,
 // too, because none of them could take over.
 func Decide(s Signs, c Standing) Steps {
+	blocked := max(s.Loop, s.Image) >= refuseAfter || s.Metadata >= refuseMetadataAfter
+	if c.Unprotected {
+		blocked = max(s.Loop, s.Image, s.Metadata) >= Patience
+	}
+	slow := s.Loop >= reportLoopAfter || s.Metadata >= reportMetadataAfter || s.Disk >= reportDiskAfter
+	report := c.Well > c.Stuck && (slow || (blocked && c.HandsOver))
 	return Steps{
-		Report:         c.Well > c.Stuck && (s.Loop >= reportLoopAfter || s.Metadata >= reportMetadataAfter || s.Disk >= reportDiskAfter),
-		CloseWaiting:   c.Replaced && !c.Leads && s.Disk >= CloseAfter,
-		RefuseClients:  c.Replaced && (max(s.Loop, s.Image) >= refuseAfter || s.Metadata >= refuseMetadataAfter),
+		Report:         report,
+		Failover:       report && blocked,
+		CloseWaiting:   c.Replaced && !c.Leads && s.Disk >= CloseAfter && (!c.Unprotected || s.Disk >= Patience),
+		RefuseClients:  c.Replaced && blocked,
 		StopHeartbeats: max(s.Disk, s.MetadataWrite) >= FenceAfter && (c.Silent || c.Stuck <= c.Well),
 	}
 }

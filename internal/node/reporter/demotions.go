@@ -17,7 +17,7 @@ func Demotions(im *meta.Image) (all []observe.Demotion) {
 		shown := observe.Demotion{Node: d.Node, ByOperator: d.ByOperator, Automatic: d.Step > 0, LeadsNothing: d.LeadsNothing()}
 		if shown.Automatic {
 			shown.Cause, shown.Evidence = d.Cause, d.Evidence
-			shown.Period = time.Duration(demotion.Period(d)) * time.Millisecond
+			shown.Period = demotion.Period * time.Millisecond
 		}
 		if d.Active() {
 			all = append(all, shown)

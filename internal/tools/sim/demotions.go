@@ -24,8 +24,8 @@ type demotions struct {
 func newDemotions(w *world) *demotions {
 	d := &demotions{w: w, r: rand.New(rand.NewPCG(w.o.Seed, 2))}
 	d.judge.Reset(w.now)
-	if w.controller.newest().Level() < meta.DemotionLevel {
-		w.controller.commit("the level of demotions", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.DemotionLevel})
+	if w.controller.newest().Level() < meta.HandoverLevel {
+		w.controller.commit("the level of handovers", meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.HandoverLevel})
 	}
 	return d
 }
@@ -62,6 +62,7 @@ func (d *demotions) step() {
 		d.reports = nil
 	case x < 32:
 		s := demotion.Suspicion{Node: node, Epoch: demotion.EpochOf(c.newest(), node), Step: meta.DemotionStep(1 + d.r.IntN(2)), Late: d.r.Int64N(2000)}
+		s.Blocked = s.Late%4 == 0
 		d.reports = append(d.reports, s)
 	case x < 33 && c.newest().Broker(node) != nil && c.newest().BrokerCount() > 1:
 		rs, err := demotion.Order{Node: node, Demote: d.r.IntN(2) == 0}.Decide(c.newest(), &c.rules)

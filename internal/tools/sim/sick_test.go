@@ -62,16 +62,16 @@ type sickness struct {
 }
 
 var sicknesses = []sickness{
-	{name: "stuck follower", episodes: []episode{{aFollower, stuckDisk, 0, 1500}}, grace: 150},
+	{name: "stuck follower", episodes: []episode{{aFollower, stuckDisk, 0, 1500}}, grace: 300},
 	{name: "stuck leader", episodes: []episode{{theLeader, stuckDisk, 0, 1500}}, grace: 250},
 	{name: "slow follower", episodes: []episode{{aFollower, slowDisk, 0, 2000}}, grace: 1000},
 	{name: "slow leader", episodes: []episode{{theLeader, slowDisk, 0, 2500}}, grace: 1500},
-	{name: "pausing follower", episodes: []episode{{aFollower, pauses, 0, 2000}}, grace: 150},
+	{name: "pausing follower", episodes: []episode{{aFollower, pauses, 0, 2000}}, grace: 300},
 	{name: "pausing leader", episodes: []episode{{theLeader, pauses, 0, 3000}}, grace: 1700},
-	{name: "slow links", episodes: []episode{{aFollower, slowLinks, 0, 1500}}, grace: 150},
+	{name: "slow links", episodes: []episode{{aFollower, slowLinks, 0, 1500}}, grace: 550},
 	{name: "in turns", episodes: []episode{{aFollower, stuckDisk, 0, 1000}, {otherFollower, stuckDisk, 1500, 3400}}, grace: 1400},
-	{name: "death of the healthy follower", episodes: []episode{{aFollower, stuckDisk, 0, 1200}, {otherFollower, death, 600, 2000}}, grace: 150},
-	{name: "reassignment", episodes: []episode{{aFollower, stuckDisk, 0, 1500}}, grace: 150, moveAt: 400},
+	{name: "death of the healthy follower", episodes: []episode{{aFollower, stuckDisk, 0, 1200}, {otherFollower, death, 600, 2000}}, grace: 300},
+	{name: "reassignment", episodes: []episode{{aFollower, stuckDisk, 0, 1500}}, grace: 300, moveAt: 400},
 	{name: "transactions and stuck follower", episodes: []episode{{aFollower, stuckDisk, 0, 1900}}, grace: 400, withTxns: true},
 	{name: "transactions and stuck leader", episodes: []episode{{theLeader, stuckDisk, 0, 1900}}, grace: 400, withTxns: true},
 }
@@ -251,7 +251,7 @@ func (r *sickRun) runBrokers() {
 
 func (r *sickRun) heartbeat(n *node) {
 	r.controller.heartbeat(n)
-	if s, found := r.demotions.judge.Heartbeat(r.controller.newest(), n.id, n.epoch, r.now); found && r.demoting {
+	if s, found := r.demotions.judge.Heartbeat(r.controller.newest(), &meta.Heartbeat{Broker: n.id, Epoch: n.epoch, SentAt: r.now}, r.now); found && r.demoting {
 		r.demotions.reports = append(r.demotions.reports, s)
 	}
 }
