@@ -51,6 +51,11 @@ const searches = [
   ["millrace: /var/lib/millrace of broker 1 has a damaged partition: orders-0", "troubleshooting.html#damaged-or-lost-records"],
   ["the partition directory was removed; the log goes on at its old end", "troubleshooting.html#damaged-or-lost-records"],
   ["millrace: node 3 is demoted and lacks 0 records", "troubleshooting.html#a-node-is-demoted"],
+  ["write-ahead log", "concepts.html"],
+  ["group commit", "concepts.html#the-write-ahead-log"],
+  ["disaster recovery", "how-to/restore-a-cluster.html"],
+  ["rolling upgrade", "how-to/upgrade.html"],
+  ["exactly-once", "transactions.html"],
   ["lost quorum", "how-to/recover-a-lost-majority.html"],
 ];
 
