@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"unicode/utf8"
 )
 
 // Compile compiles a pattern of Java. Its error names the parts of Java's syntax that Go lacks.
@@ -31,7 +32,10 @@ func compile(before, text, after string) (pattern *regexp.Regexp, err error) {
 
 // Replacer is a pattern with its replacement. It is immutable.
 type Replacer struct {
-	pattern     *regexp.Regexp
+	pattern *regexp.Regexp
+	// afterRune matches one character, and the pattern directly behind it. Assertions such as ^ and \b
+	// thus see what precedes a position.
+	afterRune   *regexp.Regexp
 	replacement []piece
 }
 
@@ -83,7 +87,11 @@ func NewReplacer(pattern *regexp.Regexp, text string) (*Replacer, error) {
 			return nil, fmt.Errorf("a dollar sign in the replacement is not followed by the number of a group")
 		}
 	}
-	return &Replacer{pattern, list}, nil
+	afterRune, err := regexp.Compile(`\A(?s:.)(?:` + pattern.String() + `)`)
+	if err != nil {
+		return nil, fmt.Errorf("the pattern cannot be used: %w", err)
+	}
+	return &Replacer{pattern, afterRune, list}, nil
 }
 
 // ReplaceAll does what Java's replaceAll does.
@@ -108,22 +116,28 @@ func (r *Replacer) replace(subject string, limit int) string {
 		}
 		at = m[1]
 	}
-	last := 0
 	for _, m := range r.pattern.FindAllStringSubmatchIndex(subject, limit) {
 		write(m)
-		last = m[0]
-	}
-	// After a match that reaches the end, Java finds an empty match there, and Go does not. So .*
-	// is replaced twice.
-	if limit < 0 && at == len(subject) && last < at && r.pattern.MatchString("") {
-		after, err := regexp.Compile(`(?s)\A` + regexp.QuoteMeta(subject) + `(?:` + r.pattern.String() + `)\z`)
-		if err != nil {
-			return b.String() // the subject is not UTF-8
-		}
-		if m := after.FindStringSubmatchIndex(subject); m != nil {
-			m[0] = len(subject)
-			write(m)
+		// Java also finds an empty match directly behind another match, where Go skips it. So .* is
+		// replaced twice.
+		if limit < 0 && m[0] < m[1] {
+			if empty := r.emptyMatchAt(subject, at); empty != nil {
+				write(empty)
+			}
 		}
 	}
 	return b.String() + subject[at:]
+}
+
+// emptyMatchAt returns the match that begins at a position above 0 if it is empty, and otherwise nil.
+func (r *Replacer) emptyMatchAt(subject string, at int) []int {
+	_, width := utf8.DecodeLastRuneInString(subject[:at])
+	m := r.afterRune.FindStringSubmatchIndex(subject[at-width:])
+	if m == nil || m[1] != width {
+		return nil
+	}
+	for i := range m {
+		m[i] = at // each group of an empty match is empty
+	}
+	return m
 }
