@@ -31,6 +31,7 @@ import (
 type recovery struct {
 	began, asked int64
 	warned       bool
+	why          string             // the reason for the recovery, for the log
 	fence        uint64             // the highest term in which this voter may have taken part
 	heard        map[uint64]bool    // Raft ids of the members whose term is known
 	ends         map[uint64]entryID // last entry of each member's log, by Raft id
@@ -75,8 +76,10 @@ func (v *voter) startAsCopy() error {
 		return nil
 	case v.refetches:
 		v.beginRecovery("its metadata log was damaged or lost")
+	case b.copied && b.ballot.origin&copyMark != 0:
+		v.beginRecovery("the recovery after damage or a restore has not ended yet")
 	case b.copied:
-		v.beginRecovery(ballotName + " is not the file that this node has written")
+		v.beginRecovery("this directory may be an older copy: " + ballotName + " is not the file that this node has written")
 	case (b.slotDamaged || v.o.Dir.JournalWasDamaged()) && !v.o.TrustCopy:
 		v.beginRecovery("its latest votes or entries may have been in a damaged part of " + ballotName + " or of the journal")
 	case v.missedVoters():
@@ -96,10 +99,10 @@ func (v *voter) missedVoters() bool {
 
 // beginRecovery starts a recovery. The ballot keeps a mark, so that a restart repeats it.
 func (v *voter) beginRecovery(why string) {
-	v.recovery = &recovery{began: -1, fence: v.term, heard: map[uint64]bool{}, ends: map[uint64]entryID{}}
+	v.recovery = &recovery{why: why, began: -1, fence: v.term, heard: map[uint64]bool{}, ends: map[uint64]entryID{}}
 	v.disk.ballot.copied = true
 	v.status.restored.Store(true)
-	v.o.Log.Warn("this directory may be an older copy; the node does not vote until all other voters have responded", "dir", v.o.Path, "why", why)
+	v.o.Log.Warn("this node may have lost votes or metadata entries; it does not vote until all other voters have responded", "dir", v.o.Path, "why", why)
 }
 
 // witnesses returns the members that a recovery must hear. These are the other voters. Without a
@@ -166,7 +169,7 @@ func (v *voter) tickRecovery() {
 		v.status.awaited.Store(&silent)
 		if silent != nil && !r.warned && v.now-r.began >= 4*v.election() {
 			r.warned = true
-			v.o.Log.Warn("this node does not vote until these voters have responded, because its directory is a copy", "voters", silent)
+			v.o.Log.Warn("this node does not vote until these voters have responded", "voters", silent, "why", r.why)
 		}
 	}
 	v.advanceRecovery()

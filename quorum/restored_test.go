@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -367,5 +368,21 @@ func TestAMemberAheadOfItsLeaderStops(t *testing.T) {
 	}
 	if end := leader.contacts[kept.id].end; end > leader.disk.known {
 		t.Errorf("the leader counts on %d entries of that member, and has %d", end, leader.disk.known)
+	}
+}
+
+func TestARecoveryAfterDamageDoesNotSpeakOfACopy(t *testing.T) {
+	s := calm(t, 3)
+	leader, n, _ := s.roles()
+	leader.halt()
+	var log strings.Builder
+	n.v.o.Log = slog.New(slog.NewTextHandler(&log, nil))
+	n.v.disk.ballot.slotDamaged = true
+	if err := n.v.startAsCopy(); err != nil {
+		t.Fatal(err)
+	}
+	s.until("the second warning", func() bool { return n.v.recovery.warned })
+	if text := log.String(); strings.Contains(text, "copy") || strings.Count(text, "damaged") != 2 {
+		t.Errorf("the log has:\n%s", text)
 	}
 }

@@ -68,8 +68,12 @@ func (s *start) timeoutError(what string) error {
 	if s.refetchSource != nil {
 		why = "this node has lost its metadata log, so a majority of the voters must run without it; " + meta.RecoverMajority
 	} else if awaited := s.quorum.Awaited(); awaited != nil {
-		why = fmt.Sprintf("%s is a copy, so this node votes only after the voters %v have responded. Start them. "+
-			"If they are lost for good and the copy has the last state of this node, start once with %s=true", s.o.Metadata.Path(), awaited, trustCopy)
+		state := "is a copy or was damaged"
+		if s.o.Metadata.JournalWasDamaged() {
+			state = "had a damaged journal"
+		}
+		why = fmt.Sprintf("%s %s, so this node votes only after the voters %v have responded. Start them. "+
+			"If they are lost for good and the directory has the last state of this node, start once with %s=true", s.o.Metadata.Path(), state, awaited, trustCopy)
 	}
 	if refusal := s.lastRefusal.Load(); refusal != nil {
 		why += ". The controller has refused this node: " + *refusal
