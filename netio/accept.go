@@ -257,6 +257,11 @@ func (s *Server) admit(l *listener, nc *net.TCPConn) bool {
 		s.noise.warn("connection refused: too many are open", "client", from, "listener", l.name, "maxConnections", most)
 		return false
 	}
+	if has := s.options.HasDescriptor; has != nil && !has() {
+		s.noise.warn("connection refused: too few file descriptors are left", "client", from, "listener", l.name,
+			"remedy", "raise the limit of open files (ulimit -n)")
+		return false
+	}
 	if s.options.PerListener != nil {
 		if most = s.options.PerListener(l.name); l.open.Load() >= int64(most) {
 			s.noise.warn("connection refused: too many are open on its listener", "client", from, "listener", l.name, "maxConnections", most)

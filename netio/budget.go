@@ -14,13 +14,20 @@ import (
 // limit is paused, and closed above twice the limit. Frames larger than firstFrame may use three
 // quarters of the limit, so that small requests pass while large ones wait.
 //
-// There is no deadlock. When unfinished frames fill all memory, the first connection in the queue
-// gets the token. Its frame may grow to its full size above the limit. The token is free again when
-// the buffer of that frame is. So at most 2*limit + MaxFrame is in use, and one frame always grows.
-// A connection that holds memory without progress while others wait is closed (sweep.go).
+// Every connection makes progress, even if the use never falls below the limit. When unfinished
+// frames fill all memory, the first connection of a queue gets the token, and the queues for small
+// and large frames take turns. The frame with the token may grow to its full size above the limit.
+// A large frame returns the token with its buffer. A small one returns it after the handler's call,
+// because it may be a fetch that waits for a long time. A paused connection continues when all its
+// responses have left. A connection that holds memory without progress while others wait is closed
+// (sweep.go).
+//
+// So at most 2*limit + MaxFrame is in use. The free buffers of all loops share the unused part of
+// the limit.
 type budget struct {
 	limit   int64
 	used    atomic.Int64
+	free    atomic.Int64 // bytes in the free buffers of all loops
 	waiting atomic.Int32 // connections in the queues below
 
 	mu struct {
@@ -28,6 +35,7 @@ type budget struct {
 		small, big []waiter // connections that wait to gather a frame
 		paused     []waiter // connections that wait above the limit; they need no memory
 		token      bool     // a connection holds the token
+		bigIsNext  bool     // the token last went to a small frame
 	}
 }
 
@@ -50,6 +58,26 @@ func (b *budget) limitFor(big bool) int64 {
 func (b *budget) hard() int64 { return 2 * b.limit }
 
 func (b *budget) add(n int64) { b.used.Add(n) }
+
+// maxFree limits the free buffers of a server whose budget is large for the sake of rare frames.
+const maxFree = 64 << 20
+
+// tryKeepFree counts a free buffer of n bytes. It returns false if the loops keep enough already.
+// A quarter of the limit is always allowed, so that a busy server still reuses its buffers.
+func (b *budget) tryKeepFree(n int) bool {
+	room := max(b.limit-b.used.Load(), b.limit/4)
+	if b.free.Add(int64(n)) <= min(room, maxFree) {
+		return true
+	}
+	b.free.Add(-int64(n))
+	return false
+}
+
+// readSize returns how many bytes a loop reads from a socket at once. A connection that has to wait
+// keeps one such read, so a small budget gets small reads and still has room for 512 connections.
+func (b *budget) readSize() int {
+	return bufferSize(int(min(max(b.limit/512, 32<<10), readBuffer)))
+}
 
 // tryAdd takes n bytes. It returns false if that exceeds the limit or if other connections are
 // waiting.
@@ -100,13 +128,14 @@ func (b *budget) grant() {
 	for _, list := range []*[]waiter{&b.mu.small, &b.mu.big} {
 		for len(*list) > 0 {
 			w := (*list)[0]
-			token := false
-			if b.used.Add(w.need) > b.limitFor(list == &b.mu.big) {
-				if b.mu.token {
+			token, big := false, list == &b.mu.big
+			if b.used.Add(w.need) > b.limitFor(big) {
+				if b.mu.token || (!big && b.mu.bigIsNext && len(b.mu.big) > 0) {
 					b.used.Add(-w.need)
 					break
 				}
 				b.mu.token, token = true, true
+				b.mu.bigIsNext = !big
 			}
 			*list = slices.Delete(*list, 0, 1)
 			w.token = token
@@ -148,6 +177,30 @@ func (b *budget) forget(c *Conn) {
 	}
 }
 
+// unpause removes a connection from the paused ones, and reports whether it was among them.
+func (b *budget) unpause(c *Conn) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	at := slices.IndexFunc(b.mu.paused, func(w waiter) bool { return w.c == c })
+	if at < 0 {
+		return false
+	}
+	b.mu.paused = slices.Delete(b.mu.paused, at, at+1)
+	b.waiting.Add(-1)
+	return true
+}
+
+// hasResponsesDue reports whether a request is in work, or its response has not left.
+func (c *Conn) hasResponsesDue() bool { return c.out.slots > 0 || c.tls.pending() }
+
+// resumeIfServed ends the pause of overBudget after the last response has left. A longer pause would
+// free no memory, since the connection has to continue to get rid of the bytes that it has read.
+func (c *Conn) resumeIfServed() {
+	if c.waiting && !c.hasResponsesDue() && c.loop.server.budget.unpause(c) {
+		c.granted(0, false)
+	}
+}
+
 // wait pauses the connection until the budget has need bytes for it.
 func (c *Conn) wait(need int64) {
 	c.waiting = true
@@ -182,7 +235,8 @@ func (c *Conn) overBudget() {
 	case used <= b.limit || c.dead || c.closing:
 	case used > b.hard():
 		c.abort(ErrMemory)
-	case !c.waiting:
+	case c.in.parts != nil && c.in.parts.token: // the other connections wait for this frame
+	case !c.waiting && c.hasResponsesDue():
 		c.wait(0)
 	}
 }

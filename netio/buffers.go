@@ -9,9 +9,10 @@ import (
 // buffers holds the free frame buffers of a loop by size. Sizes are powers of two from 1 KiB to 1
 // MiB. Above that there are eight sizes for each power of two.
 type buffers struct {
-	small [maxShift - minShift + 1]stack
-	large stack // buffers above 1 MiB, of any size
-	bytes int   // total of all free buffers
+	small  [maxShift - minShift + 1]stack
+	large  stack   // buffers above 1 MiB, of any size
+	bytes  int     // total of all free buffers
+	budget *budget // limits the free buffers of all loops together
 }
 
 // stack is a list of free buffers. low is its shortest length since the last trim, which is the
@@ -24,7 +25,7 @@ type stack struct {
 const (
 	minShift     = 10
 	maxShift     = 20
-	maxFreeBytes = 16 << 20 // size of the free buffers that each loop keeps
+	maxFreeBytes = 16 << 20 // largest share of one loop in the free buffers
 	maxLarge     = 8
 )
 
@@ -50,7 +51,7 @@ func (b *buffers) get(n int) []byte {
 				b.large.free[i], b.large.free[last] = b.large.free[last], nil
 				b.large.free = b.large.free[:last]
 				b.large.low = min(b.large.low, last)
-				b.bytes -= size
+				b.uncount(size)
 				return buf
 			}
 		}
@@ -65,7 +66,7 @@ func (b *buffers) get(n int) []byte {
 	s.free[last] = nil
 	s.free = s.free[:last]
 	s.low = min(s.low, last)
-	b.bytes -= size
+	b.uncount(size)
 	return buf
 }
 
@@ -84,8 +85,16 @@ func (b *buffers) put(buf []byte) {
 	} else if len(s.free) == maxLarge {
 		return
 	}
-	s.free = append(s.free, buf[:0])
-	b.bytes += size
+	if b.budget.tryKeepFree(size) {
+		s.free = append(s.free, buf[:0])
+		b.bytes += size
+	}
+}
+
+// uncount notes that a buffer is no longer among the free ones.
+func (b *buffers) uncount(size int) {
+	b.bytes -= size
+	b.budget.free.Add(-int64(size))
 }
 
 // trim drops half of the buffers that were not needed since the last trim.
@@ -99,7 +108,7 @@ func (b *buffers) trim() {
 func (b *buffers) trimStack(s *stack) {
 	for n := (s.low + 1) / 2; n > 0; n-- {
 		last := len(s.free) - 1
-		b.bytes -= cap(s.free[last])
+		b.uncount(cap(s.free[last]))
 		s.free[last] = nil
 		s.free = s.free[:last]
 	}

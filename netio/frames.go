@@ -178,10 +178,13 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 		if own != nil {
 			r.frame = nil
 			l.putBuffer(own)
-			if token {
-				r.token = false
-				l.server.budget.putToken()
-			}
+		}
+	}
+	if token && (!r.kept || len(frame) <= firstFrame) {
+		r.token = false
+		l.server.budget.putToken()
+		if r.kept {
+			c.overBudget()
 		}
 	}
 	if !r.state.CompareAndSwap(framing, open) {

@@ -35,7 +35,7 @@ type engine struct {
 }
 
 const (
-	readBuffer  = 256 << 10
+	readBuffer  = 256 << 10 // largest result of budget.readSize
 	gnetModule  = "github.com/panjf2000/gnet/v2"
 	gnetVersion = "v2.9.8"
 )
@@ -60,7 +60,7 @@ func startEngine(s *Server) (*engine, error) {
 	e := &engine{server: s}
 	client, err := gnet.NewClient(&events{server: s}, gnet.WithOptions(gnet.Options{
 		NumEventLoop:  len(s.loops),
-		ReadBufferCap: readBuffer,
+		ReadBufferCap: s.budget.readSize(),
 		Logger:        gnetLog{s.log},
 	}))
 	if err != nil {
@@ -312,7 +312,7 @@ func (e *events) OnTraffic(conn gnet.Conn) gnet.Action {
 	switch c := conn.Context().(type) {
 	case *Conn:
 		c.loop.beginEvent(c)
-		c.feed(p, len(p) == readBuffer)
+		c.feed(p, len(p) == c.loop.server.budget.readSize())
 		c.loop.end()
 		c.loop.transport.(*gnetLoop).await()
 	case sentinel:

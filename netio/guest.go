@@ -57,7 +57,7 @@ func (g *gnetLoop) serve() (stay bool) {
 	l.openPass()
 	for _, e := range scratch.events[:max(n, 0)] {
 		c := g.sockets[e.Fd]
-		if c == nil || e.Events != unix.EPOLLIN || !c.readOnce(scratch.bytes[:]) {
+		if c == nil || e.Events != unix.EPOLLIN || !c.readOnce(scratch.bytes[:g.loop.server.budget.readSize()]) {
 			stay = false
 		}
 	}

@@ -60,6 +60,7 @@ type loop struct {
 	draining   bool
 	buffers    buffers
 	replies    []*Reply // free list
+	replyRoom  int      // bytes that the Buf of further free replies may have
 	send       sendScratch
 	// Buffers for connections with TLS, allocated at the first use: decrypted requests, responses
 	// to encrypt, and encrypted responses.
@@ -84,6 +85,7 @@ const (
 	MaxLoops = 1 << loopBits // largest number of loops of a server
 
 	maxFreeReplies = 4096
+	leastReplyRoom = 1 << 20  // holds maxFreeReplies with a Buf of the initial size
 	keepReplyBuf   = 16 << 10 // largest Buf that a free Reply keeps
 )
 
@@ -103,6 +105,8 @@ type item struct {
 
 func newLoop(s *Server, index int) *loop {
 	l := &loop{server: s, index: index, armed: map[uint64]*Conn{}, ended: make(chan struct{})}
+	l.buffers.budget = &s.budget
+	l.replyRoom = int(max(min(s.budget.limit/4, maxFree)/int64(max(s.options.Loops, 1)), leastReplyRoom))
 	l.sweepFunc = l.sweep
 	l.idle.Store(true)
 	return l
@@ -425,6 +429,7 @@ func (l *loop) newReply(c *Conn) *Reply {
 		r = l.replies[n-1]
 		l.replies[n-1] = nil
 		l.replies = l.replies[:n-1]
+		l.replyRoom += cap(r.Buf)
 	} else {
 		r = &Reply{Buf: make([]byte, 0, 256)}
 	}
@@ -464,7 +469,8 @@ func (l *loop) recycle(r *Reply) {
 	r.left = 0
 	r.pos = position{}
 	r.Trace = recorder.Trace{}
-	if len(l.replies) < maxFreeReplies {
+	if len(l.replies) < maxFreeReplies && cap(buf) <= l.replyRoom {
+		l.replyRoom -= cap(buf)
 		l.replies = append(l.replies, r)
 	}
 }

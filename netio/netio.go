@@ -77,6 +77,9 @@ type Options struct {
 	// Connections returns the current limit and is called at each accept. It cannot exceed
 	// MaxConnections. nil: MaxConnections.
 	Connections func() int
+	// HasDescriptor reports whether the process can spare a file descriptor for a connection, and is
+	// called at each accept. nil: it always can.
+	HasDescriptor func() bool
 	// PerAddress returns the limit for one client address and is called at each accept. nil: no
 	// limit.
 	PerAddress func(netip.Addr) int
@@ -155,7 +158,7 @@ const (
 )
 
 func (o Options) withDefaults() Options {
-	o.Loops = cmp.Or(o.Loops, sleep.Cores())
+	o.Loops = cmp.Or(o.Loops, min(sleep.Cores(), MaxLoops))
 	o.MaxFrame = cmp.Or(o.MaxFrame, 100<<20)
 	o.MaxQueued = cmp.Or(o.MaxQueued, 512)
 	o.flushBudget = cmp.Or(o.flushBudget, 4<<20)

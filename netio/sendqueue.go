@@ -137,6 +137,7 @@ func (c *Conn) settleQueue() {
 			c.overBudget()
 		}
 	}
+	c.resumeIfServed()
 	switch {
 	case o.queued >= opt.maxQueuedBytes*hardQueueFactor && o.slots > 1 && o.stalled:
 		c.abort(ErrQueue)
@@ -358,8 +359,8 @@ func (c *Conn) sendFile(in *insert, budget int) (int, bool, error) {
 		return 0, false, fmt.Errorf("sendfile at %d of %d bytes: %w", in.slice.Position+int64(r.pos.within), in.slice.Length-r.pos.within, io.ErrUnexpectedEOF)
 	case err == unix.EINTR:
 		return 0, true, nil
-	case err == unix.EINVAL || err == unix.ENOSYS:
-		in.copy = true // the file system does not support it
+	case err == unix.EINVAL || err == unix.ENOSYS || err == unix.EPERM:
+		in.copy = true // the file system does not support it, or a sandbox forbids it
 		return 0, true, nil
 	case err != nil:
 		return 0, false, c.sendError("sendfile", err)

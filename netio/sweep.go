@@ -107,6 +107,9 @@ func (l *loop) sweep() {
 	}
 	l.buffers.trim()
 	if n := len(l.replies); n > 64 {
+		for _, r := range l.replies[n-n/8:] {
+			l.replyRoom += cap(r.Buf)
+		}
 		clear(l.replies[n-n/8:])
 		l.replies = l.replies[:n-n/8]
 	}
