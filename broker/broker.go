@@ -58,7 +58,8 @@ type Options struct {
 	// the limits of the process alone.
 	Shared bool
 	// MemoryLimit is the memory in bytes that the process may use. Below 4 GiB the node lowers its
-	// budgets for requests, groups, transactions and compaction in proportion. 0: no limit.
+	// budgets for requests, groups, transactions and compaction in proportion. 0: the memory of the
+	// machine.
 	MemoryLimit int64
 	// Intercept is called for each request of a client, before its handler. It must not block.
 	// Tests use it to make requests fail. nil: every request is handled as usual.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/coord"
@@ -140,6 +141,7 @@ func (h *brokerHalf) listenOptions() netio.Options {
 	}
 	o.TLS, o.Accepted = h.listeners.TLS, h.clientConnected
 	o.Connections = func() int { return int(h.limits.connections.Load()) }
+	o.HasDescriptor = machine.ClientConnection.HasDescriptor
 	o.PerAddress = h.limits.connectionsFrom
 	o.Throttle = func(from netip.Addr) time.Duration { return h.quotas.ChargeConnection(h.image(), h.now()*1000, from) }
 	o.PerListener = func(listener string) int { return h.config.ListenerLimit(listener, "max.connections") }

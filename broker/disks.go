@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/logdirs"
 	"github.com/millrace/millrace/internal/recorder"
@@ -43,6 +44,8 @@ func (n *common) openDisks() (err error) {
 		ReserveBytes:  reserveBytes,
 		Cache:         newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
 	}
+	o.Dir.MayOpenLog = machine.Partition.HasDescriptor
+	o.Dir.MayOpenSegment = machine.OldSegment.HasDescriptor
 	o.Dir.UncheckedReads = !n.config.Bool("millrace.read.validation")
 	if n.disks, err = logdirs.Open(o); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -41,6 +42,8 @@ func codeOf(err error) wire.Code {
 	// Clients retry after KAFKA_STORAGE_ERROR and end with a time-out that names no cause.
 	case errors.Is(err, replica.ErrDamaged):
 		return wire.UnknownServerError
+	case errors.Is(err, vfs.ErrCaseCollision):
+		return wire.InvalidTopicException
 	case errors.Is(err, engine.ErrOffline), errors.Is(err, engine.ErrDiskFull), errors.As(err, &corrupt):
 		return wire.KafkaStorageError
 	case errors.Is(err, engine.ErrClosed): // the topic was deleted after the look-up
@@ -77,6 +80,9 @@ func messageOf(err error) string {
 		return "Too many new producers have written to this partition or its log directory within five minutes. " +
 			"Reuse producers, or set enable.idempotence=false for short-lived ones."
 	case errors.Is(err, engine.ErrDiskFull):
+		if r, ok := errors.AsType[*engine.RefusalError](err); ok {
+			return "The broker cannot use the files of the partition, because " + r.Cause + ": " + r.Remedy + "."
+		}
 		return "The disk of the log directory is full, except for the space that is reserved for other files."
 	case errors.Is(err, replica.ErrDamaged):
 		return "The partition is damaged on its broker's disk, and no other replica can take over. There, millrace log verify shows the damage."

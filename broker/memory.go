@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/millrace/millrace/internal/config"
+import (
+	"github.com/millrace/millrace/internal/base/machine"
+	"github.com/millrace/millrace/internal/config"
+)
 
 // memoryBudgets are the limits of the memory that clients can make a node use, in bytes.
 type memoryBudgets struct {
@@ -48,4 +51,6 @@ func budgetsFor(memory int64, c *config.Config) memoryBudgets {
 }
 
 // memoryBudgets returns the budgets of this node by its present settings.
-func (n *common) memoryBudgets() memoryBudgets { return budgetsFor(n.options.MemoryLimit, n.config) }
+func (n *common) memoryBudgets() memoryBudgets {
+	return budgetsFor(machine.UsableMemory(n.options.MemoryLimit), n.config)
+}

@@ -1,22 +1,18 @@
 package broker
 
 import (
-	"math"
 	"os"
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/millrace/millrace/internal/base/machine"
 )
 
 // mostOpenLogs returns how many partitions the limits of the process allow to be open. A tenth of
-// each limit is left for connections, old segments and the runtime.
+// each limit is left for connections, old segments and the runtime. If those take more descriptors,
+// machine.Partition stops the partitions earlier.
 func mostOpenLogs() int64 {
-	most := uint64(math.MaxInt32)
-	var files unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil {
-		most = min(most, files.Cur) // Go has raised it to the hard limit
-	}
+	most := uint64(machine.OpenFiles())                  // Go has raised it to the hard limit
 	text, _ := os.ReadFile("/proc/sys/vm/max_map_count") // without the file the limit is unknown
 	if mappings, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
 		most = min(most, mappings/3)

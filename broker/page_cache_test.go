@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
@@ -16,10 +17,10 @@ func TestThePageCacheBudgetFollowsTheMemory(t *testing.T) {
 		setting     string
 		limit, want int64
 	}{
-		{"", 0, usableMemory(0) / 4},
+		{"", 0, machine.UsableMemory(0) / 4},
 		{"", 256 << 20, 64 << 20},
 		{"", 32 << 20, config.LeastPageCache},
-		{"", 1 << 60, usableMemory(0) / 4},
+		{"", 1 << 60, machine.UsableMemory(0) / 4},
 		{"millrace.page.cache.bytes=20000000", 256 << 20, 20_000_000},
 		{"millrace.page.cache.bytes=-1", 0, 0},
 	} {

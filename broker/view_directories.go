@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/engine"
@@ -38,4 +39,14 @@ func (v View) countStrays(dir *engine.Dir) (count int) {
 		}
 	}
 	return count
+}
+
+// reportRefusals lists the recent refusals of the log directories, which often have the same one.
+func (v View) reportRefusals() (all []observe.Refusal) {
+	for _, dir := range v.n.disks.All {
+		if r := dir.RecentRefusal(); r != nil {
+			all = append(all, observe.Refusal{Cause: r.Cause, Remedy: r.Remedy})
+		}
+	}
+	return slices.Compact(all)
 }

@@ -40,11 +40,8 @@ func (l *Log) tick(now int64, mayClose bool) (idle bool) {
 			l.mu.txns.expire(now, l.files.dir.producerExpiry.Load())
 		}
 		if now-o.sealedIdleAt >= l.files.dir.o.IdleAfter {
-			// A reader of an old segment opens it again.
 			o.sealedIdleAt = now
-			for _, s := range o.list.segments[:len(o.list.segments)-1] {
-				s.Idle()
-			}
+			o.closeSealedLocked()
 		}
 	}
 	l.mu.Unlock()

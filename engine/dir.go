@@ -37,6 +37,8 @@ type Dir struct {
 	budget *segment.Budget
 	how    previousStop
 	boot   uint32 // identifies the run of the operating system
+	// exactCase is the same as fs if the file system ignores case, and otherwise nil.
+	exactCase *vfs.ExactCase
 	// tailLost means that unsynced records of the previous process may be lost.
 	tailLost bool
 	// journalDamaged means that durable records of the previous process may be lost, too.
@@ -179,6 +181,7 @@ func (d *Dir) Tick(now int64) error {
 	d.fillReserve(d.checkSpace())
 	closing, open := 0, d.openLogs()
 	d.checkVolumes(open)
+	d.releaseDescriptors(open)
 	for _, l := range open {
 		if l.tick(now, closing < threshold.Count(idlePerTick)) {
 			closing++
@@ -216,9 +219,19 @@ func (d *Dir) Tick(now int64) error {
 	return d.Err()
 }
 
-// syncNames makes the names of partition directories durable. Callers that wait while another sync
-// runs share the next one.
+// syncNames is trySyncNames for a caller that cannot try again. Each error takes the directory
+// offline.
 func (d *Dir) syncNames() error {
+	if err := d.trySyncNames(); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
+// trySyncNames makes the names of partition directories durable. Callers that wait while another
+// sync runs share the next one. If the directory cannot be opened for lack of a resource, no sync has
+// failed, and the directory stays online.
+func (d *Dir) trySyncNames() error {
 	mine := d.names.wanted.Add(1)
 	d.names.Lock()
 	defer d.names.Unlock()
@@ -230,7 +243,7 @@ func (d *Dir) syncNames() error {
 	}
 	upTo := d.names.wanted.Load()
 	if err := d.fs.SyncDir(d.o.Path); err != nil {
-		return d.fail(err)
+		return d.failUnlessFull(err)
 	}
 	d.names.done = upTo
 	return nil

@@ -106,7 +106,7 @@ func (d *Dir) recoverNext() {
 	if l.mu.beginJob(jobOpen) {
 		wasClean := d.how == stopKafka || l.slot.recordCopy().clean
 		l.openJob()
-		if wasClean {
+		if wasClean || !d.hasRoomForLog() {
 			l.Idle(d.now.Load(), 0) // the log was opened only to find its ends
 		}
 	}

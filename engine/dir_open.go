@@ -64,6 +64,7 @@ func (d *Dir) start() error {
 	if err != nil {
 		return err
 	}
+	d.guardCase(entries)
 	fresh, err := d.identify(entries)
 	if err != nil {
 		return err

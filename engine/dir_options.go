@@ -54,6 +54,9 @@ type DirOptions struct {
 	ReserveBytes int64
 	IdleAfter    int64      // ms without use after which a log closes its files; 0: 60,000
 	OpenLimit    *OpenLimit // nil: no limit
+	// MayOpenLog and MayOpenSegment report whether the process can spare a file descriptor for one more
+	// log, or for a reader of one more old segment. nil: it always can.
+	MayOpenLog, MayOpenSegment func() bool
 	// Cache is shared by the directories of a node. It does not apply to topics whose names begin
 	// with two underscores. nil: all appends go to the page cache, and the kernel decides how long
 	// they stay.

@@ -115,8 +115,8 @@ func (l *Log) flush() error {
 		}
 	}
 	if rootDirty {
-		if err := l.files.dir.syncNames(); err != nil {
-			return l.files.syncFailed(err)
+		if err := l.files.dir.trySyncNames(); err != nil {
+			return err
 		}
 	}
 	l.mu.Lock()

@@ -62,6 +62,9 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 	if taken {
 		return nil, errDirTaken(to, l.files.dirName)
 	}
+	if err := to.makeWayFor(l.files.dirName); err != nil {
+		return nil, err
+	}
 	f := &Future{PartitionDir{l.files.topic, l.files.partition, l.files.id}, to, moveDirName(l.files.dirName, l.files.dir.ID(), futureDirSuffix)}
 	if err := to.fs.MkdirAll(f.path(""), 0o755); err != nil {
 		return nil, err
@@ -74,7 +77,7 @@ func BeginMove(l *Log, to *Dir) (*Move, error) {
 		err = writeFile(to.fs, f.path(partitionName), AppendPartitionMetadata(nil, l.files.id))
 	}
 	if err == nil {
-		err = to.syncNames()
+		err = to.trySyncNames()
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Discard())

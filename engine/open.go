@@ -185,6 +185,9 @@ func (l *Log) checkMetadata() (otherTopic bool, err error) {
 // create makes the partition directory and the first segment. They are durable after the first
 // flush.
 func (l *Log) create() (*opened, error) {
+	if err := l.files.dir.makeWayFor(l.files.dirName); err != nil {
+		return nil, err
+	}
 	if err := lossesOf(l).recordRemoved(); err != nil {
 		return nil, err
 	}

@@ -98,7 +98,7 @@ func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64
 		return 0, err
 	}
 	o.sums.list = ls.sums
-	return o.producerFiles.load(&o.producers, ls, end, through, snapshot), nil
+	return o.producerFiles.load(&o.producers, ls, end, through, snapshot)
 }
 
 // replay updates the state with a batch of the log itself.

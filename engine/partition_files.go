@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -62,7 +63,7 @@ func (pf *partitionFiles) segmentOptions() segment.Options {
 	if pf.share.Load() == nil && !strings.HasPrefix(pf.topic, "__") { // all replicas read internal topics
 		pf.share.CompareAndSwap(nil, pf.dir.o.Cache.NewShare())
 	}
-	return segment.Options{
+	o := segment.Options{
 		Cache:         pf.share.Load(),
 		FS:            pf.dir.fs,
 		Go:            pf.dir.o.Go,
@@ -75,6 +76,10 @@ func (pf *partitionFiles) segmentOptions() segment.Options {
 		Log:           pf.dir.o.Log.With("topic", pf.topic, "partition", pf.partition),
 		OnError:       func(err error) { _ = pf.fail(err) }, // the next call returns it
 	}
+	if !strings.HasPrefix(pf.topic, "__") { // the broker cannot work without its internal topics
+		o.MayOpen = pf.dir.o.MayOpenSegment
+	}
+	return o
 }
 
 func (pf *partitionFiles) writeMetadata() error {
@@ -145,8 +150,7 @@ func (pf *partitionFiles) fail(err error) error {
 		}
 		return pf.failed.Load().err
 	case isFull(err):
-		pf.dir.reportRefusal(err)
-		return pf.noRoom()
+		return cmp.Or(pf.dir.reportRefusal(err), pf.noRoom())
 	case isUnreachable(err), pf.readOnlyElsewhere(err):
 		return pf.unreachable(err)
 	}
@@ -175,7 +179,7 @@ func (pf *partitionFiles) markDamaged(cause error) {
 func (pf *partitionFiles) syncFailed(err error) error {
 	if errors.Is(err, vfs.ErrNoSpace) {
 		// A small file could not be written, or batches still wait in buffers. Nothing is lost.
-		return ErrDiskFull
+		return cmp.Or(pf.dir.reportRefusal(err), ErrDiskFull)
 	}
 	return pf.dir.fail(err)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/threshold"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // producerFiles writes the producers of an open log to files, and knows which batches are newer
@@ -36,7 +37,7 @@ type producerFiles struct {
 // load loads the producers from a file that is not newer than end. It returns the offset from which
 // batches must be replayed to get the state at end. If through >= 0, the table says that the file
 // snapshot has the state of the producers at through.
-func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, snapshot int64) (from int64) {
+func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, snapshot int64) (from int64, err error) {
 	f.snapshots, f.sidecars = ls.snapshots, ls.sidecars
 	// After a power cut the record may be older than a deletion of segments. The batches behind
 	// through are then gone, and only a newer file knows their producers.
@@ -46,7 +47,9 @@ func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, s
 	}
 	from, ok := f.loadNamed(ps, end, through, snapshot)
 	if !ok {
-		from = f.loadNewest(ps, end, ls.bases[0])
+		if from, err = f.loadNewest(ps, end, ls.bases[0]); err != nil {
+			return 0, err
+		}
 		switch {
 		case slices.Contains(ls.sidecars, from):
 			f.snapshotAt = from
@@ -54,7 +57,7 @@ func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, s
 			f.snapshotAt = noSnapshot // the producers come from Kafka's file
 		}
 	}
-	return from
+	return from, nil
 }
 
 // loadNamed loads the producers file that the record in the table names. ok is false if the record
@@ -91,8 +94,9 @@ func (f *producerFiles) readSidecar(offset int64) ([]logstate.Producer, int, err
 
 // loadNewest loads the newest usable producers file that covers no offset above limit. It prefers
 // our files to Kafka's. Without any file, the state is empty and the batches must be replayed from
-// first.
-func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (from int64) {
+// first. A lack of descriptors is an error, because the file may be intact and may have the only
+// record of the producers of deleted segments.
+func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (from int64, err error) {
 	ps.Clear()
 	offsets := slices.Concat(f.sidecars, f.snapshots)
 	slices.Sort(offsets)
@@ -104,7 +108,7 @@ func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (
 		list, _, err := f.readSidecar(offset)
 		// Kafka's file has only the last batch of each producer. After an error of the disk, an
 		// earlier file and a replay are better.
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || (err != nil && offset == first) {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, logstate.ErrSnapshot) || (err != nil && offset == first && !vfs.LacksDescriptor(err)) {
 			var b []byte
 			if b, err = readFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix))); err == nil {
 				list, err = logstate.ParseSnapshot(b)
@@ -112,13 +116,16 @@ func (f *producerFiles) loadNewest(ps *logstate.Producers, limit, first int64) (
 		}
 		if err == nil {
 			ps.Load(list)
-			return offset
+			return offset, nil
+		}
+		if vfs.LacksDescriptor(err) {
+			return 0, err
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
 			f.files.logWarn("producer snapshot ignored", "offset", offset, "err", err)
 		}
 	}
-	return first
+	return first, nil
 }
 
 // noteProducer stores that the batch at offset has changed the producers.

@@ -160,7 +160,7 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 func (rc *recovery) syncRecovered(o *opened, names bool) error {
 	for _, s := range o.list.unsynced() {
 		if _, err := s.Flush(); err != nil {
-			return rc.files.dir.fail(err)
+			return rc.files.dir.failUnlessFull(err)
 		}
 	}
 	for i := range o.list.txns {
@@ -175,7 +175,7 @@ func (rc *recovery) syncRecovered(o *opened, names bool) error {
 	}
 	if !rc.slot.isTrusted(rc.files.dir.how) { // until the new slot is synced, only this file names the topic
 		if err := rc.files.syncFile(partitionName); err != nil {
-			return rc.files.dir.fail(err)
+			return rc.files.dir.failUnlessFull(err)
 		}
 		names = true
 	}

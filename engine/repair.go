@@ -257,6 +257,8 @@ func (r *Repair) install(next int64) error {
 		if err := replaceFile(l.files.dir.fs, r.to.TxnPath(), b, true); err != nil {
 			return err
 		}
+	} else if isFull(err) {
+		return err
 	}
 	if err := r.to.Finish(); err != nil {
 		return err
@@ -275,7 +277,7 @@ func (r *Repair) install(next int64) error {
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
 	r.to = nil
 	defer l.files.endRewrite()
-	s, _, err := l.files.installCleaned([]*segment.Segment{r.old}, next)
+	s, err := l.files.installCleaned([]*segment.Segment{r.old}, next)
 	segments := []*segment.Segment{s}
 	if err == nil && next < r.end {
 		s, err = segment.OpenSealed(l.files.path(""), next, r.end, l.files.segmentOptions())

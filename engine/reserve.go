@@ -92,7 +92,7 @@ func (pf *partitionFiles) noRoom() error {
 // withReserve calls do, and repeats that with space of the reserve while the disk is full.
 func (d *Dir) withReserve(do func() error) error {
 	for {
-		if err := do(); !isFull(err) || !d.releaseReserve(reserveForMetadata) {
+		if err := do(); !isFull(err) || vfs.LacksDescriptor(err) || !d.releaseReserve(reserveForMetadata) {
 			return err
 		}
 	}

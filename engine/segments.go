@@ -204,7 +204,10 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 func (f *producerFiles) replay(segments []*segment.Segment, end int64) ([]logstate.Producer, error) {
 	var ps logstate.Producers
 	ps.SetLimits(replayedProducers/logstate.LogProducersFactor, nil, 0)
-	from := f.loadNewest(&ps, end, segments[0].Base())
+	from, err := f.loadNewest(&ps, end, segments[0].Base())
+	if err != nil {
+		return nil, err
+	}
 	var scanner segment.Scanner
 	for _, s := range segments {
 		err := scanner.Scan(s, max(from, s.Base()), func(b record.Batch, _ int64) error {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"sync/atomic"
@@ -33,7 +34,9 @@ type space struct {
 	groupsWait atomic.Bool // a record of a group has found no space since the last check
 	reserved   atomic.Bool // all files of the reserve are there
 	ballast    ballast     // only used by Tick
-	// reported is the last cause other than a full disk that was logged, as a syscall.Errno.
+	// lastRefusal is the last refusal for another cause than a full disk, or nil.
+	lastRefusal atomic.Pointer[timedRefusal]
+	// reported is the last such cause that was logged, as a syscall.Errno.
 	reported atomic.Uintptr
 }
 
@@ -55,16 +58,6 @@ func (d *Dir) noRoom() error {
 	return ErrDiskFull
 }
 
-// reportRefusal logs a refusal of a resource other than disk space, because ErrDiskFull does not
-// name it. It logs a series with the same cause once.
-func (d *Dir) reportRefusal(err error) {
-	var errno syscall.Errno
-	if errors.As(err, &errno) && errno != syscall.ENOSPC && d.space.reported.Swap(uintptr(errno)) != uintptr(errno) {
-		d.o.Log.Error("the operating system refuses a resource: requests that need it fail as on a full disk", "path", d.o.Path, "err", err,
-			"remedy", "check quotas, ulimit -f, -n and -v, and vm.max_map_count")
-	}
-}
-
 type ballast int
 
 const (
@@ -77,8 +70,7 @@ const (
 // must be able to repeat its work then.
 func (d *Dir) failUnlessFull(err error) error {
 	if isFull(err) {
-		d.reportRefusal(err)
-		return d.noRoom()
+		return cmp.Or(d.reportRefusal(err), d.noRoom())
 	}
 	return d.fail(err)
 }
@@ -106,6 +98,9 @@ func (d *Dir) probe() {
 	err := d.allocateFile(path, probeBytes)
 	if err == nil {
 		_ = d.fs.Remove(path) // the next probe uses the same name
+	}
+	if vfs.LacksDescriptor(err) {
+		return // the probe has not reached the volume
 	}
 	// A limit of the file size ends segments early, but the volume accepts new ones.
 	exhausted := isFull(err) && !errors.Is(err, syscall.EFBIG)

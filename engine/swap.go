@@ -50,6 +50,12 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, end,
 		}
 	}
 	next := o.list.segments[at+len(group)].Base()
+	// No step after the commit may need a descriptor, because the swap cannot stop there.
+	t, err := index.OpenTxn(l.files.dir.fs, c.TxnPath())
+	if err != nil {
+		return l.files.dir.failUnlessFull(err)
+	}
+	t.Renamed(l.files.path(offsetName(group[0].Base(), txnIndexSuffix)))
 	pending := listedSegment{base: group[0].Base(), end: next, size: c.Size(), checkEnd: end == next}
 	if err := manifestOf(l).updateManifest(o, func(m *manifest) { m.pending = pending }); err != nil {
 		return err
@@ -60,7 +66,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, end,
 		return l.files.dir.failUnlessFull(err) // a rename that finds no room changes nothing
 	}
 	// The new segment is valid now. After an error from here on, the next start completes the swap.
-	s, t, err := l.files.installCleaned(group, next)
+	s, err := l.files.installCleaned(group, next)
 	if err != nil {
 		return l.files.dir.fail(err)
 	}
@@ -123,26 +129,21 @@ func (l *Log) findGroup(o *opened, group []*segment.Segment) (at int, err error)
 
 // installCleaned completes a swap after the commit. It renames the old files, gives the new ones
 // their final names, and opens the new segment for reading. The caller holds work.
-func (pf *partitionFiles) installCleaned(group []*segment.Segment, next int64) (*segment.Segment, *index.Txn, error) {
+func (pf *partitionFiles) installCleaned(group []*segment.Segment, next int64) (*segment.Segment, error) {
 	pf.swaps++
 	for _, old := range group {
 		if err := old.Retire(pf.swapSuffix()); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	if err := pf.syncDir(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	base := group[0].Base()
 	if err := segment.Install(pf.path(""), base, pf.dir.fs); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	s, err := segment.OpenSealed(pf.path(""), base, next, pf.segmentOptions())
-	if err != nil {
-		return nil, nil, err
-	}
-	t, err := index.OpenTxn(pf.dir.fs, pf.path(offsetName(base, txnIndexSuffix)))
-	return s, t, err
+	return segment.OpenSealed(pf.path(""), base, next, pf.segmentOptions())
 }
 
 // swapSuffix returns the suffix of the files that the last swap has replaced. It is different each

@@ -173,6 +173,9 @@ func (o *opened) readTxn(i int) (t *index.Txn, rebuilt bool, err error) {
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return t, false, nil
 	}
+	if isFull(err) {
+		return nil, false, err // the file could not be opened, and may be intact
+	}
 	o.files.logWarn("transaction index rebuilt", "baseOffset", base, "err", err)
 	// The checker is a new one, because the caller holds work and cannot wait for o.checker.
 	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: i}

@@ -368,7 +368,10 @@ func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 	files := producerFiles{files: o.files, snapshots: slices.Clone(o.producerFiles.snapshots), sidecars: slices.Clone(o.producerFiles.sidecars)}
 	o.slot.mu.Unlock()
 	ps := new(logstate.Producers)
-	from := files.loadNewest(ps, base, c.segments[0].Base())
+	from, err := files.loadNewest(ps, base, c.segments[0].Base())
+	if err != nil {
+		return nil, err
+	}
 	if last := c.checker; last.replayed != nil && from < last.replayedTo && last.replayedTo <= base {
 		ps, from = last.replayed, last.replayedTo
 	}

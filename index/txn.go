@@ -85,6 +85,13 @@ func OpenTxn(fs vfs.FS, path string) (*Txn, error) {
 	return t, nil
 }
 
+// Renamed tells the index the new path of its file.
+func (t *Txn) Renamed(path string) {
+	t.flushing.Lock()
+	defer t.flushing.Unlock()
+	t.path = path
+}
+
 // Append adds an entry in memory.
 func (t *Txn) Append(a Aborted) {
 	t.mu.Lock()

@@ -25,6 +25,8 @@ type Rules struct {
 	Topics func(im *Image) func(*Topic) TopicRules
 	// Full lists the disks that refuse producers. Elections prefer replicas on other disks.
 	Full FullDisks
+	// IgnoresCase means that a log directory cannot hold two topics whose names differ only in case.
+	IgnoresCase bool
 
 	// CheckBroker and ListConfig are for AlterConfigs only. CheckBroker checks the resulting
 	// settings of one broker, or the defaults of all brokers. ListConfig returns the default of a
@@ -101,6 +103,7 @@ func CreateTopics(im *Image, topics []NewTopic, rules *Rules, rand Rand) ([]Reco
 		total += topics[i].PartitionCount(rules)
 	}
 	collisionKeys := map[string]string{} // keys of the topics that this request creates
+	spellings := spellingsOf(im, rules)
 	room := maxAllConfigBytes - im.configBytes
 	var pool listPool
 	for i := range topics {
@@ -116,11 +119,14 @@ func CreateTopics(im *Image, topics []NewTopic, rules *Rules, rand Rand) ([]Reco
 			result = refuse(wire.InvalidRequest, "Creation of internal topic %s is prohibited.", MetadataTopic)
 		case total > MaxPartitionsPerRequest:
 			result = refuse(wire.PolicyViolation, "Excessively large number of partitions per request.")
+		case spellings.other(t.Name) != "" && im.TopicByName(t.Name) == nil:
+			result = refuse(wire.InvalidTopicException, caseCollision, t.Name, spellings.other(t.Name))
 		default:
 			var rs []Record
 			if rs, result = createTopic(im, t, collisionKeys, rules, room, &pool, rand); result.Code == wire.None {
 				records = append(records, rs...)
 				room -= settingsSize(result.Config)
+				spellings.add(t.Name)
 				if key, ok := collisionKey(t.Name); ok {
 					collisionKeys[key] = t.Name
 				}

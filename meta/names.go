@@ -51,3 +51,38 @@ func collisionKey(name string) (key string, ok bool) {
 	}
 	return strings.ReplaceAll(name, ".", "_"), true
 }
+
+const caseCollision = "Topic '%s' collides with topic '%s', because the file system of a log directory ignores case. " +
+	"Choose another name, or keep the data on a case-sensitive file system."
+
+// spellings has the names of topics by their lower-case form. It is nil if case tells topics apart.
+type spellings map[string]string
+
+// spellingsOf includes the internal topics, which may be created later.
+func spellingsOf(im *Image, rules *Rules) spellings {
+	if !rules.IgnoresCase {
+		return nil
+	}
+	s := spellings{}
+	for t := range im.EachTopic {
+		s.add(t.Name)
+	}
+	for _, name := range []string{MetadataTopic, OffsetsTopic, TransactionsTopic, ShareStateTopic} {
+		s.add(name)
+	}
+	return s
+}
+
+func (s spellings) add(name string) {
+	if s != nil {
+		s[strings.ToLower(name)] = name
+	}
+}
+
+// other returns the topic whose name differs from the given one only in case, or "".
+func (s spellings) other(name string) string {
+	if other := s[strings.ToLower(name)]; other != name {
+		return other
+	}
+	return ""
+}

@@ -164,7 +164,8 @@ func (c *Cleaned) Commit() error {
 		return fmt.Errorf("commit cleaned segment: %w", err)
 	}
 	if err := c.s.o.FS.SyncDir(c.s.dir); err != nil {
-		return fmt.Errorf("commit cleaned segment: %w", err)
+		// The rename has happened, so the caller must not take a refusal for "nothing has changed".
+		return fmt.Errorf("commit cleaned segment: %w", &vfs.SyncError{Err: err})
 	}
 	return renameIndexes(c.s.o.FS, c.s.dir, c.s.base, CleanedSuffix, SwapSuffix)
 }

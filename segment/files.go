@@ -38,7 +38,7 @@ type files struct {
 	log     vfs.File
 	direct  *direct.File // log, if its appends may bypass the page cache
 	mapping vfs.Mapping  // mapping of the log; nil if the file system has no descriptor to map (vfs.Mem)
-	b       []byte       // the bytes of mapping
+	b       []byte       // the bytes of mapping; nil if address space was scarce
 	offsets *index.OffsetFile
 	times   *index.TimeFile
 
@@ -200,7 +200,7 @@ func (s *Segment) mapLog(f *files, write bool, size int64) error {
 		length = max(int64(s.o.MaxBytes), size)
 	}
 	if f.log.Fd() >= 0 && length > 0 {
-		m, err := f.log.Map(length, vfs.MapOptions{})
+		m, err := f.log.Map(length, vfs.MapOptions{Optional: true})
 		if err != nil {
 			return err
 		}

@@ -56,6 +56,9 @@ type Options struct {
 	Cache   *CacheShare
 	Durable bool         // a sync follows soon after each append
 	Log     *slog.Logger // nil: no log
+	// MayOpen reports whether the process can spare a file descriptor for a reader of a sealed segment.
+	// Readers that block do not ask. nil: it always can.
+	MayOpen func() bool
 	// OnError gets the first error after which the log directory must go offline: a failed sync, a
 	// memory fault, or an input/output error. It is called at most once for each segment.
 	OnError func(error)

@@ -246,12 +246,16 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 		if !trusted && position+n > r.resident {
 			r.probe(m, position)
 		}
-		if trusted || position+n <= r.resident {
+		switch {
+		case !trusted && position+n > r.resident:
+			r.f.missed.Store(true)
+			if !r.block {
+				return nil, ErrCold
+			}
+		case r.f.b != nil:
 			return r.f.b[position : position+n : position+n], nil
-		}
-		r.f.missed.Store(true)
-		if !r.block {
-			return nil, ErrCold
+		case !trusted:
+			want = min(want, r.resident-position) // further pages may be on the disk
 		}
 	}
 	if r.buf == nil || position < r.from || position+n > r.from+int64(r.n) {

@@ -151,7 +151,7 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr,
 		return ErrClosed, ErrClosed, ErrClosed
 	}
 	if wants&wantOpen != 0 {
-		_, openErr = s.openLocked()
+		openErr = s.openOnRequestLocked()
 	}
 	f, steps := s.open.Load(), wants&wantStep != 0 && !s.sealed.Load()
 	if f != nil && steps && f.readOnly {
@@ -197,6 +197,15 @@ func (s *Segment) endIdle(f *files) {
 		return
 	}
 	s.files.complete = true
+}
+
+// openOnRequestLocked opens the files for a call that has got ErrWait.
+func (s *Segment) openOnRequestLocked() error {
+	if s.sealed.Load() && !s.Opened() && s.o.MayOpen != nil && !s.o.MayOpen() {
+		return fmt.Errorf("open segment %s: %w", s.name(), vfs.ErrNoDescriptor)
+	}
+	_, err := s.openLocked()
+	return err
 }
 
 // openLocked returns the open files, and opens them if necessary. They are opened for appending,

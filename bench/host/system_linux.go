@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/base/diskspace"
 )
 
 // kernel returns the name and the version of the kernel, and the architecture.
@@ -77,5 +79,5 @@ func freeSpace(dir string) int64 {
 	if unix.Statfs(dir, &st) != nil {
 		return 0
 	}
-	return int64(st.Bavail) * int64(st.Bsize)
+	return diskspace.Free(&st)
 }

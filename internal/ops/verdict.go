@@ -15,7 +15,7 @@ import (
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
-	checkScrub,
+	checkScrub, checkLimits,
 }
 
 // Severity says how much a finding matters.
@@ -188,7 +188,7 @@ func (v *Verdict) Err() error {
 		switch f.Check {
 		case OfController:
 			remedy = "a majority of the voters must run and reach each other; see the logs of the voters"
-		case OfUnlisted, OfClocks:
+		case OfUnlisted, OfClocks, OfLimits:
 			remedy = f.Remedy
 		case OfDisks:
 			if f.Remedy == lossRemedy {

@@ -2,12 +2,14 @@ package vfs
 
 import (
 	"cmp"
-	"errors"
+	"fmt"
 	"io"
 	"os"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/millrace/millrace/internal/base/diskspace"
 )
 
 // OS is the file system of this machine.
@@ -62,7 +64,7 @@ func (fs osFS) SyncDir(name string) error {
 	// os.Open would make six system calls for Go's poller, which does not support directories.
 	d, err := fs.OpenFile(name, unix.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
-		return err
+		return syncThroughLock(name, err)
 	}
 	_, err = retry(func() (int, error) { return 0, unix.Fsync(d.Fd()) })
 	if err != nil {
@@ -76,7 +78,7 @@ func (fs osFS) SyncDir(name string) error {
 func (osFS) SyncFS(name string) error {
 	d, err := os.Open(name)
 	if err != nil {
-		return err
+		return syncThroughLock(name, refusal(err))
 	}
 	if err = unix.Syncfs(int(d.Fd())); err != nil {
 		err = syncError(&os.PathError{Op: "syncfs", Path: name, Err: err})
@@ -89,7 +91,7 @@ func (osFS) FreeBytes(name string) (int64, error) {
 	if err := unix.Statfs(name, &st); err != nil {
 		return 0, &os.PathError{Op: "statfs", Path: name, Err: err}
 	}
-	return int64(st.Bavail) * int64(st.Bsize), nil
+	return diskspace.Free(&st), nil
 }
 
 func (osFS) TotalBytes(name string) (int64, error) {
@@ -97,53 +99,7 @@ func (osFS) TotalBytes(name string) (int64, error) {
 	if err := unix.Statfs(name, &st); err != nil {
 		return 0, &os.PathError{Op: "statfs", Path: name, Err: err}
 	}
-	return int64(st.Blocks) * int64(st.Bsize), nil
-}
-
-// Lock takes a lock that belongs to the open file description. It ends when the file is closed, or
-// when the process ends.
-func (osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, refusal(err)
-	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	// Kafka uses the other kind of lock, and the two kinds do not see each other.
-	if err == nil {
-		err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
-	}
-	if err != nil {
-		_ = CloseLocked(f)
-		if errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, unix.EACCES) {
-			err = ErrLocked
-		}
-		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
-	}
-	return lockedFile{f}, nil
-}
-
-type lockedFile struct{ f *os.File }
-
-func (l lockedFile) Close() error { return CloseLocked(l.f) }
-
-// CloseLocked releases the locks of an open file description and closes the file. Close alone leaves
-// them to a child process that another goroutine starts, which has the descriptor until its exec.
-func CloseLocked(f *os.File) error {
-	// A file without one of the locks needs no release of it, so the errors do not matter.
-	_ = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN)
-	return f.Close()
-}
-
-// Locked reports whether a process of Millrace or Kafka holds the lock on a file. It takes no lock.
-func Locked(name string) bool {
-	f, err := os.Open(name)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	q := unix.Flock_t{Type: unix.F_WRLCK}
-	return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &q) == nil && q.Type != unix.F_UNLCK
+	return diskspace.Total(&st), nil
 }
 
 type osFile struct {
@@ -252,11 +208,17 @@ func (f *osFile) Map(n int64, o MapOptions) (Mapping, error) {
 	if o.Write {
 		prot |= unix.PROT_WRITE
 	}
-	b, err := unix.Mmap(f.fd, 0, int(n), prot, unix.MAP_SHARED)
-	if err != nil {
-		return nil, f.wrap("mmap", err)
+	b, err := addresses().mapFile(f.fd, n, prot, o.Optional)
+	switch {
+	case err == nil:
+		return &osMapping{b: b, counted: true}, nil
+	case err == unix.ENOMEM && o.Optional:
+		return unmapped{f.fd}, nil
+	case err == unix.ENODEV || err == unix.ENOSYS || err == unix.EOPNOTSUPP || (err == unix.EINVAL && n > 0):
+		err = fmt.Errorf("%w: the file system does not support shared memory mappings, which logs and indexes need; "+
+			"mount it without direct_io or cache=none, or %s", err, useLocalFS)
 	}
-	return &osMapping{b: b}, nil
+	return nil, f.wrap("mmap", err)
 }
 
 // mapPrivate puts a private mapping of the file over the start of a mapping of zeros.
@@ -279,7 +241,10 @@ func (f *osFile) mapPrivate(n int64) (Mapping, error) {
 	return &osMapping{b: b}, nil
 }
 
-type osMapping struct{ b []byte }
+type osMapping struct {
+	b       []byte
+	counted bool // the mapping is from addressSpace.mapFile
+}
 
 var pageSize = os.Getpagesize()
 
@@ -301,6 +266,9 @@ func (m *osMapping) Unmap() error {
 	}
 	b := m.b
 	m.b = nil
+	if m.counted {
+		addresses().mapped.Add(-int64(len(b)))
+	}
 	return unix.Munmap(b)
 }
 

@@ -36,6 +36,15 @@ func refusal(err error) error {
 	return err
 }
 
+// ErrNoDescriptor is the refusal of a file for which the process cannot spare a descriptor.
+var ErrNoDescriptor error = refusalError{syscall.EMFILE}
+
+// LacksDescriptor reports whether an error comes from the limit of open files of the process or of
+// the machine.
+func LacksDescriptor(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
+
 // ErrLocked means that another process, or another lock of this process, holds the file.
 var ErrLocked = errors.New("held by another process")
 
@@ -132,6 +141,9 @@ type MapOptions struct {
 	// Private allows writes through Bytes that stay in this mapping. The bytes beyond the size of
 	// the file are zero. Only changed pages take memory.
 	Private bool
+	// Optional means that the caller can also use ReadAt. While address space is scarce, it gets a
+	// Mapping without Bytes, which needs the file to stay open.
+	Optional bool
 }
 
 // Mapping is a shared mapping of a file.

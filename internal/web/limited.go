@@ -3,6 +3,8 @@ package web
 import (
 	"net"
 	"sync"
+
+	"github.com/millrace/millrace/internal/base/machine"
 )
 
 // limited is a listener with a limit on its connections. It closes a connection above the limit as
@@ -33,7 +35,7 @@ func (l *limited) Accept() (net.Conn, error) {
 			return nil, err
 		}
 		host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // each TCP address has a port
-		if l.admit(host) {
+		if machine.HTTPConnection.HasDescriptor() && l.admit(host) {
 			return &counted{Conn: c, release: sync.OnceFunc(func() { l.release(host) })}, nil
 		}
 		_ = c.Close() // nothing was sent on it

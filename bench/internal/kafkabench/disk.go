@@ -21,7 +21,7 @@ import (
 func freeBytes() int64 {
 	var fs syscall.Statfs_t
 	_ = syscall.Statfs(os.TempDir(), &fs) // without the figure, awaitDeletion does not wait
-	return int64(fs.Bavail) * int64(fs.Bsize)
+	return int64(fs.Bavail) * int64(fs.Frsize)
 }
 
 // awaitDeletion waits until the file system has about the given free space again, or until the

@@ -259,6 +259,8 @@ func explain(err error) error {
 		return cli.NewFailure(exit, problem.Code, problem.Message, problem.Hint)
 	case errors.Is(err, fs.ErrPermission):
 		return cli.NewFailure(cli.ExitFailed, "permission_denied", err.Error(), "run the command as the owner of the directory")
+	case errors.As(err, new(*engine.RefusalError)): // it has its own remedy
+		return cli.NewFailure(cli.ExitFailed, "machine_limit", err.Error(), "")
 	case errors.Is(err, vfs.ErrNoSpace), errors.Is(err, syscall.EDQUOT), errors.Is(err, engine.ErrDiskFull):
 		return cli.NewFailure(cli.ExitFailed, "no_space", err.Error(), "free some space and call the command again; an earlier backup is unchanged")
 	}

@@ -325,6 +325,10 @@ func deliveryFailure(err error, d *produceDocument) error {
 	if errors.Is(err, kerr.MessageTooLarge) {
 		f.Hint = "for a higher limit: millrace topic alter " + cli.Printable(d.Topic) + " -c max.message.bytes=BYTES"
 	}
+	if errors.Is(err, kerr.InvalidTopicException) && f.Hint == "" { // a response with metadata has no room for the reason
+		f.Hint = "the name may be invalid, reserved, or too close to another one, as on a volume that ignores case; millrace topic create " +
+			cli.Printable(d.Topic) + " shows the reason"
+	}
 	var wanted int32
 	var there int
 	if n, _ := fmt.Sscanf(err.Error(), "invalid record partitioning choice of %d from %d available", &wanted, &there); n == 2 {

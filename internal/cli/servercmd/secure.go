@@ -72,6 +72,7 @@ func loadSecureConfig(ctx context.Context, f serverFlags, log *slog.Logger) (cfg
 		dirs = []string{dir}
 	}
 	hosts := configuredHosts(asCluster(f, cfg, dir))
+	identity.LogUnknownHosts(log)
 	if f.secrets != "" {
 		return cfg, dir, identityFailure(cfg, identity.IssueFromSecrets(f.secrets, dir, dirs, append(hosts, f.certificateNames...), log))
 	}

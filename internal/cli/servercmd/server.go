@@ -209,7 +209,7 @@ func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Write
 	}
 	limits := cgroup.Read(os.DirFS("/"))
 	if !sleep.Reserved() {
-		fitRuntime(limits, log)
+		fitToMachine(limits, log)
 	}
 	sleep.Reserve()
 	broken, removed := make(chan error, 1), make(chan struct{})

@@ -36,6 +36,10 @@ type Controller struct {
 	judge     demotion.Judge
 	reviewing atomic.Bool // a proposal of reviewDemotions is open
 
+	// warnOfNameAt is the earliest time in ms for the next warning about a refused topic name. The
+	// quorum's goroutine owns it.
+	warnOfNameAt int64
+
 	expiry   forward.Expiry // owned by the quorum's goroutine
 	logEnds  *meta.LogEnds  // owned by the quorum's goroutine; nil before the first report
 	expiring atomic.Bool    // a proposal of forgetRequests is open

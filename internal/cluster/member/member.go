@@ -41,6 +41,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/wallclock"
 	"github.com/millrace/millrace/internal/config"
@@ -380,6 +381,8 @@ func (m *Member) listen() (err error) {
 		Expected:    m.expectedErrors(),
 		Log:         m.o.Log,
 		Fatal:       m.fatal,
+
+		HasDescriptor: machine.NodeConnection.HasDescriptor,
 	}, controllerListener{m})
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
@@ -23,6 +24,7 @@ func (c *Controller) Rules() *meta.Rules {
 		},
 		Topics:      c.topicsUnder,
 		Full:        c.sessions.FullDisks(),
+		IgnoresCase: slices.ContainsFunc(c.o.All, (*engine.Dir).IgnoresCase),
 		CheckBroker: c.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {
 			switch kind {

@@ -24,10 +24,20 @@ func (c *Controller) decideTopics(propose forward.Propose, names []string, b *co
 			// The name collides with that of another topic, so a retry will not help.
 			if r.Code == wire.InvalidTopicException {
 				b.Codes[r.Name] = r.Code
+				c.warnOfName(r.Message)
 			}
 		}
 		return rs, nil
 	}, done)
+}
+
+// warnOfName logs why a topic is not created automatically, because the client gets only an error code.
+func (c *Controller) warnOfName(reason string) {
+	const every = 10_000 // ms
+	if now := c.o.Now(); now >= c.warnOfNameAt {
+		c.warnOfNameAt = now + every
+		c.o.Log.Warn("a topic is not created automatically", "reason", reason)
+	}
 }
 
 func (c *Controller) decideStreamsTopics(propose forward.Propose, topics []meta.NewTopic, b *controllerResponse, done func(*meta.Image, error)) {

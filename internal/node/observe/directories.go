@@ -16,3 +16,9 @@ type Directory struct {
 	// Unread reports that the directory could not be listed. Only Path and Metadata are set then.
 	Unread bool `json:"unread,omitempty"`
 }
+
+// Refusal is a limit of a machine that keeps a broker from using the files of some partitions.
+type Refusal struct {
+	Cause  string `json:"cause"`
+	Remedy string `json:"remedy"`
+}

@@ -125,6 +125,8 @@ type Node struct {
 	Directories []Directory `json:"directories,omitempty"`
 	// ListenerFailure is the reason why the listeners that were set at run time are not in force.
 	ListenerFailure string `json:"listener_failure,omitempty"`
+	// Refusals has the reasons for which the machine has made requests fail in the last minute.
+	Refusals []Refusal `json:"refusals,omitempty"`
 	// FailedKeytabs has the listeners whose keytab cannot be used.
 	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
 	// Scrub is nil in releases up to 0.4.0.

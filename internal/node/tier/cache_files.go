@@ -118,7 +118,7 @@ func (f *files) open(path string, size int) (*vfs.Pin, error) {
 // pinFile maps a file, so that readers can ask whether its pages are in memory. It closes the file
 // after an error.
 func pinFile(file vfs.File, size int) (*vfs.Pin, error) {
-	mapping, err := file.Map(int64(size), vfs.MapOptions{})
+	mapping, err := file.Map(int64(size), vfs.MapOptions{Optional: true})
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}

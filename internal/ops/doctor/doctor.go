@@ -127,7 +127,7 @@ func (e *examination) examineMembers(ctx context.Context, s *ops.Snapshot, m kad
 
 func (e *examination) examineBrokers(ctx context.Context, s *ops.Snapshot, m kadm.Metadata) {
 	e.Report(e.take(ops.OfReachable).unlessLoopback(s, e.Seeds))
-	e.reportHealth(ops.OfListeners, ops.OfKeytabs)
+	e.reportHealth(ops.OfListeners, ops.OfKeytabs, ops.OfLimits)
 	e.Report(apiCheck(ctx, e.cl))
 	e.Report(brokerSettings(ctx, e.cl, m.Brokers, "auto.create.topics.enable", "true", "automatic topics",
 		"a typing error in a name creates a topic", "set auto.create.topics.enable=false in server.properties, and use millrace topic create"))

@@ -199,7 +199,7 @@ func dataDir(dir string) []Check {
 	return []Check{
 		{"data directory", OK, found, ""},
 		fileSystemCheck(int64(s.Type)),
-		freeSpace(s.Blocks*uint64(s.Bsize), s.Bavail*uint64(s.Bsize)),
+		freeSpace(uint64(diskspace.Total(&s)), uint64(diskspace.Free(&s))),
 		freeFiles(s.Files, s.Ffree),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -147,6 +148,16 @@ func createPrivate(dir string) error {
 	return nil
 }
 
+// LogUnknownHosts warns if a new certificate cannot have the name or the addresses of this machine.
+func LogUnknownHosts(log *slog.Logger) {
+	_, nameErr := os.Hostname()
+	_, addressErr := net.InterfaceAddrs()
+	if err := errors.Join(nameErr, addressErr); err != nil {
+		log.Warn("the name or the addresses of this machine cannot be read, so a new certificate lacks them", "err", err,
+			"remedy", "add AF_NETLINK to RestrictAddressFamilies of the systemd unit, or name the address in advertised.listeners")
+	}
+}
+
 // ownHosts returns the names and addresses at which others may reach this node.
 func ownHosts(configured []string) []string {
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
@@ -158,7 +169,7 @@ func ownHosts(configured []string) []string {
 	if name, err := os.Hostname(); err == nil {
 		add(name)
 	}
-	addresses, _ := net.InterfaceAddrs() // without them the certificate is for the other names
+	addresses, _ := net.InterfaceAddrs() // LogUnknownHosts reports the error
 	for _, a := range addresses {
 		if ip, ok := a.(*net.IPNet); ok && !ip.IP.IsLinkLocalUnicast() {
 			add(ip.IP.String())

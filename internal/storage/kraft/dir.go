@@ -156,6 +156,8 @@ func (d *Dir) hold() error {
 	err = unix.FcntlFlock(f.Fd(), command, &lock)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) || (err == nil && command == unix.F_OFD_GETLK && lock.Type != unix.F_UNLCK) {
 		err = fmt.Errorf("%s is in use: stop Kafka first, or copy from the running one with `millrace log mirror`", d.Path)
+	} else if err != nil {
+		err = vfs.LockError(path, err)
 	}
 	if err != nil {
 		_ = f.Close()

@@ -16,9 +16,12 @@ import (
 // forbidFlag is the first argument of a test binary that runs as the wrapper of Forbid.
 const forbidFlag = "-forbid-system-call"
 
-var forbiddable = map[string]uint32{"io_setup": unix.SYS_IO_SETUP, "io_submit": unix.SYS_IO_SUBMIT}
+var forbiddable = map[string]uint32{
+	"io_setup": unix.SYS_IO_SETUP, "io_submit": unix.SYS_IO_SUBMIT,
+	"mincore": unix.SYS_MINCORE, "sendfile": unix.SYS_SENDFILE, "fadvise64": unix.SYS_FADVISE64,
+}
 
-// Forbid makes io_setup or io_submit fail with EPERM from the next start on, as the seccomp policy of
+// Forbid makes a call of forbiddable fail with EPERM from the next start on, as the seccomp policy of
 // a container may do. The test binary installs the filter, so its TestMain must call RunWrapper.
 func (n *Node) Forbid(call string) *Node {
 	n.T.Helper()
@@ -41,7 +44,7 @@ func RunWrapper() {
 func execWithout(call string, command []string) error {
 	number, ok := forbiddable[call]
 	if !ok {
-		return fmt.Errorf("%q is not io_setup or io_submit", call)
+		return fmt.Errorf("%q is not among the calls that a test can forbid", call)
 	}
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // loads the number of the call

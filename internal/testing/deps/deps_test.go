@@ -168,6 +168,7 @@ var packages = []rule{
 	{0, "internal/storage/threshold", ""},
 	{0, "internal/base/cgroup", ""},
 	{0, "internal/base/clock", ""},
+	{0, "internal/base/machine", ""},
 	{0, "internal/base/deadline", ""},
 	{0, "internal/base/diskspace", ""},
 	{0, "internal/base/sleep", ""},
@@ -185,6 +186,7 @@ var packages = []rule{
 	{0, "internal/testing/legacytest", ""}, // message sets of formats 0 and 1 for the tests of all packages
 	{0, "internal/testing/binary", ""},
 	{0, "internal/testing/brokertest", ""},
+	{0, "internal/testing/casefold", ""},
 	{0, "internal/testing/certtest", ""},
 	{0, "internal/testing/kerberostest", ""},
 	{0, "internal/testing/testfile", ""},

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -26,6 +27,11 @@ type directory struct {
 	path string
 	dir  *os.File
 	lock *os.File // nil if a reader has found no lock file
+
+	listed struct { // the result of spellings
+		sync.Once
+		names map[string][]string
+	}
 }
 
 // createDirectory opens a directory for Save. It creates the directory, or takes an empty one.
@@ -124,6 +130,35 @@ func (f *directory) pathOf(p *partition, one *file) string {
 	return filepath.Join(f.path, p.nameOf(one))
 }
 
+// find returns the path from which a file is read. In a backup that comes from a volume that ignores
+// case, it may lie in a directory with another spelling; see fileKey.
+func (f *directory) find(p *partition, one *file) string {
+	path := f.pathOf(p, one)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return path
+	}
+	for _, name := range f.spellings()[fileKey(p.String())] {
+		other := filepath.Join(f.path, recordsName, name, one.Name)
+		if _, err := os.Stat(other); err == nil {
+			return other
+		}
+	}
+	return path
+}
+
+// spellings returns the names of the directories of the partitions by their fileKey.
+func (f *directory) spellings() map[string][]string {
+	f.listed.Do(func() {
+		f.listed.names = map[string][]string{}
+		dirs, _ := os.ReadDir(filepath.Join(f.path, recordsName)) // the caller reports its file as missing
+		for _, e := range dirs {
+			key := fileKey(e.Name())
+			f.listed.names[key] = append(f.listed.names[key], e.Name())
+		}
+	})
+	return f.listed.names
+}
+
 func (f *directory) fetchBytes() int32 { return partitionBytes }
 
 func (f *directory) relieve([]*partition) error { return nil }
@@ -159,7 +194,7 @@ func (f *directory) mayGrow(p *partition, one *file) bool {
 }
 
 func (f *directory) size(p *partition, one *file) (int64, error) {
-	info, err := os.Stat(f.pathOf(p, one))
+	info, err := os.Stat(f.find(p, one))
 	if err != nil {
 		return 0, err
 	}
@@ -173,7 +208,7 @@ func (f *directory) readBatches(p *partition, one *file, buf []byte) ([]byte, er
 	if err != nil {
 		return buf, err
 	}
-	in, err := os.Open(f.pathOf(p, one))
+	in, err := os.Open(f.find(p, one))
 	if err != nil {
 		return buf, err
 	}
@@ -208,7 +243,7 @@ func tidyPartition(dir string, used map[string]int64) error {
 	left := len(entries)
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
-		size, ok := used[recordsName+"/"+filepath.Base(dir)+"/"+e.Name()]
+		size, ok := used[fileKey(recordsName+"/"+filepath.Base(dir)+"/"+e.Name())]
 		var stat unix.Stat_t
 		switch {
 		case !fileName().MatchString(e.Name()):

@@ -44,7 +44,8 @@ type medium interface {
 	relieve(list []*partition) error
 	// flush makes all added batches durable, and may change the files, too. list has all partitions.
 	flush(list []*partition) error
-	// removeUnused removes the files with batches that are not in used, which has their sizes.
+	// removeUnused removes the files with batches that are not in used, which has their sizes by
+	// fileKey.
 	removeUnused(used map[string]int64) error
 
 	size(p *partition, one *file) (int64, error)
@@ -111,6 +112,11 @@ func (f *folder) locate(name string) string { return strings.TrimSuffix(f.path, 
 
 // nameOf returns the name of a file with batches in the folder.
 func (p *partition) nameOf(one *file) string { return recordsName + "/" + p.String() + "/" + one.Name }
+
+// fileKey returns the form in which the name of a file with batches is compared with a listing. If the
+// file system ignores case, the topics orders and Orders share their directories, and a listing has only
+// one spelling. Their files stay apart by the random part of their names.
+func fileKey(name string) string { return strings.ToLower(name) }
 
 func newFile(base int64) file {
 	return file{Name: fmt.Sprintf("%020d-%016x.log", base, rand.Uint64()), Base: base}
@@ -292,7 +298,7 @@ func (f *folder) tidy() error {
 		}
 		for _, p := range m.copies() {
 			for i := range p.Files {
-				name := p.nameOf(&p.Files[i])
+				name := fileKey(p.nameOf(&p.Files[i]))
 				used[name] = max(used[name], p.Files[i].Bytes)
 			}
 		}

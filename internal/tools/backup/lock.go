@@ -2,7 +2,6 @@ package backup
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
@@ -37,7 +36,7 @@ func (f *directory) acquire(flags, how int) error {
 			return inUse
 		}
 	case err != nil:
-		return fmt.Errorf("lock %s: %w", path, err)
+		return vfs.LockError(path, err)
 	}
 	if !shared || how != unix.LOCK_EX {
 		return nil

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -40,21 +39,26 @@ type objects struct {
 	reading
 
 	mu             sync.Mutex
-	sizes          map[string]int64  // sizes of the objects with batches, by name; only a writer has them
-	fresh          map[string]bool   // the objects that this call has written
-	unwritten      map[string][]byte // the last files of partitions, by name
-	unwrittenBytes int               // capacity of the buffers in unwritten
+	stored         map[string]storedObject // the objects with batches, by fileKey; only a writer has them
+	fresh          map[string]bool         // the objects that this call has written
+	unwritten      map[string][]byte       // the last files of partitions, by name
+	unwrittenBytes int                     // capacity of the buffers in unwritten
+}
+
+type storedObject struct {
+	name string
+	size int64
 }
 
 func newObjects(r *requests) *objects {
-	return &objects{requests: r, sizes: map[string]int64{}, fresh: map[string]bool{}, unwritten: map[string][]byte{}}
+	return &objects{requests: r, stored: map[string]storedObject{}, fresh: map[string]bool{}, unwritten: map[string][]byte{}}
 }
 
 func (o *objects) listFiles() error {
 	listed, err := o.list(recordsName + "/")
 	for name, object := range listed {
 		if strings.Count(name, "/") == 2 && fileName().MatchString(path.Base(name)) {
-			o.sizes[name] = object.Size
+			o.stored[fileKey(name)] = storedObject{name, object.Size}
 		}
 	}
 	return err
@@ -171,7 +175,8 @@ func (o *objects) writeLast(p *partition) error {
 	defer o.mu.Unlock()
 	delete(o.unwritten, p.nameOf(&p.Files[last]))
 	o.unwrittenBytes -= cap(added)
-	o.sizes[p.nameOf(&written)], o.fresh[p.nameOf(&written)] = written.Bytes, true
+	o.stored[fileKey(p.nameOf(&written))] = storedObject{p.nameOf(&written), written.Bytes}
+	o.fresh[p.nameOf(&written)] = true
 	p.Files = append(p.Files[:first:first], written)
 	return nil
 }
@@ -211,14 +216,19 @@ func (o *objects) merge(p *partition, files []file, added []byte, bytes int64) (
 func (o *objects) size(p *partition, one *file) (int64, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if size, ok := o.sizes[p.nameOf(one)]; ok {
-		return size, nil
+	if object, ok := o.stored[fileKey(p.nameOf(one))]; ok {
+		return object.size, nil
 	}
 	return 0, fs.ErrNotExist
 }
 
 func (o *objects) removeUnused(used map[string]int64) error {
-	unused := slices.DeleteFunc(slices.Collect(maps.Keys(o.sizes)), func(name string) bool { return used[name] > 0 })
+	var unused []string
+	for key, object := range o.stored {
+		if used[key] == 0 {
+			unused = append(unused, object.name)
+		}
+	}
 	if len(unused) == 0 || o.lease.followsKill {
 		return nil
 	}
@@ -230,7 +240,7 @@ func (o *objects) removeUnused(used map[string]int64) error {
 		return err
 	}
 	for _, name := range unused {
-		delete(o.sizes, name)
+		delete(o.stored, fileKey(name))
 	}
 	return nil
 }

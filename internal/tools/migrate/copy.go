@@ -190,7 +190,10 @@ func (p *Plan) takeAll(ctx context.Context, s *stage) error {
 
 // take copies the directory of a partition.
 func (p *Plan) take(ctx context.Context, f *partitionDir, to string, read func(int64)) error {
-	if err := os.Mkdir(to, 0o755); err != nil {
+	if err := os.Mkdir(to, 0o755); errors.Is(err, os.ErrExist) { // the stage was empty, and the names differ
+		return &Error{"case_collision", filepath.Base(to) + " collides with another partition, because the file system of the target ignores case",
+			"use a directory on a case-sensitive file system"}
+	} else if err != nil {
 		return err
 	}
 	if !f.id.IsZero() {

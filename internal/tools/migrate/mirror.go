@@ -188,7 +188,9 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 			pause(ctx)
 		}
 		if there != nil {
-			if err := m.round(ctx, exit); errors.Is(err, engine.ErrDiskFull) {
+			if err := m.round(ctx, exit); errors.As(err, new(*engine.RefusalError)) {
+				return &Error{"machine_limit", err.Error(), "then call the command again; it continues at the end of the copy"}
+			} else if errors.Is(err, engine.ErrDiskFull) {
 				return &Error{"no_space", "the disk of the copy is full: " + err.Error(),
 					"free some space and call the command again; it continues at the end of the copy"}
 			} else if err != nil {

@@ -34,6 +34,9 @@ func newStage(target string) (*stage, error) {
 	}
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = vfs.CloseLocked(s.lock)
+		if !errors.Is(err, unix.EWOULDBLOCK) {
+			return nil, vfs.LockError(s.path, err)
+		}
 		return nil, fmt.Errorf("%s is being written by another process", s.path)
 	}
 	left, err := os.ReadDir(s.path) // left over from an interrupted command
