@@ -36,6 +36,7 @@ type (
 	Report             = observe.Report
 	ReportNode         = observe.Node
 	ReportDirectory    = observe.Directory
+	ReportRefusal      = observe.Refusal
 	ReportDemotion     = observe.Demotion
 	DemotionOrder      = observe.DemotionOrder
 	DemotionResult     = observe.DemotionResult

@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // checkpointInterval is the interval in ms between two writes of Kafka's checkpoints. They are for
@@ -26,7 +27,10 @@ func (k *kafkaCheckpoints) files() [3]kafkaCheckpoint {
 	return [3]kafkaCheckpoint{{recoveryPointsName, &k.recoveryPoints}, {logStartsName, &k.logStarts}, {highWatermarksName, &k.highWatermarks}}
 }
 
-func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) {
+// readKafkaCheckpoints ignores the files that it cannot use. complete is false if one of them may be
+// intact, because no descriptor was free for it.
+func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) (complete bool) {
+	complete = true
 	for _, f := range k.files() {
 		b, err := readFile(d.fs, d.path(f.name))
 		if err == nil {
@@ -34,15 +38,19 @@ func (d *Dir) readKafkaCheckpoints(k *kafkaCheckpoints) {
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.o.Log.Warn("checkpoint ignored", "file", f.name, "err", err)
+			complete = complete && !vfs.LacksDescriptor(err)
 		}
 	}
+	return complete
 }
 
 // writeKafkaCheckpoints writes Kafka's three checkpoints for all partition directories, even for
 // those without a Log.
 func (d *Dir) writeKafkaCheckpoints() error {
 	var k kafkaCheckpoints
-	d.readKafkaCheckpoints(&k) // this keeps the lines of partition directories without a Log
+	if !d.readKafkaCheckpoints(&k) { // this keeps the lines of partition directories without a Log
+		return vfs.ErrNoDescriptor
+	}
 	d.mu.Lock()
 	for _, f := range k.files() {
 		if *f.c == nil {

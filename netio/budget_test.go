@@ -98,7 +98,8 @@ func TestSmallAndLargeFramesTakeTurnsWithTheToken(t *testing.T) {
 	producer.send(make([]byte, firstFrame+1))
 	first := next()
 	for i := range int64(3) {
-		if c := dial(t, s); i < 2 {
+		c := dial(t, s)
+		if i < 2 {
 			c.sendInParts(s)
 		} else {
 			c.send(make([]byte, firstFrame+1))

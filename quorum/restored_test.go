@@ -373,10 +373,11 @@ func TestAMemberAheadOfItsLeaderStops(t *testing.T) {
 
 func TestARecoveryAfterDamageDoesNotSpeakOfACopy(t *testing.T) {
 	s := calm(t, 3)
-	leader, n, _ := s.roles()
-	leader.halt()
+	_, n, other := s.roles()
+	other.halt()
 	var log strings.Builder
 	n.v.o.Log = slog.New(slog.NewTextHandler(&log, nil))
+	n.restored = true // the simulation expects a recovery
 	n.v.disk.ballot.slotDamaged = true
 	if err := n.v.startAsCopy(); err != nil {
 		t.Fatal(err)

@@ -73,7 +73,8 @@ func (s *start) timeoutError(what string) error {
 			state = "had a damaged journal"
 		}
 		why = fmt.Sprintf("%s %s, so this node votes only after the voters %v have responded. Start them. "+
-			"If they are lost for good and the directory has the last state of this node, start once with %s=true", s.o.Metadata.Path(), state, awaited, trustCopy)
+			"If they are lost for good and the directory has the last state of this node, start once with %s=true",
+			s.o.Metadata.Path(), state, awaited, trustCopy)
 	}
 	if refusal := s.lastRefusal.Load(); refusal != nil {
 		why += ". The controller has refused this node: " + *refusal
