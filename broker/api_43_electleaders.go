@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
@@ -14,6 +15,8 @@ import (
 //   - meta.ElectLeaders decides, with the codes and messages of Kafka. The response is sent when
 //     the elections are durable and this broker knows them. A preferred election whose handover is
 //     cancelled gets PREFERRED_LEADER_NOT_AVAILABLE.
+//   - An unclean election compares the logs of the running replicas first. If that outlasts the
+//     timeout, the partition gets REQUEST_TIMED_OUT, and the election goes on.
 //   - If all partitions are requested, Kafka lists every topic, even those without a result. Here
 //     those are omitted.
 
@@ -40,12 +43,7 @@ func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersReque
 		rs, results, err = meta.ElectLeaders(im, meta.ElectionType(req.ElectionType), topics, h.member.Controller.Rules())
 		return rs, err
 	}
-	ended := func(im *meta.Image) {
-		if meta.ElectionType(req.ElectionType) == meta.PreferredElection {
-			refuseCancelled(im, results)
-		}
-	}
-	h.proposeMoves(c, decide, ended, func(err error) response {
+	build := func(err error) response {
 		resp := new(wire.ElectLeadersResponse)
 		resp.Default()
 		if err != nil {
@@ -55,7 +53,20 @@ func (h *controllerHalf) handleElectLeaders(c *call, req *wire.ElectLeadersReque
 		}
 		addElectionResults(resp, topics, results)
 		return resp
-	})
+	}
+	if meta.ElectionType(req.ElectionType) == meta.PreferredElection {
+		h.proposeMoves(c, decide, func(im *meta.Image) { refuseCancelled(im, results) }, build)
+		return
+	}
+	h.proposeWith(c, func(propose forward.Propose, done func(error)) {
+		propose(decide, func(_ *meta.Image, err error) {
+			if err != nil {
+				done(err)
+				return
+			}
+			h.member.Controller.AwaitUncleanElections(results, time.Duration(req.TimeoutMs)*time.Millisecond, func() { done(nil) })
+		})
+	}, responder{build: build})
 }
 
 // proposeMoves is propose for a decision that may begin handovers. The response waits for their end, and

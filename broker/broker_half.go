@@ -201,7 +201,7 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.transactions = h.newTransactions()
 	h.shares.open(h)
 	h.openReports()
-	h.losses = losses.New(losses.Options{NodeID: h.id, Table: h.table, Image: h.image, Log: h.log})
+	h.losses = losses.New(losses.Options{NodeID: h.id, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.schemas.open(h)
 }
 

@@ -350,6 +350,9 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
+	if committedTo, found := l.files.dir.lostEnds.take(l.files.replicaID()); found {
+		l.files.removeLostEndMarker(committedTo)
+	}
 	keep := l.mu.keepsFiles()
 	if keep {
 		// The journal and the buffers forget the log. After a failure the files stay as they are.
@@ -417,6 +420,9 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		unlink = nil
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, err
+	}
+	if suffix == strayDirSuffix {
+		l.files.dir.readKeptNote(name)
 	}
 	if unlink != nil && l.slot.postponeRemoval(&l.files) {
 		return name, nil

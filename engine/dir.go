@@ -61,6 +61,8 @@ type Dir struct {
 	cleaned           cleanOffsets
 	space             space
 	losses            lossFile
+	lostEnds          lostEnds
+	kept              keptList
 	journal           journal
 	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs

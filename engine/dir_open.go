@@ -177,6 +177,11 @@ func (d *Dir) addEntry(e fs.DirEntry) {
 		d.space.ballast = ballastHeld
 	}
 	link := vfs.IsLink(e)
+	if !e.IsDir() && !link {
+		d.lostEnds.addFile(name)
+	} else if strings.HasSuffix(name, strayDirSuffix) {
+		d.readKeptNote(name)
+	}
 	if strings.HasSuffix(name, deleteDirSuffix) && (e.IsDir() || link) {
 		d.mu.trash = append(d.mu.trash, trash{name: name, unlink: func() error { return d.removePartitionDir(d.path(name)) }})
 		return

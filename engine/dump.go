@@ -51,6 +51,12 @@ func Dump(dst []byte, name string, content []byte) ([]byte, error) {
 			return dst, fmt.Errorf("%s: not its format, or the checksum is wrong", name)
 		}
 		return append(dst, content...), nil
+	case name == keptNoteName:
+		k, err := parseKeptNote(content)
+		if err != nil {
+			return dst, err
+		}
+		return append(dst, k.encode()...), nil
 	case name == lossesName:
 		return append(dst, encodeLosses(parseLosses(content))...), nil
 	case name == cleanName:

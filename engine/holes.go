@@ -291,9 +291,10 @@ func (pf *partitionFiles) sealedSizeDiffers(r logRecord) bool {
 func isReplaced(err error) bool { return isCorrupt(err) && errors.Is(err, fs.ErrNotExist) }
 
 // ageOf returns the segment whose timestamps count for retention by time of the one with index i.
-// Missing records may be younger than the rest of their segment, so the next whole one counts.
+// Missing records may be younger than the rest of their segment, so the next whole one counts. That
+// also applies to the empty segment of an accepted loss, whose records another replica may have.
 func (hs holeList) ageOf(v *view, i int) *segment.Segment {
-	for i+1 < len(v.segments) && hs.in(v, i) != nil {
+	for i+1 < len(v.segments) && (hs.in(v, i) != nil || v.segments[i].Size() == 0) {
 		i++
 	}
 	return v.segments[i]

@@ -33,5 +33,10 @@ func (d *Dir) removeLossMark() error {
 	if !d.journalDamaged {
 		return nil
 	}
+	if d.lostEnds.hasAny.Load() { // these markers take its place
+		if err := d.fs.SyncDir(d.o.Path); err != nil {
+			return err
+		}
+	}
 	return d.removeMarkers(lossMarkName)
 }

@@ -84,7 +84,11 @@ func (l *Log) initialize(d *Dir) {
 			// The old marks are removed durably before the first append. After a power failure they
 			// would hide records that were acknowledged since.
 			delete(d.mu.records, l.slot.record.key)
-			if err := errors.Join(d.table.release(f.slot), d.table.sync()); err != nil {
+			err := l.files.markRemovedDir(&f.logRecord)
+			if err == nil {
+				err = errors.Join(d.table.release(f.slot), d.table.sync())
+			}
+			if err != nil {
 				_ = d.fail(err) // each call on the log returns the error
 			}
 		}

@@ -116,8 +116,13 @@ func (x logLosses) keepEndOfRedo() {
 func (x logLosses) noteLostJournal() {
 	l := x.l
 	c, r := l.files.config.Load(), &l.slot.record
-	if l.files.dir.journalDamaged && c.Alone && c.Durable && l.mu.phase == phaseUnknown && !l.files.dir.isExact(r) {
+	if !l.files.dir.journalDamaged || !c.Durable || l.mu.phase != phaseUnknown || l.files.dir.isExact(r) {
+		return
+	}
+	if c.Alone {
 		l.files.noteLoss(Loss{l.offsets.syncedTo.Load(), -1})
+	} else if err := l.files.markLostEnd(r.highWatermark); err != nil {
+		_ = l.files.dir.fail(err) // each call on the log returns the error
 	}
 }
 
@@ -240,7 +245,8 @@ func (x logLosses) acceptMissingEnd(damage error) error {
 	return l.open(false)
 }
 
-// acceptHoles turns the holes of an open log into gaps. A hole at the start moves the start.
+// acceptHoles turns the holes of an open log into gaps. A hole at the start moves the start only in a
+// log without other replicas, because followers delete their records below the start of the leader.
 func (x logLosses) acceptHoles(o *opened) error {
 	l := x.l
 	start, isInside := l.LogStart(), false
@@ -251,7 +257,7 @@ func (x logLosses) acceptHoles(o *opened) error {
 		} else if !whole {
 			return fmt.Errorf("a segment ends inside a batch: %w", l.files.damageError(h))
 		}
-		if h.From == start && s.Size() == 0 {
+		if h.From == start && s.Size() == 0 && l.files.config.Load().Alone {
 			start = h.To
 		} else {
 			isInside = true

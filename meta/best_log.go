@@ -20,32 +20,50 @@ func (x *contest) decide() bool {
 // electBest elects the witness with the best log, when two witnesses have reported or the wait for a
 // second one is over. In that case all other replicas become pending.
 func (x *contest) electBest() bool {
-	witnesses := slices.DeleteFunc(slices.Clone(x.reports), func(r *report) bool { return !x.isWitness(r) })
-	if len(witnesses) == 0 {
-		return false
+	eligible := slices.DeleteFunc(slices.Clone(x.reports), func(r *report) bool { return !x.isEligible(r) })
+	if len(eligible) == 0 {
+		return !x.awaitsComparison() && x.electUnclean()
 	}
-	best := witnesses[0]
-	for _, r := range witnesses[1:] {
+	best, witnesses := eligible[0], 0
+	for _, r := range eligible {
 		if x.leadsBetter(r, best) {
 			best = r
 		}
+		if !x.isShort(r) {
+			witnesses++
+		}
 	}
-	confirmed := len(witnesses) > 1
-	silent := pick(x.replicas, func(id int32) bool { return x.reportOf(id) == nil })
-	if x.now-witnesses[0].first < x.waitFor(silent, confirmed)*x.patience {
+	confirmed, silent := witnesses > 1, x.silent()
+	if x.now-eligible[0].first < x.waitFor(silent, confirmed)*x.patience {
 		return false
 	}
 	witness := best
 	for _, r := range x.reports {
 		// Two witnesses settle the matter, unless both are known to be short or were not yet confirmed.
 		inQuestion := !confirmed || contains(x.comparison.Pending, r.broker) || r.HighWatermark > x.counted(best).End
-		if inQuestion && !x.isWitness(r) && x.extends(r, best) {
+		if inQuestion && !x.isEligible(r) && x.extends(r, best) {
 			best = r
 		}
 	}
+	if witnesses == 0 {
+		best = x.bestWithoutWitness(best)
+		if x.awaitsBetterCopy(best) || x.awaitsRepair(best) {
+			return x.electUnclean()
+		}
+		if x.lacksCommitted(best) { // no replica has these records, so waiting would not help
+			x.uncleanWinner = best
+			return true
+		}
+	}
 	x.isr = []int32{best.broker}
+	x.notePassedOver(best, witnesses)
 	x.notePending(best, witness, silent, confirmed)
 	return true
+}
+
+// silent returns the replicas without a report.
+func (x *contest) silent() []int32 {
+	return pick(x.replicas, func(id int32) bool { return x.reportOf(id) == nil })
 }
 
 // waitFor returns how long the election waits for the silent replicas, in multiples of the patience.
@@ -63,6 +81,7 @@ func (x *contest) waitFor(silent []int32, confirmed bool) int64 {
 // notePending sets the state that follows the election of best. witness is the best of the witnesses.
 func (x *contest) notePending(best, witness *report, silent []int32, confirmed bool) {
 	state := &x.comparison
+	state.RefusesProducers = false
 	switch {
 	case confirmed && overlap(minus(state.Pending, silent...), x.was.ELR):
 		state.Pending = nil // the awaited witness is back
@@ -70,6 +89,7 @@ func (x *contest) notePending(best, witness *report, silent []int32, confirmed b
 		state.Pending = pick(silent, func(id int32) bool { return contains(state.Pending, id) })
 	case overlap(silent, x.was.ELR):
 		state.Pending = minus(x.replicas, best.broker)
+		state.RefusesProducers = true
 		if best != witness {
 			x.lost, state.Substitute = witness.broker, true
 		}
@@ -91,26 +111,35 @@ func (x *contest) comparePending() (changed bool) {
 	wait := x.waitToFollow()
 	pending := state.Pending
 	for _, r := range x.reports {
-		isWitness := x.isWitness(r)
+		isEligible := x.isEligible(r)
 		switch {
 		case !contains(state.Pending, r.broker):
-		case (isWitness && x.rank(r, leader) > 0) || (!isWitness && x.extends(r, leader)):
+		case (isEligible && x.rank(r, leader) > 0) || (!isEligible && x.extends(r, leader)):
 			state.Doubted, x.isr = x.replicas, nil
 			return true
-		case isWitness:
+		case isEligible && !x.isShort(r):
 			pending = nil
+			x.noteOutranked(r, leader)
 		case x.now-r.first >= wait*x.patience:
 			pending = minus(pending, r.broker)
+			x.noteOutranked(r, leader)
 		}
 	}
 	changed = len(pending) < len(state.Pending)
 	state.Pending = pending
+	if state.RefusesProducers && (changed || x.now-leader.first >= wait*x.patience) {
+		state.RefusesProducers = false
+		return true
+	}
 	return changed
 }
 
 // waitToFollow returns how long a pending replica that is no witness waits, in multiples of the patience.
 func (x *contest) waitToFollow() int64 {
-	awaited := pick(x.comparison.Pending, func(id int32) bool { return contains(x.was.ELR, id) })
+	awaited := pick(x.comparison.Pending, func(id int32) bool {
+		r := x.reportOf(id)
+		return contains(x.was.ELR, id) && (r == nil || !x.isShort(r))
+	})
 	switch {
 	case len(awaited) == 0:
 		return 0
@@ -122,7 +151,8 @@ func (x *contest) waitToFollow() int64 {
 	return commitWait
 }
 
-func (x *contest) isWitness(r *report) bool { return contains(x.was.ELR, r.broker) }
+// isEligible reports whether a replica is in the ELR. It is a witness unless its log is short.
+func (x *contest) isEligible(r *report) bool { return contains(x.was.ELR, r.broker) }
 
 func (x *contest) reportOf(id int32) *report {
 	if i := slices.IndexFunc(x.reports, func(r *report) bool { return r.broker == id }); i >= 0 {
@@ -136,14 +166,28 @@ func (x *contest) counted(r *report) EpochEnd { return r.endBefore(x.comparison.
 
 // rank is positive if the log of witness a is better than that of witness b, and negative if it is worse.
 func (x *contest) rank(a, b *report) int {
-	for _, wins := range []func(a, b *report) bool{
+	order := firstPreference(a, b,
 		func(a, b *report) bool { return !a.Unreadable && b.Unreadable },
 		func(a, b *report) bool { return a.HighWatermark > x.counted(b).End },
+		// Records that were certainly acknowledged outrank those that only may have been.
+		func(a, b *report) bool { return x.hasAcknowledgedAlone(a) && !x.hasAcknowledgedAlone(b) },
+		// Damage beyond the end of a witness has no source for a repair, so no follower could catch up.
+		func(a, b *report) bool { return b.DamagedTo > a.end().End && a.StoredTo >= 0 && !x.isShort(a) },
 		func(a, b *report) bool {
 			pending := x.comparison.Pending
 			return x.comparison.Substitute && contains(pending, a.broker) && !contains(pending, b.broker) && !b.has(x.counted(a))
 		},
-	} {
+	)
+	if order != 0 {
+		return order
+	}
+	return compareEnds(x.counted(a), x.counted(b))
+}
+
+// firstPreference applies the first rule that prefers one of two logs. It returns 1 for a, -1 for b,
+// and 0 if no rule decides.
+func firstPreference(a, b *report, rules ...func(a, b *report) bool) int {
+	for _, wins := range rules {
 		if wins(a, b) {
 			return 1
 		}
@@ -151,19 +195,23 @@ func (x *contest) rank(a, b *report) int {
 			return -1
 		}
 	}
-	return compareEnds(x.counted(a), x.counted(b))
+	return 0
 }
 
 // leadsBetter reports whether witness a is a better leader than b. Among equal logs it prefers, in
-// this order: no damage, more records of acks=1, a disk with room, and a node that is not demoted.
+// this order: no known loss, no damage, more records of acks=1, a disk with room, and a node that is
+// not demoted.
 func (x *contest) leadsBetter(a, b *report) bool {
 	if order := x.rank(a, b); order != 0 {
 		return order > 0
 	}
+	if short := x.isShort(b); short != x.isShort(a) && a.end() == b.end() {
+		return short
+	}
 	if damaged := b.StoredTo < 0; damaged != (a.StoredTo < 0) {
 		return damaged
 	}
-	if order := compareEnds(a.endBefore(0), b.endBefore(0)); order != 0 {
+	if order := compareEnds(a.end(), b.end()); order != 0 {
 		return order > 0
 	}
 	if full := x.full.holds(x.was, b.broker); full != x.full.holds(x.was, a.broker) {
@@ -178,6 +226,9 @@ func (x *contest) leadsBetter(a, b *report) bool {
 func (x *contest) extends(r, best *report) bool {
 	own, other := x.counted(r), x.counted(best)
 	if r.Unreadable || best.Unreadable || (x.was.LastUncleanEpoch > 0 && own.Epoch < x.was.LastUncleanEpoch) {
+		return false
+	}
+	if x.hasAcknowledgedAlone(best) && r.HighWatermark <= other.End {
 		return false
 	}
 	return own.End > other.End && r.StoredTo >= other.End && r.has(other)

@@ -55,6 +55,8 @@ type change struct {
 	// restored is true if the lost replica is a copy from before the last start of its broker.
 	restored  bool
 	recovered bool
+	// uncleanWinner is the log that a comparison has chosen although it may lack committed records.
+	uncleanWinner *report
 	// comparison is the next state of the comparison of logs. record removes what no longer applies.
 	comparison Comparison
 	handover   Handover

@@ -57,7 +57,7 @@ const (
 func (k kind) newest() byte {
 	switch k {
 	case kindPartition, kindPartitionChange:
-		return 3
+		return 4
 	case kindBrokerRegistration:
 		return 2
 	}
@@ -71,6 +71,9 @@ func versionOf(r Record) byte {
 	switch r := r.(type) {
 	case PartitionRecord:
 		p := &r.Partition
+		if p.Comparison.needsBestCopy() {
+			return 4
+		}
 		if p.Handover != NoHandover {
 			return 3
 		}
@@ -79,6 +82,9 @@ func versionOf(r Record) byte {
 		}
 		newer = p.Dirs != nil || p.Reassignment != nil || p.LastUncleanEpoch != 0 || p.Recovering
 	case PartitionChangeRecord:
+		if r.Comparison.needsBestCopy() {
+			return 4
+		}
 		if r.Handover != nil {
 			return 3
 		}
@@ -168,8 +174,14 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendFlag(dst, r.Unclean)
 			dst = appendFlag(dst, r.Recovered)
 		}
+		if version >= 4 {
+			dst = appendFlag(dst, r.Handover != nil)
+		}
+		if r.Handover != nil {
+			dst = append(dst, byte(*r.Handover))
+		}
 		if version >= 3 {
-			dst = appendFlag(append(dst, byte(*r.Handover)), r.Comparison != nil)
+			dst = appendFlag(dst, r.Comparison != nil)
 		}
 		if r.Comparison != nil {
 			dst = r.Comparison.append(dst)

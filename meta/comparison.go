@@ -9,6 +9,10 @@ import (
 // comparisonLevel is the level from which a restarted replica leads only after a comparison of logs.
 const comparisonLevel int16 = 7
 
+// bestCopyLevel is the level from which unclean elections compare logs, short logs are no witnesses,
+// and a Comparison has the fields that follow Substitute.
+const bestCopyLevel int16 = 8
+
 // Comparison is the state of a partition whose replicas cannot all be trusted after restarts. A log
 // may have lost its end while its broker was stopped, and the broker may not know that.
 //
@@ -28,6 +32,17 @@ type Comparison struct {
 	// Substitute is true if a replica outside the ELR has replaced a witness with a shorter log. Its
 	// last records may never have been committed, so its epochs do not outrank a pending witness.
 	Substitute bool
+	// RefusesProducers is true while a lone witness leads and the wait for a second one goes on. A
+	// better log may still replace the leader's, so the leader takes no records with acks=1 either.
+	RefusesProducers bool
+	// Unclean is set while an unclean election waits for the reports of the replicas.
+	Unclean UncleanCause
+	// PassedOver lists the replicas that may have had records which an elected log lacked. They keep
+	// a copy of the records that they truncate, and leave the list when they join the ISR.
+	PassedOver []int32
+	// AtRisk lists the members of PassedOver whose additional records may well have been acknowledged.
+	// Those of the others were not committed, unless all witnesses have lost them without noticing.
+	AtRisk []int32
 }
 
 // comparison returns the state of the comparison, or an empty one.
@@ -48,20 +63,52 @@ func (x Comparison) orNil() *Comparison {
 
 func (x Comparison) equal(other Comparison) bool {
 	return slices.Equal(x.Doubted, other.Doubted) && slices.Equal(x.Pending, other.Pending) &&
-		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute
+		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute &&
+		x.RefusesProducers == other.RefusesProducers && x.Unclean == other.Unclean &&
+		slices.Equal(x.PassedOver, other.PassedOver) && slices.Equal(x.AtRisk, other.AtRisk)
 }
 
+// withoutBestCopy returns the fields that a cluster below bestCopyLevel has.
+func (x Comparison) withoutBestCopy() Comparison {
+	return Comparison{Doubted: x.Doubted, Pending: x.Pending, UncountedFrom: x.UncountedFrom, Substitute: x.Substitute}
+}
+
+// needsBestCopy reports whether the state has other fields, too. x may be nil.
+func (x *Comparison) needsBestCopy() bool { return x != nil && !x.equal(x.withoutBestCopy()) }
+
 func (x Comparison) text() string {
-	return fmt.Sprintf(" doubted=%v pending=%v uncountedFrom=%d substitute=%v", x.Doubted, x.Pending, x.UncountedFrom, x.Substitute)
+	text := fmt.Sprintf(" doubted=%v pending=%v uncountedFrom=%d substitute=%v", x.Doubted, x.Pending, x.UncountedFrom, x.Substitute)
+	if x.needsBestCopy() {
+		text += fmt.Sprintf(" refusesProducers=%v uncleanCause=%d passedOver=%v atRisk=%v", x.RefusesProducers, x.Unclean, x.PassedOver, x.AtRisk)
+	}
+	return text
 }
 
 func (x Comparison) append(dst []byte) []byte {
 	dst = appendIDs(appendIDs(dst, x.Doubted), x.Pending)
-	return appendFlag(binary.AppendVarint(dst, int64(x.UncountedFrom)), x.Substitute)
+	dst = appendFlag(binary.AppendVarint(dst, int64(x.UncountedFrom)), x.Substitute)
+	if x.needsBestCopy() {
+		dst = append(appendFlag(dst, x.RefusesProducers), byte(x.Unclean))
+		dst = appendIDs(appendIDs(dst, x.PassedOver), x.AtRisk)
+	}
+	return dst
 }
 
-func (d *decoder) comparison() *Comparison {
-	return &Comparison{Doubted: d.ids(), Pending: d.ids(), UncountedFrom: d.int32(), Substitute: d.flag()}
+func (d *decoder) comparison(version byte) *Comparison {
+	x := &Comparison{Doubted: d.ids(), Pending: d.ids(), UncountedFrom: d.int32(), Substitute: d.flag()}
+	if version >= 4 {
+		x.RefusesProducers = d.flag()
+		x.Unclean = UncleanCause(d.byte())
+		x.PassedOver = d.ids()
+		x.AtRisk = d.ids()
+	}
+	if d.err == nil && (x.Unclean < 0 || x.Unclean > UncleanByRequest) {
+		d.err = fmt.Errorf("meta: an unclean election has the unknown cause %d", x.Unclean)
+	}
+	if !x.needsBestCopy() { // empty lists must not differ from those of the older version
+		*x = x.withoutBestCopy()
+	}
+	return x
 }
 
 // shareComparison returns x with shared lists, or nil if x is nil or empty.
@@ -69,7 +116,10 @@ func (s *listPool) shareComparison(x *Comparison) *Comparison {
 	if x == nil {
 		return nil
 	}
-	return Comparison{s.share(x.Doubted), s.share(x.Pending), x.UncountedFrom, x.Substitute}.orNil()
+	shared := *x
+	shared.Doubted, shared.Pending = s.share(x.Doubted), s.share(x.Pending)
+	shared.PassedOver, shared.AtRisk = s.share(x.PassedOver), s.share(x.AtRisk)
+	return shared.orNil()
 }
 
 // AwaitsLogEnd reports whether the controller needs the LogEnd of the broker's replica.
@@ -77,9 +127,9 @@ func (im *Image) AwaitsLogEnd(p *Partition, broker int32) bool {
 	x := p.comparison()
 	switch p.Leader {
 	case NoLeader:
-		return len(x.Doubted) > 0
+		return len(x.Doubted) > 0 || x.Unclean != 0
 	case broker:
-		return slices.ContainsFunc(x.Pending, im.active)
+		return x.RefusesProducers || slices.ContainsFunc(x.Pending, im.active)
 	}
 	return contains(x.Pending, broker)
 }
@@ -113,10 +163,17 @@ func (c *change) awaitsComparison() bool {
 // ELR of the change are final.
 func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 	x := c.comparison
+	x.Unclean = c.uncleanCause(leader)
+	if dirty {
+		x = Comparison{PassedOver: c.replicas, AtRisk: c.replicas}
+	}
 	if c.was.Comparison == nil && x.equal(Comparison{}) {
 		return nil
 	}
 	if contains(x.Pending, leader) { // the leader is a witness that has run without a break
+		for _, id := range minus(c.replicas, x.Pending...) {
+			x.passOver(id, true)
+		}
 		x.Pending = nil
 	}
 	if overlap(x.Pending, c.elr) { // a new replica would let the leader commit without the awaited witness
@@ -125,11 +182,14 @@ func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 	x.Doubted = pick(c.replicas, func(id int32) bool { return contains(x.Doubted, id) && contains(c.elr, id) })
 	x.Pending = pick(c.replicas, func(id int32) bool { return contains(x.Pending, id) && !contains(c.isr, id) })
 	x.Substitute = x.Substitute && overlap(x.Pending, c.elr)
+	x.RefusesProducers = x.RefusesProducers && overlap(x.Pending, c.elr)
+	x.PassedOver = pick(c.replicas, func(id int32) bool { return contains(x.PassedOver, id) && !contains(c.isr, id) })
+	x.AtRisk = pick(x.PassedOver, func(id int32) bool { return contains(x.AtRisk, id) })
 	if len(c.isr) >= c.minISR() || len(c.was.ISR) >= c.was.MinISR(c.rules.MinISR) {
 		x.UncountedFrom = 0
 	}
-	if dirty {
-		x = Comparison{}
+	if c.im.Level() < bestCopyLevel {
+		x = x.withoutBestCopy()
 	}
 	if x.equal(c.was.comparison()) {
 		return nil

@@ -148,6 +148,7 @@ func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 		"directory removed":      {LogEnd{}, logOf(0, 9)},
 		"emptied by retention":   {logOf(1, 5), LogEnd{Start: 9}},
 		"undamaged":              {LogEnd{StoredTo: -1, Epochs: []EpochEnd{{0, 9}}}, logOf(0, 9)},
+		"damaged beyond repair":  {LogEnd{StoredTo: -1, DamagedTo: 11, Epochs: []EpochEnd{{0, 12}}}, logOf(0, 9)},
 		"unreadable":             {LogEnd{Unreadable: true}, LogEnd{}},
 		"below a high watermark": {logOf(1, 6, 0, 5), committed},
 	} {

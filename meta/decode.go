@@ -49,7 +49,7 @@ func (d *decoder) record(k kind, version byte) Record {
 			r.Partition.Handover = d.handover()
 		}
 		if version == 2 || (version >= 3 && d.flag()) {
-			r.Partition.Comparison = d.comparison()
+			r.Partition.Comparison = d.comparison(version)
 		}
 		return r
 	case kindPartitionChange:
@@ -62,11 +62,11 @@ func (d *decoder) record(k kind, version byte) Record {
 			r.Unclean = d.flag()
 			r.Recovered = d.flag()
 		}
-		if version >= 3 {
+		if version == 3 || (version >= 4 && d.flag()) {
 			r.Handover = new(d.handover())
 		}
 		if version == 2 || (version >= 3 && d.flag()) {
-			r.Comparison = d.comparison()
+			r.Comparison = d.comparison(version)
 		}
 		return r
 	case kindRemoveTopic:

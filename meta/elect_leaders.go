@@ -30,7 +30,8 @@ const (
 
 // ElectLeaders elects leaders on request (KIP-460). A preferred election returns leadership to the
 // preferred replicas. An unclean election finds leaders for partitions without one, even if the
-// settings of the topic do not allow it.
+// settings of the topic do not allow it. Such an election may still have to compare logs when the
+// records are applied (see Partition.AwaitsUncleanElection).
 //
 // The results are in the order of the request. If topics is nil, the election covers all
 // partitions, and those that need none have no result.
@@ -95,6 +96,7 @@ func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*T
 	c.election, c.full = preferred, full
 	if kind == UncleanElection {
 		c.election = unclean
+		c.comparison.Unclean = UncleanByRequest
 	}
 	if r, ok := c.record(); ok {
 		return append(rs, r), wire.None, ""
@@ -104,6 +106,9 @@ func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*T
 	}
 	if kind == PreferredElection {
 		return rs, wire.PreferredLeaderNotAvailable, wire.PreferredLeaderNotAvailable.Message()
+	}
+	if p.AwaitsUncleanElection() { // an earlier request has begun it
+		return rs, wire.None, ""
 	}
 	return rs, wire.EligibleLeadersNotAvailable, wire.EligibleLeadersNotAvailable.Message()
 }

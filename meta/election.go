@@ -19,14 +19,16 @@ const (
 //
 // An eligible replica that has restarted leads only after a comparison of logs (see Comparison).
 //
-// An unclean election may choose others: first the last known leader, then any replica that may
-// lead. Replicas that a reassignment adds come last, because they may be empty. dirty is true for
-// such a leader.
+// An unclean election may choose others, and dirty is true for such a leader. It compares their logs
+// first (see electUnclean). A cluster below bestCopyLevel takes the last known leader, or else any
+// replica that may lead. Replicas that a reassignment adds come last, because they may be empty.
 //
 // The only replica of a partition leads again even if it has lost records, because no other replica
 // could have more.
 func (c *change) elect() (leader int32, dirty bool) {
 	switch {
+	case c.uncleanWinner != nil:
+		return c.uncleanWinner.broker, true
 	case c.election == preferred && c.canLeadWell(c.replicas[0]):
 		return c.replicas[0], false
 	case c.election != withRoom && c.canLeadCleanly(c.was.Leader):
@@ -47,7 +49,7 @@ func (c *change) elect() (leader int32, dirty bool) {
 	if i := slices.IndexFunc(c.replicas, c.canLeadCleanly); i >= 0 {
 		return c.replicas[i], false
 	}
-	if c.awaitsComparison() {
+	if c.awaitsComparison() || c.comparesBeforeUnclean() {
 		return NoLeader, false
 	}
 	if c.election == unclean || len(c.replicas) == 1 {

@@ -16,7 +16,7 @@ import "github.com/millrace/millrace/wire"
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
 //	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
 //	   the comparison of logs after restarts
-//	8  handovers of leaderships
+//	8  handovers of leaderships, the comparison of logs in unclean elections
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.

@@ -11,7 +11,7 @@ import (
 // LogEnd is the report of a replica for a Comparison.
 type LogEnd struct {
 	Replica
-	// Unreadable is true for a log that cannot be opened. The other fields are zero then.
+	// Unreadable is true for a log that cannot be opened. Only CommittedTo and LastKnownEnd describe it.
 	Unreadable    bool  `json:",omitempty"`
 	Start         int64 `json:",omitempty"`
 	HighWatermark int64 `json:",omitempty"`
@@ -20,6 +20,17 @@ type LogEnd struct {
 	// Epochs has the last leader epoch with records, and then some earlier ones below
 	// Comparison.UncountedFrom, newest first. An empty log has none.
 	Epochs []EpochEnd `json:",omitempty"`
+	// LostEnd is true if the replica knows that it may lack records which it has acknowledged.
+	LostEnd bool `json:",omitempty"`
+	// CommittedTo is the last high watermark that a log stored before it became unreadable or lost its end.
+	CommittedTo int64 `json:",omitempty"`
+	// LastKnownEnd is the end that an unreadable log has had. It is -1 if its disk has failed, because the
+	// files may then be whole.
+	LastKnownEnd int64 `json:",omitempty"`
+	// DamagedTo is the end of the last range of offsets that is known to be damaged, or 0.
+	DamagedTo int64 `json:",omitempty"`
+	// Restarted is true if the replica has not been in the ISR since its broker started.
+	Restarted bool `json:",omitempty"`
 }
 
 // EpochEnd is a leader epoch with the offset after its last record in a log.
@@ -47,7 +58,8 @@ const (
 	// longWait replaces leadWait for a witness that runs and may be recovering its log. It replaces
 	// commitWait if the log of the lone witness has turned out to be short.
 	longWait = 4
-	// recoveryWait replaces commitWait while the second witness runs.
+	// recoveryWait replaces commitWait while the second witness runs. An unclean election waits as long
+	// for a replica that runs.
 	recoveryWait = 24
 	// forgetAfter is the age at which a report that is not repeated is dropped.
 	forgetAfter = 12
@@ -132,6 +144,9 @@ func (e *LogEnds) validReports(c *change) (list []*report) {
 	}
 	return list
 }
+
+// end returns the last epoch of the log with its end.
+func (r *report) end() EpochEnd { return r.endBefore(0) }
 
 // endBefore returns the last epoch below limit with its end. The epoch is -1 if the log has no such
 // record. The limit 0 stands for none.

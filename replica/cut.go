@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/wire"
 )
@@ -15,8 +16,20 @@ func (f *following) diverge(h *peer.Header) {
 	f.changeLog(h, func(h *peer.Header) error {
 		p.mu.Lock()
 		to, err := f.agreementLocked(h)
+		lossAccepted := f.lossAccepted
 		p.mu.Unlock()
 		if err != nil || to < 0 {
+			return err
+		}
+		err = keeperOf(p).beforeTruncation(to, lossAccepted)
+		p.mu.Lock()
+		f.refusesCut = false
+		if errors.Is(err, engine.ErrDiskFull) {
+			f.refuseCutLocked(to)
+			f.failedTwice = true // the follower tries again less often
+		}
+		p.mu.Unlock()
+		if err != nil {
 			return err
 		}
 		// Only after an unclean election: the leader's log ends before this one begins.
@@ -64,8 +77,9 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 	case to < highWatermark && h.Code == wire.OffsetOutOfRange && h.BaseOffset >= highWatermark:
 		p.highWatermark.Store(to)
 		p.Log().NoteHighWatermark(to)
-	case to < highWatermark && p.mu.state.LastUncleanEpoch <= latest:
+	case to < highWatermark && p.mu.state.LastUncleanEpoch <= latest && !f.lossAccepted:
 		f.state = halted
+		f.refuseCutLocked(to)
 		p.table.o.Log.Error("replica halted: its leader lacks records that were acknowledged", "topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark, "logEnd", logEnd)
 		return -1, nil
@@ -85,6 +99,12 @@ func (f *following) restart(h *peer.Header) {
 	f.changeLog(h, func(h *peer.Header) error {
 		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
 			return nil // the log has changed since the follower subscribed
+		}
+		k := keeperOf(p)
+		if _, atRisk := k.isPassedOver(k.state()); atRisk {
+			if err := k.beforeReset(); err != nil {
+				return err
+			}
 		}
 		if h.Code == wire.OffsetMovedToTieredStorage {
 			return f.followFromRemote(h.BaseOffset)
@@ -132,6 +152,9 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 	}
 	f.state, p.mu.cutting = cutting, true
 	p.table.o.Go(func() {
+		if _, atRisk := keeperOf(p).isPassedOver(m); atRisk {
+			keeperOf(p).noteKeptDir()
+		}
 		err := p.Log().Renew()
 		if err == nil {
 			p.mu.Lock()

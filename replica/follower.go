@@ -44,6 +44,9 @@ type following struct {
 	leaderHighWatermark int64 // may be above the end of this log
 	leaderLogStart      int64
 	pendingReset        int64 // see followFromRemote; 0: none
+	// refusesCut and refusedOffset are the result of HaltedAt. ResumeHalted sets lossAccepted.
+	refusedOffset            int64
+	refusesCut, lossAccepted bool
 	// lastFailure says why the last records were not appended. It is empty if they were.
 	lastFailure string
 	failedTwice bool // the same failure has happened twice in a row

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 )
@@ -29,9 +30,14 @@ func (t *Table) LogEnds() (ends []meta.LogEnd) {
 	})
 	t.compares.Store(len(t.compared) > 0)
 	list, im := slices.Clone(t.compared), t.image.Load()
+	restarted := make([]bool, len(list))
+	for i, p := range list {
+		restarted[i] = !p.wasInSync
+	}
 	t.mu.Unlock()
-	for _, p := range list {
+	for i, p := range list {
 		if end, ok := p.logEnd(im); ok {
+			end.Restarted = restarted[i]
 			ends = append(ends, end)
 		}
 	}
@@ -45,6 +51,22 @@ func (t *Table) noteComparison(p *Partition, m *meta.Partition) {
 		t.compared = append(t.compared, p)
 		t.compares.Store(true)
 	}
+}
+
+// noteInSync ends the doubts about a log whose replica is in the ISR. It runs before the replica takes
+// its role, so a new leader has appended nothing yet. The caller holds mu.
+func (t *Table) noteInSync(p *Partition, m *meta.Partition) {
+	if slices.Contains(m.ISR, t.o.NodeID) {
+		p.wasInSync = true
+		engine.ClearLostEnd(p.Log())
+	}
+}
+
+// refusesProducersLocked reports whether a comparison keeps the other replicas from following this
+// leader, and may still replace its log.
+func (p *Partition) refusesProducersLocked(c *config.TopicConfig) bool {
+	x := p.mu.state.Comparison
+	return x != nil && x.RefusesProducers && !p.hasMinISRLocked(c)
 }
 
 // logEndsChanged asks for a call of LogEnds, if that can have a result.
@@ -82,8 +104,12 @@ func (p *Partition) logEnd(im *meta.Image) (end meta.LogEnd, ok bool) {
 			p.table.logEndsChanged()
 		})
 	}
+	end.CommittedTo, end.LostEnd = engine.LostEnd(p.Log())
 	if err != nil {
-		end = meta.LogEnd{Unreadable: true}
+		end = meta.LogEnd{Unreadable: true, CommittedTo: max(end.CommittedTo, p.Log().HighWatermark()), LastKnownEnd: -1}
+		if p.Log().Damaged() {
+			end.LastKnownEnd = p.Log().LogEnd()
+		}
 	}
 	end.Replica = meta.Replica{TopicID: p.Topic.ID, Partition: p.Index, LeaderEpoch: m.LeaderEpoch}
 	// Other errors, such as a full disk, pass. They do not show that the other witness is right.
@@ -103,6 +129,9 @@ func (p *Partition) describeLogLocked(end *meta.LogEnd, uncountedFrom int32) err
 	switch {
 	case log.Damaged():
 		end.StoredTo = -1
+		if ranges := engine.DamageOf(log).Ranges(); len(ranges) > 0 {
+			end.DamagedTo = ranges[len(ranges)-1].To
+		}
 	case p.Topic.Config().Durability == config.Fsync:
 		end.StoredTo = log.FlushedTo()
 	default:

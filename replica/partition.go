@@ -88,10 +88,12 @@ type Partition struct {
 
 		opensForReport bool // logEnd waits for the log
 	}
-	listed   bool   // the partition is in Table.replicated; guarded by Table.mu
-	compared bool   // the partition is in Table.compared; guarded by Table.mu
-	flushJob func() // p.flush as a value, made for the first flush
-	metrics  metrics
+	wasInSync bool        // the replica has been in the ISR since the start; guarded by Table.mu
+	listed    bool        // the partition is in Table.replicated; guarded by Table.mu
+	compared  bool        // the partition is in Table.compared; guarded by Table.mu
+	hasHalted atomic.Bool // the replica has refused a truncation since the start; see HaltedAt
+	flushJob  func()      // p.flush as a value, made for the first flush
+	metrics   metrics
 }
 
 func newPartition(table *Table, t *Topic, index int32, log *engine.Log) *Partition {
@@ -196,6 +198,8 @@ func (p *Partition) writableLocked(c *config.TopicConfig, all bool) (flush bool,
 	case p.mu.cutting:
 		// This broker was a follower until now, and its log is still being cut.
 		err = wire.NotLeaderOrFollower
+	case p.refusesProducersLocked(c):
+		err = wire.NotEnoughReplicas
 	case all && !p.hasMinISRLocked(c) && !p.awaitsRecalledLocked(c):
 		err = wire.NotEnoughReplicas
 	}

@@ -348,6 +348,7 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 		}
 		have[i].setRemoteList(im.RemoteList(is.ID, int32(i))) // before the role, which depends on it
 		if t.registered {
+			t.noteInSync(have[i], m)
 			have[i].become(t.o.NodeID, m, im, t.receiver(t.leaderToFollow(m)))
 			t.noteComparison(have[i], m)
 		}
@@ -478,14 +479,24 @@ func (t *Table) remove(was *meta.Topic) {
 // removeReassigned takes out a replica that was reassigned to other brokers, and has its log
 // removed.
 func (t *Table) removeReassigned(p *Partition, m *meta.Partition, im *meta.Image) {
+	keep := keeperOf(p).mayBeBestCopy(m)
 	// Waiting requests fail, so that their clients look for the new leader.
 	p.become(t.o.NodeID, m, im, nil)
 	p.remove()
 	t.unlist(p)
-	if t.registered && !t.o.Incarnation.IsZero() {
-		p.Log().Leave()
-		t.removeLog(p)
+	if !t.registered || t.o.Incarnation.IsZero() {
+		return
 	}
+	p.Log().Leave()
+	if !keep {
+		t.removeLog(p)
+		return
+	}
+	p.Log().KeepFiles()
+	t.o.Go(func() {
+		keeperOf(p).noteKeptDir()
+		t.removeLog(p)
+	})
 }
 
 // drop takes out a replica whose log directory was not found at the start, because the image has

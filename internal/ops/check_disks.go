@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,7 +16,8 @@ type DiskProblem struct {
 	Path   string `json:"path"`
 	What   string `json:"what"`
 
-	headline, remedy string
+	headline       string
+	lastCopyRemedy string // set for a damaged replica without another one in sync
 }
 
 const (
@@ -30,14 +32,14 @@ func (s *Snapshot) DiskProblems() (found []DiskProblem) {
 		damaged := slices.SortedFunc(maps.Keys(n.Damaged), client.PartitionName.Compare)
 		for _, d := range n.All {
 			add := func(what, headline string) {
-				found = append(found, DiskProblem{n.ID, d.Path, what, headline, diskRemedy})
+				found = append(found, DiskProblem{n.ID, d.Path, what, headline, ""})
 			}
 			for _, name := range damaged {
 				if n.Replicas[name].Dir == d.Path {
 					add(fmt.Sprintf("has a damaged partition: %s-%d", name.Topic, name.Partition),
 						fmt.Sprintf("replica %s on broker %d is damaged", name, n.ID))
 					if s.isLastCopy(name, n.ID) {
-						found[len(found)-1].remedy = lossRemedy
+						found[len(found)-1].lastCopyRemedy = s.lastCopyRemedy(name)
 					}
 				}
 			}
@@ -60,8 +62,9 @@ func checkDisks(s *Snapshot) Result {
 		r.add(Finding{
 			Severity: Failing,
 			Text:     fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What),
-			Remedy:   d.remedy,
+			Remedy:   cmp.Or(d.lastCopyRemedy, diskRemedy),
 			Headline: d.headline,
+			hint:     d.lastCopyRemedy,
 		})
 	}
 	for _, n := range s.Nodes {

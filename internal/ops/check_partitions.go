@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/millrace/millrace/internal/base/text"
@@ -39,14 +40,14 @@ func (s *Snapshot) AssessPartitions() (h PartitionHealth) {
 func checkOffline(s *Snapshot) Result {
 	r := Result{Check: OfOffline, Passed: "none of " + text.Thousands(int64(len(s.Partitions))), Gaps: []error{s.Gaps.Topics, s.Gaps.Metadata}}
 	if names := s.AssessPartitions().Offline; names != nil {
+		remedy, hint := s.offlineRemedy(names)
 		r.add(Finding{
 			Severity: Failing,
 			Text:     partitionsThatAre("offline", names),
-			Remedy: "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log " +
-				"without another replica, stop it and see millrace log repair; " +
-				"otherwise no replica is known to be complete, and only an unclean election helps",
+			Remedy:   remedy,
 			Detail:   fmt.Sprintf("%s: %s", text.Counted(len(names), "partition"), client.FormatPartitions(names)),
 			Headline: "there is no leader for " + countWithInternal(names),
+			hint:     hint,
 		})
 	}
 	return r
@@ -78,7 +79,8 @@ func checkMinISR(s *Snapshot) Result {
 	}
 	if curable != nil {
 		f.Detail = fmt.Sprintf("too few in-sync replicas for acks=all: %s (%s)", text.Counted(len(curable), "partition"), client.FormatPartitions(curable))
-		f.Remedy = "start the brokers that are down"
+		f.hint = s.minISRRemedy(curable)
+		f.Remedy = cmp.Or(f.hint, "start the brokers that are down")
 	} else {
 		f.Detail = fmt.Sprintf("larger than the number of replicas, so acks=all gets fewer copies than it asks for, or fails on an old Kafka: %s (%s)",
 			text.Counted(len(found.UnderMinISR), "partition"), client.FormatPartitions(found.UnderMinISR))

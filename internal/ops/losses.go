@@ -33,13 +33,17 @@ func FindLosses(ctx context.Context, cl *client.Cluster, chosen client.Selection
 	if err != nil {
 		return nil, err
 	}
+	s.setReport(askForReport(ctx, cl))
+	if s.Gaps.Reports != nil {
+		return nil, s.Gaps.Reports
+	}
 	l := &Losses{Partitions: []lossapi.Partition{}, Unseen: []int32{}, nodes: s}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if !n.Up {
 			l.Unseen = append(l.Unseen, n.ID)
 		}
-		if len(n.Damaged) == 0 {
+		if len(n.Damaged) == 0 && !s.hasTruncations(n.ID) {
 			continue
 		}
 		found, err := askLosses(ctx, cl, n, lossapi.Request{})
@@ -79,10 +83,11 @@ func checkSelection(ctx context.Context, cl *client.Cluster, chosen client.Selec
 }
 
 // Accept makes the brokers give the records up. A partition for which that fails gets an Error.
-func (l *Losses) Accept(ctx context.Context, cl *client.Cluster) error {
+// With force they do not wait for other replicas that may have the records.
+func (l *Losses) Accept(ctx context.Context, cl *client.Cluster, force bool) error {
 	for i := range l.Partitions {
 		p := &l.Partitions[i]
-		done, err := askLosses(ctx, cl, l.nodes.Node(p.Broker), lossapi.Request{Accept: []lossapi.Name{p.Name}})
+		done, err := askLosses(ctx, cl, l.nodes.Node(p.Broker), lossapi.Request{Accept: []lossapi.Name{p.Name}, Force: force})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 // show it.
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
-	checkOffline, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
+	checkOffline, checkTruncations, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
 	checkScrub, checkLimits,
 }
 
@@ -56,6 +56,8 @@ type Finding struct {
 	// sentence of the console. Both are optional.
 	Detail   string `json:"-"`
 	Headline string `json:"-"`
+
+	hint string // if set, Verdict.Err gives it in place of its general advice
 }
 
 // Result is the outcome of one check.
@@ -178,22 +180,23 @@ func (v *Verdict) Sentence() string {
 	return problems
 }
 
+const doctorRemedy = "run millrace doctor --only cluster to find the cause"
+
 // Err returns nil for a healthy cluster, and otherwise an error with its problems or its gaps.
 func (v *Verdict) Err() error {
 	if v.Severity() <= Weak {
 		return problem.NoVerdict("the health of the cluster is unknown", v.Gaps()...)
 	}
-	remedy, partitions := "run millrace doctor --only cluster to find the cause", ""
+	remedy, partitions := doctorRemedy, ""
 	for _, f := range slices.Backward(v.Findings()) {
+		if f.hint != "" {
+			remedy = f.hint
+		}
 		switch f.Check {
 		case OfController:
 			remedy = "a majority of the voters must run and reach each other; see the logs of the voters"
 		case OfUnlisted, OfClocks, OfLimits:
 			remedy = f.Remedy
-		case OfDisks:
-			if f.Remedy == lossRemedy {
-				remedy = f.Remedy
-			}
 		case OfOffline, OfMinISR, OfInSync:
 			partitions = "; millrace cluster partitions --offline --under-min-isr --under-replicated lists the partitions"
 		}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
@@ -241,7 +243,7 @@ func TestTwoNodesRestoreEachOtherAfterACrashOfAll(t *testing.T) {
 	c.expect("t", append(c.values, "new")...)
 }
 
-// A lone witness leads in the end. Its records of acks=1 do not outrank those of the second witness.
+// A lone witness leads in the end. It takes no records at first, so the second witness can replace it.
 func TestALoneWitnessYieldsToABetterLog(t *testing.T) {
 	t.Parallel()
 	effort.OnlyFull(t, "a lone witness waits for five seconds")
@@ -251,7 +253,10 @@ func TestALoneWitnessYieldsToABetterLog(t *testing.T) {
 	brokertest.StopAll(c.Nodes[1], c.Nodes[0])
 	c.rollBack()
 	c.Start(0, 2)
-	produceValues(t, c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), "t", "not committed")
+	client := c.Client(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite(), kgo.RecordRetries(0))
+	wait.For(t, "the leader to refuse acks=1", func() bool {
+		return errors.Is(client.ProduceSync(bounded(t), &kgo.Record{Topic: "t"}).FirstErr(), kerr.NotEnoughReplicas)
+	})
 	c.Start(1)
 	c.expectAll()
 }

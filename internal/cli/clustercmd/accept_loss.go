@@ -20,7 +20,11 @@ func newAcceptLoss() *cobra.Command {
 		Use:   "accept-loss [TOPIC[:PARTITION,...]]... [--yes]",
 		Short: "Show the records that are lost for good, and give them up",
 		Long: `A partition without another replica in sync cannot get records back whose files were removed. The command lists these offsets, of all
-topics unless you name some. cluster health fails until you accept the loss. Consumers then pass over the offsets.
+topics unless you name some. cluster health fails until you accept the loss. Consumers then pass over the offsets. While the replica
+of another broker may have the records, the command refuses: start that broker instead.
+
+The command also lists records that a replica has and its leader lacks, for example after an unclean election. Their copy stays in a
+*-stray directory when you accept the loss, and a halted replica follows its leader again.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace cluster accept-loss --dry-run
@@ -29,6 +33,7 @@ topics unless you name some. cluster health fails until you accept the loss. Con
 	}
 	flags := connect.AddFlags(c, 30*time.Second)
 	output := cli.AddOutput(c, "text", "json")
+	force := c.Flags().Bool("force", false, "do not wait for other replicas that may have the records")
 	agreed := cli.AddConsent(c)
 	c.RunE = flags.WithCluster(func(c *cobra.Command, names []string, cl *client.Cluster) error {
 		chosen, err := (&connect.TopicFilter{Texts: names}).Parse(c)
@@ -49,12 +54,12 @@ topics unless you name some. cluster health fails until you accept the loss. Con
 			given, err = agreed.Given(*output, "accepted")
 		}
 		if given {
-			err = losses.Accept(c.Context(), cl)
+			err = losses.Accept(c.Context(), cl, *force)
 		}
 		if err != nil {
 			return err
 		}
-		return reportLosses(losses, *output)
+		return reportLosses(losses, *output, *force)
 	})
 	return c
 }
@@ -68,6 +73,16 @@ func printLosses(losses *ops.Losses) error {
 		if p.Offline {
 			parts = append(parts, "records without which its log is offline")
 		}
+		for _, t := range p.Truncated {
+			if t.Path == "" {
+				parts = append(parts, t.String()+", which only this halted replica still has")
+			} else {
+				parts = append(parts, t.String()+", of which a copy is kept in "+cli.Printable(t.Path))
+			}
+		}
+		if len(p.Awaited) > 0 {
+			parts = append(parts, "broker "+text.JoinNumbers(p.Awaited)+" may have the records")
+		}
 		line := fmt.Sprintf("%s-%d on broker %d has lost %s", cli.Printable(p.Topic), p.Partition, p.Broker, strings.Join(parts, "; "))
 		if err := cli.PrintLine(line); err != nil {
 			return err
@@ -77,7 +92,7 @@ func printLosses(losses *ops.Losses) error {
 }
 
 // reportLosses prints the outcome, and returns an error unless it is complete.
-func reportLosses(losses *ops.Losses, output string) (err error) {
+func reportLosses(losses *ops.Losses, output string, force bool) (err error) {
 	switch {
 	case output == "json":
 		err = cli.PrintJSON(os.Stdout, struct {
@@ -97,7 +112,7 @@ func reportLosses(losses *ops.Losses, output string) (err error) {
 			return cli.NewFailure(cli.ExitFailed, "not_accepted", fmt.Sprintf("the loss of %s-%d was not accepted: %s", p.Topic, p.Partition, p.Error), "")
 		}
 	}
-	if len(losses.Unseen) > 0 {
+	if len(losses.Unseen) > 0 && !(force && losses.Accepted) {
 		return cli.NewFailure(cli.ExitFailed, "incomplete",
 			fmt.Sprintf("broker %s does not respond, so its losses are unknown", text.JoinNumbers(losses.Unseen)), "run the command again when it is back")
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 // elections holds the elections that the controller starts by itself. The goroutine of
@@ -90,6 +91,43 @@ func (c *Controller) elect(decide func(*meta.Image, *meta.Rules) ([]meta.Record,
 			done(moved)
 		}
 	})
+}
+
+const (
+	// electionPoll is the time between two looks at the unclean elections for which a request waits.
+	electionPoll = 10 * time.Millisecond
+	// The timeout of such a request is brought into this range. Kafka elects at once, so a client may
+	// send no timeout at all.
+	shortestElectionWait, longestElectionWait = time.Second, 30 * time.Second
+)
+
+// AwaitUncleanElections calls done when the unclean elections that a request has begun have ended, or
+// after the limit. Before that it sets an error in the results of partitions without a leader. It
+// does not block.
+func (c *Controller) AwaitUncleanElections(results []meta.PartitionResult, limit time.Duration, done func()) {
+	c.pollElections(results, time.Now().Add(min(max(limit, shortestElectionWait), longestElectionWait)), done)
+}
+
+func (c *Controller) pollElections(results []meta.PartitionResult, deadline time.Time, done func()) {
+	im := c.quorum.Image()
+	for i := range results {
+		r := &results[i]
+		t := im.TopicByName(r.Topic)
+		if r.Code != wire.None || t == nil {
+			continue
+		}
+		switch p := t.Partition(r.Partition); {
+		case p == nil || p.Leader != meta.NoLeader:
+		case !p.AwaitsUncleanElection():
+			r.Code, r.Message = wire.EligibleLeadersNotAvailable, wire.EligibleLeadersNotAvailable.Message()
+		case time.Now().Before(deadline):
+			time.AfterFunc(electionPoll, func() { c.pollElections(results[i:], deadline, done) })
+			return
+		default:
+			r.Code, r.Message = wire.RequestTimedOut, "The election goes on. It waits for the replicas to report their logs."
+		}
+	}
+	done()
 }
 
 // maxUncleanLogged limits the log lines about the unclean elections of one image.

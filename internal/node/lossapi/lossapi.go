@@ -22,6 +22,8 @@ const maxBody = 16 << 20
 type Request struct {
 	// Accept names the partitions whose losses are accepted. The response then has only these.
 	Accept []Name `json:"accept,omitempty"`
+	// Force accepts a loss although the replicas in Partition.Awaited may have the records.
+	Force bool `json:"force,omitempty"`
 }
 
 // Name identifies a partition.
@@ -44,6 +46,17 @@ type Partition struct {
 	// Offline means that the log cannot be opened, so Lost may be incomplete.
 	Offline bool   `json:"offline"`
 	Error   string `json:"error,omitempty"` // why the loss was not accepted
+	// Awaited lists the brokers whose replicas may have the lost records, and have not supplied them yet.
+	Awaited []int32 `json:"awaited_brokers,omitempty"`
+	// Truncated has the records of this broker that the leader lacks.
+	Truncated []Truncated `json:"truncated,omitempty"`
+}
+
+// Truncated is a range of records with the directory of their copy. Path is empty if the replica has
+// halted, and still has them in its log.
+type Truncated struct {
+	Range
+	Path string `json:"path,omitempty"`
 }
 
 // Range is a range of offsets. To is exclusive, or -1 if it is unknown whether records followed From.

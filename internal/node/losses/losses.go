@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/node/lossapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -20,6 +21,7 @@ import (
 // Options has the parts of a broker that a Finder uses.
 type Options struct {
 	NodeID int32
+	Dirs   engine.Dirs
 	Table  *replica.Table
 	Image  func() *meta.Image
 	Log    *slog.Logger
@@ -60,6 +62,9 @@ func (f *Finder) Search() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), searchTime)
 	defer cancel()
+	for _, dir := range f.o.Dirs {
+		engine.CheckKept(dir)
+	}
 	var all []*replica.Partition
 	f.o.Table.Each(func(p *replica.Partition) bool {
 		all = append(all, p)
@@ -103,7 +108,31 @@ func (f *Finder) isLastCopy(p *replica.Partition) bool {
 		return false
 	}
 	m := t.Partition(p.Index)
-	return len(m.Replicas) == 1 || (m.Leader == f.o.NodeID && len(m.ISR) == 1)
+	return len(m.Replicas) == 1 || (m.Leader == f.o.NodeID && (len(m.ISR) == 1 || replica.IsBeyondRepair(p)))
+}
+
+// awaited returns the other replicas that may still repair a damaged log. If some of their brokers are
+// down, it returns only those.
+func (f *Finder) awaited(p *replica.Partition) []int32 {
+	im := f.o.Image()
+	t := im.TopicByID(p.Topic.ID)
+	if t == nil || t.Partition(p.Index) == nil || !p.Log().Damaged() || replica.IsBeyondRepair(p) {
+		return nil
+	}
+	var down, running []int32
+	for _, id := range t.Partition(p.Index).Replicas {
+		switch b := im.Broker(id); {
+		case id == f.o.NodeID || b == nil:
+		case b.Fenced:
+			down = append(down, id)
+		default:
+			running = append(running, id)
+		}
+	}
+	if down != nil || p.Log().Failed() { // a log that cannot be opened asks no other replica
+		return down
+	}
+	return running
 }
 
 // describe returns the losses of a partition. ok is false if it has none that can be accepted.
@@ -116,6 +145,7 @@ func (f *Finder) describe(p *replica.Partition) (d lossapi.Partition, ok bool) {
 	for _, loss := range engine.Losses(log) {
 		d.Lost = append(d.Lost, lossapi.Range(loss))
 	}
+	d.Awaited = f.awaited(p)
 	d.Offline = log.Damaged() && log.Failed()
 	return d, d.Offline || len(d.Lost) > 0
 }
@@ -130,26 +160,38 @@ func (f *Finder) Serve(request lossapi.Request) (r lossapi.Response) {
 			}
 			return len(r.Partitions) < lossapi.MaxPartitions
 		})
+		r.Partitions = f.addTruncations(r.Partitions)
 	}
 	for _, name := range request.Accept {
-		r.Partitions = append(r.Partitions, f.accept(name))
+		r.Partitions = append(r.Partitions, f.accept(name, request.Force))
 	}
 	return r
 }
 
-func (f *Finder) accept(name lossapi.Name) lossapi.Partition {
+func (f *Finder) accept(name lossapi.Name, force bool) lossapi.Partition {
+	truncated, err := f.acceptTruncations(name)
+	if err != nil {
+		return lossapi.Partition{Name: name, Broker: f.o.NodeID, Error: err.Error()}
+	}
 	p := f.o.Table.Lookup(name.Topic, name.Partition)
+	if p == nil && truncated {
+		return lossapi.Partition{Name: name, Broker: f.o.NodeID}
+	}
 	if p == nil {
 		return lossapi.Partition{Name: name, Broker: f.o.NodeID, Error: "the broker has no replica of it"}
 	}
 	d, ok := f.describe(p)
 	if !ok {
-		if p.Log().Damaged() && !f.isLastCopy(p) {
+		if !truncated && p.Log().Damaged() && !f.isLastCopy(p) {
 			d.Error = "another replica is in sync, and repairs this one"
 		}
 		return d
 	}
-	err := engine.AcceptLoss(p.Log())
+	if len(d.Awaited) > 0 && !force {
+		d.Error = "broker " + text.JoinNumbers(d.Awaited) + " may have the records; start it and wait for the repair, or use --force if it is gone for good"
+		return d
+	}
+	err = engine.AcceptLoss(p.Log())
 	if _, corrupt := errors.AsType[*segment.CorruptError](err); corrupt {
 		d.Error = err.Error() + "; stop the broker and run millrace log repair"
 	} else if err != nil {

@@ -137,6 +137,8 @@ type Node struct {
 	// DemotionLagMs says how far this node is behind its leaders, from its demotion until it is back in
 	// the ISRs. Releases up to 0.5.0 leave it out.
 	DemotionLagMs int64 `json:"demotion_lag_ms,omitempty"`
+	// Truncations has records of this node that their leaders lack, until an operator accepts the loss.
+	Truncations []Truncation `json:"truncations,omitempty"`
 	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
 	Clocks []Clock `json:"clocks,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.

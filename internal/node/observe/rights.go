@@ -49,6 +49,7 @@ func (r *Report) restrict(user Rights) {
 		c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hidden), slices.DeleteFunc(c.Reads, hidden)
 	}
 	for _, n := range r.Nodes {
+		hideTruncatedTopics(n.Truncations, hidden)
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)
 		}

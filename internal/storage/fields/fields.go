@@ -89,13 +89,13 @@ func KindOf(path string) Kind {
 	case "client.properties", "client.librdkafka", "client.env":
 		return Secret
 	case "meta.properties", ".kafka_cleanshutdown", "partition.metadata", "leader-epoch-checkpoint", "millrace-compaction", "millrace-owner", "quorum-state",
-		"millrace-segments", "millrace-losses", "millrace-clock", "millrace-refetch", "millrace-voters":
+		"millrace-segments", "millrace-losses", "millrace-kept", "millrace-clock", "millrace-refetch", "millrace-voters":
 		return Text
 	}
 	switch {
 	case strings.HasPrefix(name, "millrace-secure-"):
 		return Secret
-	case strings.HasPrefix(name, "millrace-reserve-"), strings.HasPrefix(name, "millrace-needed-"):
+	case strings.HasPrefix(name, "millrace-reserve-"), strings.HasPrefix(name, "millrace-needed-"), strings.HasPrefix(name, "millrace-lost-end-"):
 		return Space
 	case strings.HasSuffix(name, "-offset-checkpoint"):
 		return Text

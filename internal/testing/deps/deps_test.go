@@ -85,7 +85,7 @@ var packages = []rule{
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward internal/cluster/demotion"},
 	{5, "internal/cluster/barrier", "replica"},
 	{5, "internal/node/backupapi", "meta"},
-	{5, "internal/node/losses", "internal/node/lossapi replica engine segment meta"},
+	{5, "internal/node/losses", "internal/node/lossapi internal/node/observe replica engine segment meta"},
 	{1, "internal/node/lossapi", ""},
 	{5, "internal/node/timestamps", "replica internal/node/observe"},
 	{5, "internal/node/mover", "replica engine meta"},

@@ -260,6 +260,7 @@ func (c *checker) compare(n *node, s *seen, fresh []place, logStart, logEnd int6
 	if !c.unclean && (len(has) < len(keep) || !slices.Equal(has[:len(keep)], keep)) {
 		c.w.fail("truncation: broker %d has cut its log below its high watermark %d, to %d", n.id, s.highWatermark, logEnd)
 	}
+	c.checkKept(n, s, fresh, logStart)
 	if s.known && logEnd < s.end {
 		c.cuts++
 		c.w.tell("broker %d has cut its log from %d to %d", n.id, s.end, logEnd)

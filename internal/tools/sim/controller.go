@@ -166,6 +166,7 @@ func (c *controller) commit(what string, rs ...meta.Record) {
 		}
 		if was := old.TopicByName(topicName); was != nil && was.Partition(0).LastUncleanEpoch != p.LastUncleanEpoch {
 			c.w.tell("that was an unclean election: acknowledged records may be lost")
+			c.w.check.checkUncleanElection(was.Partition(0), p)
 			c.w.check.unclean = true
 			c.w.sum.Unclean++
 		}

@@ -77,7 +77,7 @@ func (w *world) stopAll() {
 	if p.Leader != meta.NoLeader && w.r.IntN(2) == 0 {
 		victim = w.node(p.Leader)
 	}
-	if !w.spare(victim) || w.policy.unclean || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.arming || n.full }) {
+	if !w.spare(victim) || w.policy.unclean || slices.ContainsFunc(w.nodes, func(n *node) bool { return n.arming || n.full || n.remembersLoss() }) {
 		return
 	}
 	w.tell("all brokers end")

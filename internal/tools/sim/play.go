@@ -53,6 +53,7 @@ func (s *Sum) add(r *Result) {
 	s.Pauses += r.Pauses
 	s.ClockSteps += r.ClockSteps
 	s.Moves += r.Moves
+	s.Kept += r.Kept
 	s.Unclean += r.Unclean
 	s.Cuts += r.Cuts
 	s.BuffersLost += r.BuffersLost

@@ -84,6 +84,7 @@ type Result struct {
 	Full       int `json:"disks_full"`
 	Pauses     int `json:"pauses"`
 	Moves      int `json:"reassignments"`
+	Kept       int `json:"kept_batches"` // committed batches that a replica has kept when it truncated them
 	Unclean    int `json:"unclean_elections"`
 	ClockSteps int `json:"clock_steps"`
 	Cuts       int `json:"logs_cut"` // truncated logs without acknowledged records

@@ -1,0 +1,161 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/meta"
+)
+
+// keeper saves the records of a replica before its log is truncated, reset or removed.
+//
+// After an ordinary failover the leader has all committed records, and a follower truncates freely.
+// After an unclean election or a comparison of logs, a replica that was not elected may have the last
+// copy of acknowledged records. Its high watermark does not tell, because that is stored only once a
+// second. So it keeps whatever it gives up (engine.Kept), and `cluster health` reports that.
+type keeper struct{ p *Partition }
+
+func keeperOf(p *Partition) keeper { return keeper{p} }
+
+// isPassedOver reports whether the metadata lists the replica as passed over, and as at risk.
+func (k keeper) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
+	p := k.p
+	if m.Comparison == nil {
+		return false, false
+	}
+	self := p.table.o.NodeID
+	return slices.Contains(m.Comparison.PassedOver, self), slices.Contains(m.Comparison.AtRisk, self)
+}
+
+func (k keeper) state() *meta.Partition {
+	p := k.p
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.state
+}
+
+// beforeTruncation keeps the records from an offset on, if they may have been acknowledged.
+// lossAccepted means that an operator has let a halted replica continue. It blocks.
+func (k keeper) beforeTruncation(offset int64, lossAccepted bool) error {
+	p := k.p
+	if lossAccepted {
+		if err := k.keepIfRoom(offset, false); err != nil {
+			return err
+		}
+		_, err := engine.AcceptKept(p.Log().Dir(), p.Topic.ID, p.Index)
+		return err
+	}
+	m := k.state()
+	latest, err := p.Log().LatestEpoch()
+	if err != nil {
+		return err
+	}
+	passedOver, atRisk := k.isPassedOver(m)
+	missedUnclean := m.LastUncleanEpoch > max(latest, 0) // an election below level 8 leaves no lists
+	switch {
+	case atRisk:
+		return k.keep(offset, true)
+	case passedOver || missedUnclean:
+		return k.keepIfRoom(offset, missedUnclean)
+	}
+	return nil
+}
+
+// beforeReset keeps a log that can no longer be compared with the elected one, because the leader
+// has deleted or uploaded these offsets. Most likely the records were the same, so they do not count
+// as at risk, and a lack of space does not prevent the reset. It blocks.
+func (k keeper) beforeReset() error {
+	p := k.p
+	latest, err := p.Log().LatestEpoch()
+	if err != nil {
+		return err
+	}
+	if l, end := p.RemoteList(), p.Log().LogEnd(); l.Len() > 0 && end <= l.End() && l.EpochAt(end-1) == latest {
+		return nil // the bucket has these records
+	}
+	return k.keepIfRoom(0, false)
+}
+
+func (k keeper) keepIfRoom(offset int64, atRisk bool) error {
+	p := k.p
+	err := k.keep(offset, atRisk)
+	if errors.Is(err, engine.ErrDiskFull) {
+		p.table.o.Log.Warn("a replica truncates records without a copy", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+		return nil
+	}
+	return err
+}
+
+func (k keeper) keep(offset int64, atRisk bool) error {
+	p := k.p
+	path, err := engine.KeepFrom(p.Log(), offset, atRisk)
+	if path != "" {
+		p.table.o.Log.Warn("a replica truncates records that may have been acknowledged; a copy is kept until you delete it",
+			"topic", p.Topic.Name, "partition", p.Index, "offset", max(offset, p.Log().LogStart()), "logEnd", p.Log().LogEnd(), "kept", path)
+	}
+	return err
+}
+
+// mayBeBestCopy reports whether a replica that the state next removes may have acknowledged records
+// which the remaining replicas lack.
+func (k keeper) mayBeBestCopy(next *meta.Partition) bool {
+	p := k.p
+	m, self := k.state(), p.table.o.NodeID
+	_, atRisk := k.isPassedOver(m)
+	wasComplete := slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self)
+	leavesNoComplete := len(next.ISR)+len(next.ELR) == 0 || next.LastUncleanEpoch > m.LastUncleanEpoch
+	_, isHalted := HaltedAt(p)
+	return atRisk || isHalted || (wasComplete && leavesNoComplete)
+}
+
+// noteKeptDir has the partition directory reported when it becomes a stray one. It blocks.
+func (k keeper) noteKeptDir() {
+	p := k.p
+	if err := engine.NoteKeptDir(p.Log()); err != nil {
+		p.table.o.Log.Warn("cannot note that a kept directory may have acknowledged records", "topic", p.Topic.Name, "partition", p.Index, "err", err)
+	}
+}
+
+// refuseCutLocked makes HaltedAt report the follower.
+func (f *following) refuseCutLocked(offset int64) {
+	f.refusesCut, f.refusedOffset = true, offset
+	f.p.hasHalted.Store(true)
+}
+
+// HaltedAt reports whether a follower refuses to truncate its log at an offset, because the records
+// there were committed, or because the disk has no room for their copy.
+func HaltedAt(p *Partition) (offset int64, isHalted bool) {
+	if !p.hasHalted.Load() { // a blocked write may hold the lock
+		return 0, false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f := p.mu.following; f != nil && f.refusesCut {
+		return f.refusedOffset, true
+	}
+	return 0, false
+}
+
+// ResumeHalted lets a halted follower truncate its log. It keeps a copy of the records if the disk
+// has room. The permission ends with the leader epoch.
+func ResumeHalted(p *Partition) (resumes bool) {
+	p.mu.Lock()
+	f := p.mu.following
+	resumes = f != nil && f.refusesCut
+	if resumes {
+		f.refusesCut, f.lossAccepted = false, true
+		if f.state == halted {
+			f.state = waiting
+		}
+	}
+	p.mu.Unlock()
+	if resumes {
+		f.ask()
+	}
+	return resumes
+}
+
+// IsBeyondRepair reports whether all other replicas have answered that they lack damaged records of
+// this leader, too.
+func IsBeyondRepair(p *Partition) bool { return p.table.repairs.verdict(p).isLost }
