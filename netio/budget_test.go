@@ -87,7 +87,7 @@ func TestAWaitingFetchDoesNotKeepTheToken(t *testing.T) {
 	consumer, producer := dial(t, s), dial(t, s)
 	consumer.sendInParts(s)
 	fetch := next()
-	producer.send(make([]byte, firstFrame+1))
+	producer.send(make([]byte, readBuffer+1)) // no read holds it whole
 	producer.expectResponseTo(next())
 	consumer.expectResponseTo(fetch)
 }
