@@ -260,7 +260,7 @@ func (f *following) afterAppend(h *peer.Header, flush, later bool, err error) {
 	// The leader continues without this replica, so that acks=all requests do not wait for room on
 	// this disk.
 	case errors.Is(err, engine.ErrDiskFull):
-		f.refuse(h, wire.KafkaStorageError, "the disk is full: this replica is out of sync until there is room", err)
+		f.refuse(h, wire.KafkaStorageError, "the disk is full or the machine has reached a limit: this replica is out of sync until there is room", err)
 	case err != nil:
 		f.refuse(h, wire.None, "cannot append records from the leader", err)
 	}
