@@ -52,6 +52,9 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 	}
 	if b.ProducerID() >= 0 {
 		original, duplicate, err := checkBatch(&o.producers, b, c, l.mu.txns, leaderEpoch)
+		if o.producerFiles.isProvisional && !duplicate && !c.Coordinator {
+			err = o.checkSequenceKnown(b, err)
+		}
 		if err != nil {
 			return a, 0, err
 		}

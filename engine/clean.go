@@ -184,10 +184,10 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 		return nil, err
 	}
 	l.mu.Lock()
-	unchecked := o.list.hasUncheckedLocked()
+	unchecked := o.list.hasUncheckedLocked() || len(o.provisional.undecided) > 0
 	l.mu.Unlock()
 	if unchecked {
-		return nil, errChanged // the log was closed or cut since checkTxns
+		return nil, errChanged // the log was closed or cut since checkTxns, or has lost markers
 	}
 	if err := l.noteOffsetGaps(); err != nil {
 		return nil, err

@@ -67,11 +67,11 @@ func (l *Log) Idle(now, idleAfter int64) {
 		return
 	}
 	l.mu.Lock()
-	waiting := l.mu.o != nil && !l.mu.o.producers.Settled(l.offsets.highWatermark.Load())
+	waiting := l.mu.o != nil && (!l.mu.o.producers.Settled(l.offsets.highWatermark.Load()) || len(l.mu.o.provisional.undecided) > 0)
 	l.mu.Unlock()
 	if waiting && idleAfter > 0 {
-		// The end of a transaction is not below the high watermark yet, and a closed log does not
-		// keep that state.
+		// The end of a transaction is not below the high watermark yet, or is damaged, and a closed
+		// log does not keep that state.
 		return
 	}
 	if err := l.closeFiles(closeClean); err != nil && !errors.Is(err, ErrOffline) {
@@ -150,8 +150,8 @@ func (l *Log) closeFiles(how closing) error {
 	complete, err := o.closeSegments(how)
 	if err == nil && complete {
 		err = o.writeDown(&l.offsets, how == closeClean)
-		// With a size that the files lack, the next start opens the log and finds its holes again.
-		l.slot.record.size += int64(len(filesCheckOf(l).holes()))
+		// With a size that the files lack, the next start opens the log and finds its damage again.
+		l.slot.record.size += int64(len(filesCheckOf(l).holes()) + len(o.provisional.skipped))
 		if err == nil && how == closeClean {
 			err = l.finishLocked()
 		}

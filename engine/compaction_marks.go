@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +31,10 @@ const (
 )
 
 func parseCompactionMarks(b []byte) (m CompactionMarks, ok bool) {
+	// Releases before 0.6.0 write no checksum, and ignore its line.
+	if at := bytes.Index(b, []byte("crc: ")); at >= 0 && !bytes.Equal(b, appendChecksumLine(b[:at:at])) {
+		return m, false
+	}
 	words := strings.Join(strings.Fields(string(b)), " ")
 	_, err := fmt.Sscanf(words, strings.Join(strings.Fields(marksFormat), " "), &m.RemovedTo, &m.CompactedTo)
 	return m, err == nil && m.RemovedTo >= 0 && m.CompactedTo >= 0
@@ -108,7 +113,7 @@ func (cf *compactionFile) write(pf *partitionFiles, m CompactionMarks) (err erro
 			err = nil
 		}
 	} else {
-		err = writeFile(pf.dir.fs, pf.path(marksName), fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo))
+		err = writeFile(pf.dir.fs, pf.path(marksName), appendChecksumLine(fmt.Appendf(nil, marksFormat, m.RemovedTo, m.CompactedTo)))
 	}
 	if err != nil {
 		return pf.fail(err)
@@ -135,7 +140,13 @@ func (cf *compactionFile) load(pf *partitionFiles, cleanedTo, end, highWatermark
 	// earlier release has compacted the log, and any tombstone below the checkpoint may be gone.
 	if cleanedTo > m.CompactedTo {
 		m.RemovedTo = max(m.RemovedTo, min(cleanedTo, end))
-		if cleanedTo <= end {
+		if ok {
+			// The checkpoint has no checksum. If damage has raised it, the cleaner would skip records,
+			// and later remove a tombstone without the value that it deletes.
+			if err := cf.cleanAgainFrom(pf, m); err != nil {
+				return err
+			}
+		} else if cleanedTo <= end {
 			m.CompactedTo = cleanedTo
 		}
 	}
@@ -143,6 +154,16 @@ func (cf *compactionFile) load(pf *partitionFiles, cleanedTo, end, highWatermark
 	s.CompactionMarks = m
 	cf.publish(s)
 	return nil
+}
+
+// cleanAgainFrom stores the marks, and lowers the cleaner's checkpoint to CompactedTo. On a full disk
+// the next open tries again. The caller holds work.
+func (cf *compactionFile) cleanAgainFrom(pf *partitionFiles, m CompactionMarks) error {
+	err := cf.write(pf, m)
+	if err == nil {
+		err = pf.dir.lowerCleaned(pf.dirName, m.CompactedTo)
+	}
+	return unlessFull(err)
 }
 
 // lowerCompactedTo runs before the log is cut at offset, because other records will follow. The

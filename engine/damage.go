@@ -27,8 +27,10 @@ func DamageOf(l *Log) Damage { return Damage{l} }
 type damageTable struct {
 	hasAny atomic.Bool // logs is not empty
 	hasNew atomic.Bool // a log has got a range since the last Dirs.TakeNewDamage
-	mu     sync.Mutex
-	logs   map[*partitionFiles][]damagedRange
+	// hadUndecided is set for good when a replay of any log has met damage.
+	hadUndecided atomic.Bool
+	mu           sync.Mutex
+	logs         map[*partitionFiles][]damagedRange
 	// rewriting has the logs on which the cleaner or a repair works. Both use the same file names.
 	rewriting map[*partitionFiles]bool
 }
@@ -157,9 +159,11 @@ func (pf *partitionFiles) forgetDamage(from, to int64, upTo damageKind) {
 }
 
 // forgetChanged removes a batch that is good again, for example after a file was put back by hand.
-func (pf *partitionFiles) forgetChanged(h batchcheck.Header) {
+func (d Damage) forgetChanged(h batchcheck.Header) {
+	pf := &d.l.files
 	if slices.ContainsFunc(pf.damage(), func(x damagedRange) bool { return x.kind == changed && x.From < h.Next && h.Base < x.To }) {
 		pf.forgetDamage(h.Base, h.Next, changed)
+		_ = d.l.request(jobCompare) // it rebuilds a provisional state
 	}
 }
 
@@ -199,6 +203,10 @@ func (l *Log) damagedRanges() (list []damagedRange) {
 	}
 	start := l.LogStart()
 	for _, r := range all {
+		if r.kind != missing && r.To <= start && r.From >= DamageOf(l).firstChecked() {
+			list = append(list, r)
+			continue
+		}
 		// An error that names only a file has the base offset of its segment.
 		if r.kind == suspected && r.From < start && l.SegmentEnd(r.From) > start && start < l.LogEnd() {
 			r.From, r.To = start, start+1
@@ -208,6 +216,17 @@ func (l *Log) damagedRanges() (list []damagedRange) {
 		}
 	}
 	return list
+}
+
+// firstChecked returns the offset from which on damage counts. Deleted records stay in their segment
+// for a while, where damage still stops the cleaner and the replays. So a log with other replicas
+// has them repaired, too.
+func (d Damage) firstChecked() int64 {
+	start := d.l.LogStart()
+	if v := d.l.view.Load(); v != nil && !d.l.files.config.Load().Alone {
+		return min(start, v.segments[0].Base())
+	}
+	return start
 }
 
 // Ranges returns the damaged and missing offsets that are known, in ascending order. Until a repair
@@ -268,10 +287,10 @@ func (l *Log) epochsForReads() batchcheck.Epochs {
 
 // Check reads about maxBytes of batches from the file, from an offset on, and records the damage
 // that it finds. It returns the offset at which to go on, which may lie behind damage, and the
-// number of bytes read. At the end of the log it returns offset. An offset below LogStart counts as
-// LogStart. Damage is no error. After ErrWait the caller calls Log.Await and tries again. It blocks.
+// number of bytes read. At the end of the log it returns offset. An offset below the log counts as
+// its start. Damage is no error. After ErrWait the caller calls Log.Await and tries again. It blocks.
 func (d Damage) Check(offset int64, maxBytes int) (next, bytes int64, err error) {
-	next, err = d.walk(max(offset, d.l.LogStart()), func(s batchcheck.Step) bool {
+	next, err = d.walk(max(offset, d.firstChecked()), func(s batchcheck.Step) bool {
 		bytes += s.DamagedBytes + int64(len(s.Raw))
 		return bytes < int64(maxBytes)
 	})
@@ -309,9 +328,12 @@ func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, e
 		if l.isDamage(step, end >= 0) {
 			l.files.noteDamage(damagedRange{step.Skipped, changed}, cmp.Or(step.Cause, errGone))
 		}
+		if d.hasStrayEnd(step, end >= 0) {
+			l.files.suspectAt(s.Base(), step.Cause)
+		}
 		if step.Header.Known {
 			next = step.Header.Next
-			l.files.forgetChanged(step.Header)
+			d.forgetChanged(step.Header)
 		} else if end >= 0 || step.DamagedBytes > 0 {
 			next = max(next, step.Skipped.To)
 		}
@@ -324,6 +346,12 @@ func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, e
 		return offset, ErrWait
 	}
 	return next, nil
+}
+
+// hasStrayEnd reports whether bytes follow the last record of a sealed segment, in a log that can get
+// another copy. They take no record away, but make the cleaner and look-ups by time fail.
+func (d Damage) hasStrayEnd(s batchcheck.Step, sealed bool) bool {
+	return sealed && !s.Header.Known && s.DamagedBytes > 0 && s.Skipped.From == s.Skipped.To && !d.l.files.config.Load().Alone
 }
 
 // isDamage reports whether the offsets that a step has skipped had records.

@@ -53,7 +53,8 @@
 // directories. The comment in table.go describes it. All other state (leader epochs, producers,
 // transactions, indexes) is a cache. It is rebuilt from the batches if it is missing, invalid or
 // older than the log. The file millrace-aborts tells whether a transaction index is complete (see
-// txn_check.go).
+// txn_check.go). Producers and transactions are derived only from batches with the right checksum,
+// and are provisional while damaged ones are left out (provisional.go).
 //
 // Full disk. While little space is left, Log.NearlyFull is true and the owner refuses producers. An
 // append without space returns ErrDiskFull and changes nothing. Opening, recovering, reading,

@@ -168,21 +168,31 @@ func (m *manifest) missingFrom(v *view, i int, gaps bool) (int64, error) {
 		return next, nil
 	case !same && gaps && listed && want.size == s.Size() && want.end < next && !want.checkEnd:
 		return want.end, nil
+	case !same && gaps && listed && want.size == s.Size() && want.end < next:
+		if end, err := endOfBatches(s, next, nil); err != nil || end == want.end {
+			return end, err
+		}
+		return s.Base(), nil
 	case !same && gaps && s.Base() < m.end():
 		return s.Base(), nil
 	}
-	end, err := endOfBatches(s, next)
+	var verify batchcheck.Epochs
+	if listed && !same { // a damaged header must not hide the hole
+		verify = batchcheck.NoEpochs{}
+	}
+	end, err := endOfBatches(s, next, verify)
 	if end < next && same {
 		end = s.Base() // it is an older copy, which may have records that were removed since
 	}
 	return end, err
 }
 
-// endOfBatches returns the end of the last batch that can be read in a sealed segment. It blocks.
-func endOfBatches(s *segment.Segment, next int64) (end int64, err error) {
+// endOfBatches returns the end of the last batch that can be read in a sealed segment. With nil
+// epochs it reads only headers. It blocks.
+func endOfBatches(s *segment.Segment, next int64, epochs batchcheck.Epochs) (end int64, err error) {
 	defer s.Idle()
 	reaches := func(offset int64) bool {
-		slice, readErr := s.Slice(offset, math.MaxInt64, record.HeaderSize, true, true)
+		slice, readErr := s.SliceChecked(offset, math.MaxInt64, record.HeaderSize, true, true, epochs)
 		if readErr != nil && !isCorrupt(readErr) {
 			err = readErr
 		}
@@ -240,7 +250,7 @@ func (x filesCheck) checkFiles() error {
 		}
 	}
 	if !changed {
-		return nil
+		return x.refreshProvisional()
 	}
 	return filesCheckOf(l).reopen(func() error { return nil })
 }

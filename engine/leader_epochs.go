@@ -6,12 +6,19 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // leaderEpochs are the leader epochs of a log and the state of their file. Log.mu guards them.
 type leaderEpochs struct {
 	logstate.Epochs
 	dirty bool // leader-epoch-checkpoint does not contain the current epochs yet
+	// storedSum is the content of millrace-epochs, and matchedSum means that the checkpoint had that
+	// checksum when it was loaded. tableSlot.mu guards storedSum.
+	storedSum  string
+	matchedSum bool
+	// replaced has the epochs that a rebuild has replaced, until the open knows its holes; nil: none.
+	replaced *logstate.Epochs
 }
 
 // noteBatch begins an epoch at the base offset of a batch, if the epoch is new.
@@ -44,6 +51,7 @@ func (e *leaderEpochs) load(pf *partitionFiles, end int64) error {
 		if err != nil {
 			pf.logWarn("leader epochs rebuilt", "err", err)
 		}
+		e.loadSum(pf)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -55,57 +63,81 @@ func (e *leaderEpochs) load(pf *partitionFiles, end int64) error {
 
 // check compares the epochs with two batches, after a replay that began at from: the last one
 // before the replay, whose epoch comes from the checkpoint, and the last one of the log. After a
-// power failure the checkpoint may be damaged, so the batches on both sides of each epoch's start
-// are compared, too. Epochs that differ are rebuilt.
+// power failure, and unless the checkpoint matches its checksum, the batches on both sides of each
+// epoch's start are compared, too. Epochs that differ are rebuilt.
 func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, cached bool) error {
 	looks := []int64{from, v.active().NextOffset()}
-	if !cached {
-		for _, start := range e.Starts() {
+	for _, start := range e.Starts() {
+		if !cached || !e.matchedSum || start >= from {
 			looks = append(looks, start, start+1)
 		}
 	}
-	for i, offset := range looks {
-		first := max(v.segments[0].Base(), logStart)
-		if offset <= first || offset > v.active().NextOffset() {
+	defer v.closeOpenedLater()()
+	first, end := max(v.segments[0].Base(), logStart), v.active().NextOffset()
+	for _, offset := range looks {
+		if offset <= first || offset > end {
 			continue
 		}
-		h, err := v.headerAt(offset - 1)
-		if errors.Is(err, errNoBatch) && i == 1 {
-			return e.rebuild(v) // the log ends with a gap, so no batch confirms the checkpoint
+		epoch, fits, err := e.compareAt(v, first, offset-1)
+		if err == nil && !fits {
+			err = v.checkEpochOrder(pf, offset-1)
 		}
-		if isGap := errors.Is(err, errNoBatch) || (err == nil && h.BaseOffset() >= offset); isGap && !e.fitsBeforeGap(v, first, offset-1) {
-			return e.rebuild(v)
-		}
-		if errors.Is(err, errNoBatch) || (i >= 2 && isCorrupt(err)) {
-			continue // only reads of the damaged part fail
-		}
-		if err != nil {
+		switch {
+		case isCorrupt(err) && (offset < end || cached) && e.At(first) >= 0:
+			pf.suspectAt(offset-1, err) // the batch is wrong, and only its readers get an error
+		case err != nil:
 			return err
+		case !fits:
+			pf.logWarn("leader epochs rebuilt", "offset", offset-1, "leaderEpoch", epoch, "checkpoint", e.String())
+			return e.rebuild(pf, v)
 		}
-		// The checkpoint may lack epochs at its end, because it is older than the log, and at its
-		// start, if LogStart has moved back.
-		if h.LeaderEpoch() >= 0 && (e.At(max(offset-1, h.BaseOffset())) != h.LeaderEpoch() || (e.At(first) < 0 && v.hasEpoch(first))) {
-			pf.logWarn("leader epochs rebuilt", "offset", offset-1, "leaderEpoch", h.LeaderEpoch(), "checkpoint", e.String())
-			return e.rebuild(v)
-		}
+	}
+	if end <= first || v.active().Size() > 0 {
+		return nil
+	}
+	if _, err := v.headerAt(end - 1); errors.Is(err, errNoBatch) && v.checkEpochOrder(pf, end-1) == nil {
+		return e.rebuild(pf, v) // the log ends with a gap, so no batch confirms its last epochs
 	}
 	return nil
 }
 
-// fitsBeforeGap reports whether the last batch between first and the missing offset gap has the
-// epoch that e names. It finds that batch by bisection. A batch that cannot be read fits.
-func (e *leaderEpochs) fitsBeforeGap(v *view, first, gap int64) bool {
-	fits := true
-	for low, high := first, gap; low < high; {
+// compareAt returns the epoch of the batch at an offset, and whether e agrees with that batch. For
+// an offset in a gap it compares the batches on both sides.
+func (e *leaderEpochs) compareAt(v *view, first, offset int64) (epoch int32, fits bool, err error) {
+	h, err := v.headerAt(offset)
+	if err != nil && !errors.Is(err, errNoBatch) {
+		return 0, false, err
+	}
+	if err != nil || h.BaseOffset() > offset {
+		if before := v.headerBefore(first, offset); before != nil && before.LeaderEpoch() >= 0 && e.At(before.LastOffset()) != before.LeaderEpoch() {
+			return before.LeaderEpoch(), false, nil
+		}
+	}
+	if err != nil || h.LeaderEpoch() == record.NoLeaderEpoch {
+		return record.NoLeaderEpoch, true, nil
+	}
+	// The checkpoint may lack epochs at its end, because it is older than the log, and at its start,
+	// if LogStart has moved back.
+	lacksStart := e.At(first) < 0 && v.hasEpoch(first)
+	return h.LeaderEpoch(), e.At(max(offset, h.BaseOffset())) == h.LeaderEpoch() && !lacksStart, nil
+}
+
+// headerBefore finds the last batch from first on that ends at or below an offset, by bisection. It
+// returns nil if none can be read.
+func (v *view) headerBefore(first, offset int64) (last record.Batch) {
+	for low, high := first, offset; low < high; {
 		middle := low + (high-low)/2
+		if high == offset {
+			middle = high - 1 // without a gap, that is the batch
+		}
 		h, err := v.headerAt(middle)
-		if err != nil || h.BaseOffset() > gap {
+		if err != nil || h.LastOffset() >= offset {
 			high = middle
 			continue
 		}
-		low, fits = h.NextOffset(), h.LeaderEpoch() < 0 || e.At(h.LastOffset()) == h.LeaderEpoch()
+		low, last = h.NextOffset(), h
 	}
-	return fits
+	return last
 }
 
 // hasEpoch reports whether the batch at offset has a leader epoch. Entries of formats 0 and 1 have
@@ -117,14 +149,18 @@ func (v *view) hasEpoch(offset int64) bool {
 
 // rebuild finds the start of each leader epoch by bisection. Epochs never decrease, so this
 // reads only a few dozen headers.
-func (e *leaderEpochs) rebuild(v *view) error {
+func (e *leaderEpochs) rebuild(pf *partitionFiles, v *view) error {
 	first, end := v.segments[0].Base(), v.active().NextOffset()
+	e.replaced = new(e.Epochs)
 	e.Epochs, e.dirty = logstate.Epochs{}, true
 	if first >= end {
 		return nil
 	}
 	newest := int32(math.MaxInt32)
 	if h, err := v.headerAt(end - 1); err == nil {
+		if err := v.checkEpochOrder(pf, end-1); err != nil {
+			return err
+		}
 		newest = h.LeaderEpoch()
 	} else if !errors.Is(err, errNoBatch) {
 		return err
@@ -135,6 +171,9 @@ func (e *leaderEpochs) rebuild(v *view) error {
 			return nil
 		}
 		if err != nil {
+			return err
+		}
+		if err := errors.Join(v.checkEpochOrder(pf, max(first, at-1)), v.checkEpochOrder(pf, at)); err != nil {
 			return err
 		}
 		epoch := h.LeaderEpoch()

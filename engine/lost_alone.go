@@ -175,8 +175,8 @@ func (rc *recovery) skipTo(end int64) error {
 }
 
 // AcceptLoss gives up the records that Losses returns, and those whose absence has taken the log
-// offline. Readers then pass over their offsets. It does not mend changed bytes, so the error may
-// be a *segment.CorruptError. It blocks.
+// offline. Readers then pass over their offsets, and LostTransactions are aborted. It does not fix
+// corruption, so the error may be a *segment.CorruptError. It blocks.
 func AcceptLoss(l *Log) error {
 	l.work.Lock()
 	defer l.work.Unlock()
@@ -187,6 +187,9 @@ func AcceptLoss(l *Log) error {
 			return err
 		}
 	} else if err != nil {
+		return err
+	}
+	if err := lossesOf(l).abortLostTransactions(); err != nil {
 		return err
 	}
 	if o := l.mu.current(); o != nil && len(filesCheckOf(l).holes()) > 0 {
@@ -200,7 +203,7 @@ func AcceptLoss(l *Log) error {
 	if err := l.files.dir.syncTable(); err != nil {
 		return err
 	}
-	return l.files.forgetLosses(-1)
+	return errors.Join(l.files.forgetLosses(-1), filesCheckOf(l).refreshProvisional())
 }
 
 // acceptMissingEnd opens a log that is offline because synced records are missing. It returns
@@ -232,6 +235,9 @@ func (x logLosses) acceptMissingEnd(damage error) error {
 			return damage
 		}
 		end = max(end, last)
+		if err := l.files.recordLoss(Loss{last, end}); err != nil { // it may have had markers
+			return err
+		}
 	}
 	l.files.share.Load().Forget()
 	if err := l.newRecovery().skipTo(end); err != nil {

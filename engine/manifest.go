@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"strings"
 
@@ -196,7 +197,7 @@ func (m *manifest) entriesOfHole(damaged listedSegment) []listedSegment {
 	if n >= 0 && old[0].base == damaged.base && m.pending.end == 0 {
 		return old[:n+1]
 	}
-	return []listedSegment{{base: damaged.base, end: damaged.end, size: damaged.size + 1}}
+	return []listedSegment{{base: damaged.base, end: damaged.end, size: math.MaxInt64}}
 }
 
 // manifestWriter keeps the manifest of an open log up to date.
@@ -281,7 +282,7 @@ func (pf *partitionFiles) lowerManifest(offset, mark int64, gaps bool) error {
 		return nil
 	}
 	m.start = min(m.start, offset)
-	cut, end := m.from(offset), max(m.end(), m.pending.end)
+	cut, end := m.from(mark), max(m.end(), m.pending.end) // until the next segment exists, the files may end at mark
 	m.segments = m.segments[:len(m.segments)-len(cut)]
 	switch {
 	case len(cut) > 0 && (gaps || mark < offset):

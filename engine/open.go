@@ -263,6 +263,7 @@ func (l *Log) install(o *opened) error {
 	l.mu.Unlock()
 	l.files.used.Store(true)
 	l.wasOpen = true
+	l.ours = l.ours || !l.files.id.IsZero() // the table now names the topic
 	l.view.Store(o.list.newView())
 	l.files.dir.addOpen(l)
 	return nil
@@ -302,6 +303,8 @@ func (l *Log) prepare(o *opened) (err error) {
 	if err := filesCheckOf(l).compareSegments(o, gaps); err != nil {
 		return err
 	}
+	o.distrustLostRanges()
+	o.checkEpochsOfHoles()
 	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.durable, r.written = min(l.offsets.syncedTo.Load(), end), end
 	o.noteStateLocked()

@@ -44,6 +44,9 @@ type opened struct {
 	rebuilt []logstate.CompletedTxn // aborted transactions that a replay found, until their indexes are open
 	sums    savedSums
 	checker txnChecker
+
+	replayedFrom int64 // the offset from which the open has replayed the batches
+	provisional  provisionalState
 }
 
 func newOpened(pf *partitionFiles, slot *tableSlot, mu *sync.Mutex) *opened {
@@ -70,7 +73,7 @@ func (o *opened) addSealed(ls listing, n int) error {
 func (o *opened) noteStateLocked() {
 	r := &o.slot.record
 	r.through, r.snapshot = min(r.written, o.producerFiles.producersNew), o.producerFiles.snapshotAt
-	if o.producerFiles.snapshotAt == noSnapshot {
+	if o.producerFiles.snapshotAt == noSnapshot || o.producerFiles.isProvisional {
 		r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	}
 	r.activeBase = o.list.active().Base()
@@ -98,12 +101,12 @@ func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64
 		return 0, err
 	}
 	o.sums.list = ls.sums
-	return o.producerFiles.load(&o.producers, ls, end, through, snapshot)
+	o.replayedFrom, err = o.producerFiles.load(&o.producers, ls, end, through, snapshot)
+	return o.replayedFrom, err
 }
 
-// replay updates the state with a batch of the log itself.
+// replay updates producers and transactions with a verified batch of the log itself.
 func (o *opened) replay(b record.Batch) {
-	o.epochs.noteBatch(b.LeaderEpoch(), b.BaseOffset())
 	if b.ProducerID() < 0 {
 		return
 	}
@@ -126,11 +129,15 @@ func (o *opened) checkState(logStart, from int64, cached bool) error {
 			return err
 		}
 		hadCutEntries := searchAborted(t.All(), s.NextOffset()) < len(t.All())
+		entries := o.provisional.entriesOfSkippedMarkers(t.All()[searchAborted(t.All(), from):])
 		t.TruncateTo(from)
 		for _, done := range o.rebuilt {
 			if done.LastOffset >= s.Base() && done.LastOffset < next {
-				t.Append(abortedEntry(done))
+				entries = append(entries, abortedEntry(done))
 			}
+		}
+		for _, a := range sortAborted(entries) {
+			t.Append(a)
 		}
 		// The replay has covered the offsets from from on. The entries before it come from the file.
 		below := min(from, next)

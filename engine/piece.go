@@ -31,6 +31,7 @@ func (d Damage) Piece(r batchcheck.Range, maxBytes int, checkOnly bool) (p batch
 	}
 	bytes, damaged := 0, false
 	_, err = d.walk(p.From, func(s batchcheck.Step) bool {
+		s = l.files.withoutOutdated(s, s.Header.Next)
 		skipped := batchcheck.Range{From: p.To, To: s.Skipped.To}
 		if damaged = skipped.From < skipped.To && (l.isDamage(s, s.Skipped.To <= v.active().Base()) || l.files.isMissing(skipped)); damaged {
 			return false
@@ -71,13 +72,20 @@ func (d Damage) Examine() error {
 			return err
 		}
 		s, end := v.segments[i], v.nextBase(i)
-		if _, err := d.walk(s.Base(), func(batchcheck.Step) bool { return !l.files.dir.closed.Load() }); err != nil {
+		checked := s.Base()
+		_, err = d.walk(s.Base(), func(step batchcheck.Step) bool {
+			if d.hasStrayEnd(step, s.Sealed()) {
+				checked = end
+			}
+			return !l.files.dir.closed.Load()
+		})
+		if err != nil {
 			return err
 		}
 		found := slices.ContainsFunc(l.files.damage(), func(x damagedRange) bool { return x.kind != suspected && x.From < end && x.To > s.Base() })
 		if !found {
 			// The batches are good. A segment that cannot be read all the same needs a whole copy.
-			if err := s.CheckAt(s.Base(), true, (*openEpochs)(&l.mu)); isCorrupt(err) && l.view.Load() == v {
+			if err := s.CheckAt(checked, true, (*openEpochs)(&l.mu)); isCorrupt(err) && l.view.Load() == v {
 				l.files.markDamaged(err)
 			}
 		}

@@ -29,6 +29,10 @@ type producerFiles struct {
 	capturedAt   int64 // end of the log at the time of that copy
 	snapshotSize int   // size in bytes of the producers file
 	unsaved      int64 // bytes appended since the producers were last written
+	// beganEmpty means that neither a file nor the table had the producers before the first segment.
+	beganEmpty bool
+	// isProvisional means that a replay has skipped damage, so the producers are not written.
+	isProvisional bool
 
 	// Offsets in the names of the files on disk, ascending. Guarded by tableSlot.mu.
 	snapshots, sidecars []int64
@@ -50,6 +54,7 @@ func (f *producerFiles) load(ps *logstate.Producers, ls listing, end, through, s
 		if from, err = f.loadNewest(ps, end, ls.bases[0]); err != nil {
 			return 0, err
 		}
+		f.beganEmpty = from == ls.bases[0] && ps.Len() == 0
 		switch {
 		case slices.Contains(ls.sidecars, from):
 			f.snapshotAt = from
@@ -151,6 +156,9 @@ func (f *producerFiles) captureLocked(ps *logstate.Producers, end int64) []logst
 
 // save writes our producers file for an offset. The caller holds slot.mu.
 func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
+	if f.isProvisional {
+		return nil
+	}
 	if f.snapshotAt >= offset {
 		return nil // a newer copy was written first
 	}
@@ -192,7 +200,7 @@ func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
 // base offsets of segments and the newest one. The caller holds slot.mu.
 func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
-	if len(list) == 0 && len(f.snapshots) == 0 {
+	if f.isProvisional || (len(list) == 0 && len(f.snapshots) == 0) {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
 	if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/vfs"
@@ -33,14 +34,18 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 			return vfs.Slice{}, wire.OffsetOutOfRange
 		}
 		l.files.noteUse()
+		asked := min(bound, end)
 		if l.files.damage() != nil {
 			var err error
-			if bound, err = l.boundBeforeDamage(offset, min(bound, end)); err != nil {
+			if bound, err = l.boundBeforeDamage(offset, asked); err != nil {
 				return vfs.Slice{}, err
 			}
 		}
 		s, err := l.readView(v, offset, min(bound, end), maxBytes, minOne, block)
 		switch {
+		case err == nil && bound < asked && s.Length == 0 && minOne: // only a gap lies before the damage
+			_, err = l.boundBeforeDamage(bound, asked)
+			return s, err
 		case err == nil || errors.Is(err, ErrWait) || errors.Is(err, segment.ErrCold):
 			return s, err
 		case l.view.Load() != v:
@@ -146,6 +151,9 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		if !ok {
 			continue
 		}
+		if err := DamageOf(l).checkSearched(f.Offset); err != nil {
+			return -1, -1, -1, err
+		}
 		for _, hole := range filesCheckOf(l).holes() {
 			if hole.From <= f.Offset && f.Offset <= hole.To { // a missing record may be the first match
 				return hole.From, f.Timestamp, -1, nil
@@ -153,7 +161,16 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		}
 		return l.checkFound(v, s, f, block)
 	}
-	return -1, -1, -1, nil
+	return -1, -1, -1, DamageOf(l).checkSearched(math.MaxInt64)
+}
+
+// checkSearched returns an error if a search by time has passed over a hole on its way to an offset.
+// The repair may bring back a better match. A log without other replicas cannot wait for one.
+func (d Damage) checkSearched(offset int64) error {
+	if holes := filesCheckOf(d.l).holes(); len(holes) > 0 && holes[0].To < offset && !d.l.files.config.Load().Alone {
+		return d.l.files.damageError(holes[0])
+	}
+	return nil
 }
 
 // MaxTimestamp returns the first record with the largest timestamp, in the newest segment that has
@@ -161,6 +178,9 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int32, err error) {
 	v, err := l.viewForReading()
 	if v == nil {
+		return -1, -1, -1, err
+	}
+	if err := DamageOf(l).checkSearched(math.MaxInt64); err != nil {
 		return -1, -1, -1, err
 	}
 	type stamped struct {
@@ -186,6 +206,9 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 		}
 		if ok {
 			return l.checkFound(v, x.s, f, block)
+		}
+		if now, _, err := x.s.MaxTimestamp(block); err == nil && now < x.timestamp {
+			return -1, -1, -1, ErrWait // the search has rebuilt the index without a damaged batch
 		}
 		// The records were deleted meanwhile, or compaction has left only empty batches there.
 	}

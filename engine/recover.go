@@ -104,13 +104,13 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	}()
 	// epochs that began above the mark are learnt from the batches again
 	o.epochs.TruncateEnd(max(mark, ls.bases[0]))
-	if err := rc.replaySegments(o, from, ls.bases[i]); err != nil {
-		return nil, err
-	}
 	rec, err := rc.recoverSegments(o, ls, i, mark, from, cached)
 	if err == nil && o.list.active().NextOffset() < least {
 		err = &segment.CorruptError{Path: rc.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,
 			Err: fmt.Errorf("%w: the log ends at offset %d, synced up to %d", errGone, o.list.active().NextOffset(), least)}
+	}
+	if err == nil && from < mark { // recoverSegments has read only the headers below the mark
+		err = rc.replaySegments(o, from, o.list.active().NextOffset())
 	}
 	if err == nil {
 		err = o.checkState(rc.offsets.logStart.Load(), from, cached)
@@ -230,6 +230,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			// Without the table and the checkpoint of the cleaner, only the batches show that a topic
 			// was compacted once. Compaction leaves the last segment alone.
 			Holes:          gaps || (unmarked && i+1 < len(ls.bases)),
+			NoGapAtFrom:    !unmarked && i+1 == len(ls.bases) && mark > rc.offsets.logStart.Load(),
 			Replay:         min(max(from, base), verified),
 			DistrustIndex:  !cached,
 			CutWithoutCopy: true,
@@ -242,15 +243,21 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			ro.Redo = segmentRedo{&redo, next}
 		}
 		expected := ro.Replay
-		s, rec, err := segment.Recover(rc.files.path(""), base, rc.files.segmentOptions(), ro, func(b record.Batch, _ int64) error {
+		s, rec, err := segment.Recover(rc.files.path(""), base, rc.files.segmentOptions(), ro, func(b record.Batch, position int64) error {
+			// No checksum covers the base offset. The batches behind a wrong one must not be cut.
+			if b.NextOffset() > next {
+				return &segment.CorruptError{Path: rc.files.path(offsetName(base, logSuffix)), Position: position,
+					Err: fmt.Errorf("a batch of the segment ends at offset %d, but the next one begins at %d", b.NextOffset(), next)}
+			}
 			if !gaps && b.Magic() == 2 && b.BaseOffset() > expected {
 				gaps = true
 				rc.slot.setOffsetGaps()
 			}
 			if expected = b.NextOffset(); expected > verified {
 				verifiedEpoch = max(verifiedEpoch, b.LeaderEpoch())
+				o.epochs.noteBatch(b.LeaderEpoch(), b.BaseOffset())
 			}
-			if b.BaseOffset() >= from {
+			if from >= mark && b.BaseOffset() >= from {
 				o.replay(b)
 			}
 			return rc.interrupt(int64(b.Size()))
@@ -264,10 +271,6 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 		o.list.add(s, ls.txnIndex(base, s.NextOffset()))
 		if i+1 == len(ls.bases) {
 			break
-		}
-		if s.NextOffset() > next { // no checksum covers the base offset of a batch
-			return total, &segment.CorruptError{Path: rc.files.path(offsetName(base, logSuffix)), Position: rec.Position,
-				Err: fmt.Errorf("the segment ends at offset %d, but the next one begins at %d", s.NextOffset(), next)}
 		}
 		if rec.Cut > 0 || (s.NextOffset() < next && (!gaps || next > whole)) {
 			return total, rc.dropSegments(o, ls.bases[i+1:], mark)
@@ -387,27 +390,21 @@ func (rc *recovery) openClean(exact bool) (*opened, error) {
 	return o, nil
 }
 
-// replaySegments updates epochs, producers and transactions with the batches between from and end.
-// It blocks.
+// replaySegments updates producers and transactions with the batches between from and end. Damage
+// among them makes that state provisional. It blocks.
 func (rc *recovery) replaySegments(o *opened, from, end int64) error {
-	next := from
-	for i, s := range o.list.segments {
-		if from >= end || s.Base() >= end || (i+1 < len(o.list.segments) && o.list.segments[i+1].Base() <= from) {
-			continue
-		}
-		err := s.Scan(max(from, s.Base()), func(b record.Batch, position int64) error {
-			if b.BaseOffset() < from || b.BaseOffset() >= end {
-				return nil
-			}
-			if b.BaseOffset() < next { // no checksum covers the base offset
-				return &segment.CorruptError{Path: rc.files.path(offsetName(s.Base(), logSuffix)), Position: position,
-					Err: fmt.Errorf("a batch begins at offset %d, but the one before it ends at %d", b.BaseOffset(), next)}
-			}
-			next = b.NextOffset()
-			o.replay(b)
-			return rc.interrupt(int64(b.Size()))
-		})
-		if err != nil {
+	scan := verifiedScan{files: rc.files, from: from, to: end}
+	scan.onBatch = func(b record.Batch) error {
+		o.replay(b)
+		return rc.interrupt(int64(b.Size()))
+	}
+	scan.onDamage = func(r damagedRange) {
+		rc.files.noteSkipped(r)
+		o.skipInProducers(r.Range)
+		o.provisional.noteUndecided(rc.files, r.Range, &o.producers)
+	}
+	for i := range o.list.segments {
+		if err := scan.run(&o.list.view, i); err != nil {
 			return err
 		}
 	}

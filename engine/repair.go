@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/threshold"
@@ -126,6 +127,7 @@ func (r *Repair) copyGood(from int64) (done bool, err error) {
 	var failed error
 	err = r.old.Walk(from, r.end, (*openEpochs)(&l.mu), func(s batchcheck.Step) bool {
 		l.files.noteUse()
+		s = l.files.withoutOutdated(s, r.end)
 		if s.Skipped.To > from && (l.isDamage(s, true) || l.files.isMissing(s.Skipped)) {
 			r.need = s.Skipped
 			r.gap = gap{from: s.Skipped.From, isLast: !s.Header.Known, lostBytes: s.DamagedBytes}
@@ -202,6 +204,7 @@ func (r *Repair) admit(h batchcheck.Header, unconfirmed bool) error {
 	case h.Epoch == record.NoLeaderEpoch:
 	case own >= 0 && own != h.Epoch:
 		return unfit("the batch at offset %d has the leader epoch %d instead of %d", h.Base, h.Epoch, own)
+	case h.Next <= r.l.LogStart(): // the log keeps no epochs of deleted records
 	case own < 0 && (len(r.epochs) == 0 || r.epochs[len(r.epochs)-1].Epoch != h.Epoch):
 		r.epochs = append(r.epochs, h)
 	}
@@ -252,8 +255,12 @@ func (r *Repair) checkCompaction() error {
 // stands for the remaining offsets of the old one.
 func (r *Repair) install(next int64) error {
 	l, base := r.l, r.old.Base()
-	// The index of aborted transactions is compared with the new batches before its next use.
-	if b, err := readFile(l.files.dir.fs, l.files.path(offsetName(base, txnIndexSuffix))); err == nil {
+	// The index of aborted transactions is replayed from the new batches before its next use.
+	if t, err := index.OpenTxn(l.files.dir.fs, l.files.path(offsetName(base, txnIndexSuffix))); err == nil && len(t.All()) > 0 {
+		var b []byte
+		for _, a := range t.All() {
+			b = a.Append(b)
+		}
 		if err := replaceFile(l.files.dir.fs, r.to.TxnPath(), b, true); err != nil {
 			return err
 		}
@@ -291,7 +298,10 @@ func (r *Repair) install(next int64) error {
 	_ = r.old.Close(false) // its errors belong to the damaged file
 	due := deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 	l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(base, logSuffix) + l.files.swapSuffix(), unlink: r.old.Delete})
-	return manifestOf(l).updateManifest(r.o, nil)
+	if err := manifestOf(l).updateManifest(r.o, nil); err != nil {
+		return err
+	}
+	return filesCheckOf(l).refreshProvisional()
 }
 
 // prepareSwap makes durable all that must precede the new file. It returns the index of the old
@@ -333,7 +343,7 @@ func (r *Repair) publish(at int, segments []*segment.Segment, next int64) {
 	l, o := r.l, r.o
 	var txns []txnIndex
 	for _, s := range segments {
-		txns = append(txns, listing{txns: map[int64]bool{s.Base(): true}}.txnIndex(s.Base(), s.NextOffset()))
+		txns = append(txns, txnIndex{unread: true}.distrusted(s.Base(), s.NextOffset()))
 	}
 	l.mu.Lock()
 	o.list.segments = slices.Concat(o.list.segments[:at], segments, o.list.segments[at+1:])

@@ -94,6 +94,14 @@ func (r *Replay) Open() (list []int64) {
 	return list
 }
 
+// OpenTransactions is Open with the producer of each transaction.
+func (r *Replay) OpenTransactions() (list []AbortedTxn) {
+	for _, t := range r.o.producers.Open {
+		list = append(list, AbortedTxn(t))
+	}
+	return list
+}
+
 // Epochs returns the contents of leader-epoch-checkpoint.
 func (r *Replay) Epochs() []byte { return r.o.epochs.Append(nil) }
 

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 
@@ -43,6 +44,7 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 		}
 		return n, l.deleteSegments(o, n, now)
 	}
+	defer func() { err = cmp.Or(err, filesCheckOf(l).refreshProvisional()) }()
 	if n < len(o.list.segments) {
 		return deleteFirst(n)
 	}

@@ -179,7 +179,7 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 	// The roll has written the file, unless the disk was full or a crash came in between.
 	base := o.list.segments[n].Base()
 	if !hasFile(n) {
-		list, err := earlier.replay(o.list.segments[:n], base)
+		list, err := earlier.replay(&o.list.view, base)
 		if isCorrupt(err) {
 			return n, nil // the deletion removes the damage
 		} else if err != nil {
@@ -200,23 +200,25 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 	return n, nil
 }
 
-// replay derives the producers at end from the newest file and the segments, which end there.
-func (f *producerFiles) replay(segments []*segment.Segment, end int64) ([]logstate.Producer, error) {
+// replay derives the producers at end from the newest file and the batches behind it.
+func (f *producerFiles) replay(v *view, end int64) ([]logstate.Producer, error) {
 	var ps logstate.Producers
 	ps.SetLimits(replayedProducers/logstate.LogProducersFactor, nil, 0)
-	from, err := f.loadNewest(&ps, end, segments[0].Base())
+	from, err := f.loadNewest(&ps, end, v.segments[0].Base())
 	if err != nil {
 		return nil, err
 	}
-	var scanner segment.Scanner
-	for _, s := range segments {
-		err := scanner.Scan(s, max(from, s.Base()), func(b record.Batch, _ int64) error {
-			ps.Apply(b)
-			ps.Done = ps.Done[:0] // nothing waits for a high watermark here
-			return nil
-		})
-		if err != nil {
-			return nil, err
+	var damage error
+	scan := verifiedScan{files: f.files, from: from, to: end}
+	scan.onDamage = func(r damagedRange) { damage = f.files.damageError(r.Range) }
+	scan.onBatch = func(b record.Batch) error {
+		ps.Apply(b)
+		ps.Done = ps.Done[:0] // nothing waits for a high watermark here
+		return nil
+	}
+	for i := range v.segments {
+		if err := scan.run(v, i); err != nil || damage != nil {
+			return nil, errors.Join(err, damage)
 		}
 	}
 	return ps.Sorted(), nil

@@ -171,7 +171,7 @@ func isPartitionFile(name string) bool {
 		_, ok := parseOffsetName(name[:20]+logSuffix, logSuffix)
 		return ok
 	}
-	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, partitionName) ||
+	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, EpochsSumName) || strings.HasPrefix(name, partitionName) ||
 		strings.HasPrefix(name, marksName) || strings.HasPrefix(name, "next.") ||
 		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName) || strings.HasPrefix(name, ManifestName)
 }

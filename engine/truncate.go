@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -25,6 +26,7 @@ func (l *Log) TruncateTo(offset int64) error {
 		return nil
 	}
 	offset = max(offset, o.list.segments[0].Base())
+	asked := offset
 	if offset < l.offsets.logEnd.Load() && offset > o.list.segments[0].Base() {
 		h, err := o.list.headerAt(offset)
 		switch {
@@ -33,6 +35,9 @@ func (l *Log) TruncateTo(offset int64) error {
 		case !errors.Is(err, errNoBatch):
 			return l.files.fail(err)
 		}
+	}
+	if err := DamageOf(l).checkBeforeCut(&o.list.view, offset, asked); err != nil {
+		return l.files.fail(err)
 	}
 	mark, err := o.list.markBeforeCut(offset)
 	if err != nil {
@@ -53,6 +58,25 @@ func (l *Log) TruncateTo(offset int64) error {
 		return nil
 	}
 	return manifestOf(l).updateManifest(l.mu.current(), func(m *manifest) { m.endPendingAt(offset) })
+}
+
+// checkBeforeCut verifies the batches that decide where a log ends after a truncation: the one before
+// offset, and the one that has lowered the asked offset. A hole there is an error, too, because only
+// a segment behind it shows that records are missing.
+func (d Damage) checkBeforeCut(v *view, offset, asked int64) error {
+	for _, last := range [2]int64{offset - 1, asked - 1} {
+		i := v.find(last)
+		if i < 0 {
+			continue
+		}
+		if r := (batchcheck.Range{From: last, To: last + 1}); d.l.files.isMissing(r) {
+			return d.l.files.damageError(r)
+		}
+		if err := v.segments[i].CheckAt(last, true, (*openEpochs)(&d.l.mu)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // endCut lets the table follow an open log again after lowerMarks.
@@ -130,6 +154,9 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	l.mu.Unlock()
 	for i := range txns {
 		txns[i].reach, txns[i].wantReach = 0, false // transactions may be open again
+		if txns[i].isProvisional {
+			txns[i] = txns[i].distrusted(kept[i].Base(), min(o.list.nextBase(i), offset))
+		}
 	}
 	last := kept[keep-1]
 	var cut *segment.Segment // the last segment, if it was cut and another one follows
@@ -168,13 +195,16 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	if err != nil {
 		return err
 	}
+	l.files.forgetDamage(offset, math.MaxInt64, missing)
 	n := newOpened(&l.files, &l.slot, &l.mu.Mutex)
 	n.list = segmentList{view: view{kept}, txns: txns}
 	ls.bases = n.list.bases()
 	l.mu.Lock()
 	o.producers.Uncount() // readers still use the old producers until the new ones are ready
+	epochs := o.epochs.Clone()
 	l.mu.Unlock()
 	from, err := n.loadState(ls, offset, -1, -1)
+	n.epochs.Epochs, n.epochs.matchedSum = epochs, true // their file may be older
 	// The following batches may have an earlier epoch than those that were cut.
 	n.epochs.TruncateEnd(offset)
 	if err == nil {
@@ -184,6 +214,8 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		err = n.checkState(l.offsets.logStart.Load(), from, true)
 	}
 	if err == nil {
+		n.distrustLostRanges()
+		n.checkEpochsOfHoles()
 		l.begun = o.roller.begun
 		err = n.roller.findAge(n.list.active(), l.begun)
 	}
@@ -205,7 +237,6 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 		n.list.unflushed = append(n.list.unflushed, cut)
 	}
 	l.mu.o = n
-	l.files.forgetDamage(offset, math.MaxInt64, missing)
 	l.offsets.logEnd.Store(offset)
 	l.offsets.logStart.Store(min(l.offsets.logStart.Load(), offset))
 	l.offsets.syncedTo.Store(min(l.offsets.syncedTo.Load(), offset))

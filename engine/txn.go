@@ -65,7 +65,7 @@ func (l *Log) HasLateTransaction(now, after int64) bool {
 // Aborted appends to dst the aborted transactions that overlap the range from from to to,
 // exclusive, ordered by first offset. A reader of that range must leave out their records. A
 // transaction without a batch in the range may be missing. It returns ErrWait while an index is
-// read or checked.
+// read or checked, and a *segment.CorruptError if damage hides the outcome of a transaction.
 func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 	if err := l.files.offline(); err != nil {
 		return dst, err
@@ -100,7 +100,11 @@ func (l *Log) Aborted(dst []AbortedTxn, from, to int64) ([]AbortedTxn, error) {
 			break
 		}
 	}
+	err := o.provisional.checkDecided(&l.files, from, to)
 	l.mu.Unlock()
+	if err != nil {
+		return dst[:before], err
+	}
 	// The indexes are ordered by marker. Some clients rely on the order of the first offsets.
 	slices.SortFunc(dst[before:], func(a, b AbortedTxn) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	return dst, nil
@@ -180,7 +184,7 @@ func (o *opened) readTxn(i int) (t *index.Txn, rebuilt bool, err error) {
 	// The checker is a new one, because the caller holds work and cannot wait for o.checker.
 	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: i}
 	entries, err := c.replay(o.list.segments[i].NextOffset())
-	if err == nil && c.damaged {
+	if err == nil && c.isDamaged() {
 		err = &segment.CorruptError{Path: path, Err: errors.New("the file is invalid, and damaged batches prevent its rebuilding")}
 	}
 	t.ReplaceBelow(math.MaxInt64, entries)

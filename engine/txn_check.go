@@ -30,10 +30,11 @@ type txnIndex struct {
 	unread bool // the file was not read yet
 	// unchecked means that entries below checkTo may be missing. If the index matches sum, only
 	// those from sum.to on may be missing.
-	unchecked bool
-	mismatch  bool // the index does not match sum, so its entries below checkTo may be wrong
-	inMemory  bool // the index was rebuilt, and its file could not be written yet
-	isCut     bool // a truncation has just cut the segment; see checkState
+	unchecked     bool
+	mismatch      bool // the index does not match sum, so its entries below checkTo may be wrong
+	inMemory      bool // the index was rebuilt, and its file could not be written yet
+	isProvisional bool // the check has skipped damaged batches
+	isCut         bool // a truncation has just cut the segment; see checkState
 	// wantCheck and wantReach are requests of readers to jobTxns.
 	wantCheck, wantReach bool
 	wantFrom             int64 // lowest offset that the waiting readers need; only valid with wantCheck
@@ -65,7 +66,17 @@ func (t txnIndex) knownSum(base, next int64) abortSum {
 	if t.unchecked {
 		return t.sum
 	}
+	if t.isProvisional {
+		return distrustedSum(base, next)
+	}
 	return sumAborted(t.entries(), base, next)
+}
+
+// distrusted returns the state of an index whose entries must be replayed before their next use.
+func (t txnIndex) distrusted(base, next int64) txnIndex {
+	t.unchecked, t.mismatch = true, true
+	t.sum, t.checkTo = distrustedSum(base, next), next
+	return t
 }
 
 // withFile returns the state of the index after its file was read.
@@ -187,14 +198,18 @@ type txnChecker struct {
 
 // txnCheck is the work on the index of one segment.
 type txnCheck struct {
-	o        *opened
-	checker  *txnChecker
-	segments []*segment.Segment // segments of the log when the check began
-	at       int                // index in segments
-	t        txnIndex
-	scanner  segment.Scanner
-	damaged  bool // some batches could not be read
+	o             *opened
+	checker       *txnChecker
+	segments      []*segment.Segment // segments of the log when the check began
+	at            int                // index in segments
+	t             txnIndex
+	takesOutdated bool // see verifiedScan
+
+	damage []damagedRange // the ranges that could not be read
+	found  provisionalState
 }
+
+func (c *txnCheck) isDamaged() bool { return len(c.damage) > 0 }
 
 // nextCheck returns the first work for a segment that begins at or above an offset, or nil.
 func (l *Log) nextCheck(o *opened, offset int64, all bool) *txnCheck {
@@ -224,7 +239,7 @@ func (c *txnCheck) run(entries []index.Aborted) (right []index.Aborted, onlyEnd 
 	if c.t.wantCheck && !c.t.mismatch && c.t.wantFrom > c.t.sum.to && c.segments[c.at].Size() >= threshold.Bytes(smallLog) {
 		var found comparison
 		found, err = c.compare(entries, c.t.wantFrom)
-		onlyEnd = !found.wrong && !found.missing && !c.damaged
+		onlyEnd = !found.wrong && !found.missing && !c.isDamaged()
 	}
 	if err == nil && c.t.wantCheck && !onlyEnd {
 		right, err = c.complete(entries)
@@ -246,8 +261,8 @@ func (l *Log) runCheck(c *txnCheck) error {
 	defer l.work.Unlock()
 	l.mu.Lock()
 	i := slices.Index(o.list.segments, c.segments[c.at])
-	// A segment that was deleted meanwhile explains an error.
-	changed := l.mu.o != o || i < 0 || (err != nil && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
+	// A segment that was deleted or repaired meanwhile explains an error.
+	changed := l.mu.o != o || i < 0 || ((err != nil || c.isDamaged()) && slices.ContainsFunc(c.segments, func(s *segment.Segment) bool {
 		return o.list.segments[o.list.findOrFirst(s.Base())] != s
 	}))
 	l.mu.Unlock()
@@ -278,8 +293,14 @@ func (l *Log) runCheck(c *txnCheck) error {
 	} else if c.t.wantCheck {
 		t.unchecked = false
 		t.wantCheck = false
+		t.isProvisional = c.isDamaged()
 		o.sums.changed = true
 	}
+	for _, r := range c.damage {
+		l.files.noteSkipped(r)
+		o.provisional.skipped = append(o.provisional.skipped, r.Range)
+	}
+	o.provisional.undecided = append(o.provisional.undecided, c.found.undecided...)
 	t.reach = max(t.reach, c.t.reach)
 	t.wantReach = t.wantReach && t.reach == 0
 	l.mu.Unlock()
@@ -309,11 +330,11 @@ type comparison struct {
 func (c *txnCheck) compare(entries []index.Aborted, from int64) (found comparison, err error) {
 	seen := seenTxns{first: map[int64]int64{}, ended: map[int64]int64{}}
 	// Only the earlier batches show that an entry includes an earlier transaction of its producer.
-	begin := from
+	begin, unmatched := from, len(entries)-searchAborted(entries, from)
 	for _, entry := range entries[searchAborted(entries, from):] {
 		begin = min(begin, entry.FirstOffset)
 	}
-	err = c.scan(c.segments[:c.at+1], begin, c.t.checkTo, func(b record.Batch) bool {
+	err = c.scan(begin, c.t.checkTo, nil, func(b record.Batch) bool {
 		found.transactional = true
 		if !b.Control() {
 			seen.add(b)
@@ -323,6 +344,9 @@ func (c *txnCheck) compare(entries []index.Aborted, from int64) (found compariso
 		if err == nil && !m.Commit && b.LastOffset() >= from {
 			i := searchAborted(entries, b.LastOffset())
 			listed := i < len(entries) && entries[i].LastOffset == b.LastOffset()
+			if listed {
+				unmatched--
+			}
 			// The marker of a transaction without records has no entry. A replay tells the two apart.
 			found.missing, found.wrong = found.missing || !listed, listed && seen.contradicts(entries[i], b.ProducerID())
 		}
@@ -332,6 +356,7 @@ func (c *txnCheck) compare(entries []index.Aborted, from int64) (found compariso
 		}
 		return !found.wrong
 	})
+	found.wrong = found.wrong || unmatched > 0 // a reader would drop records until the next abort marker
 	return found, err
 }
 
@@ -344,21 +369,28 @@ func (c *txnCheck) complete(entries []index.Aborted) ([]index.Aborted, error) {
 		if found, err = c.compare(entries, c.t.sum.to); err != nil {
 			return nil, err
 		}
-		if next := c.at + 1; !found.transactional && !c.damaged && c.t.sum.to == c.t.sum.from &&
+		if next := c.at + 1; !found.transactional && !c.isDamaged() && c.t.sum.to == c.t.sum.from &&
 			next < len(c.segments) && c.t.checkTo == c.segments[next].Base() {
 			c.t.reach = c.t.checkTo
 		}
 	}
-	if !found.wrong && !found.missing {
+	if !found.wrong && !found.missing && !c.isDamaged() {
 		return entries, nil
 	}
 	replayed, err := c.replay(c.t.checkTo)
-	if err != nil || (found.wrong && !c.damaged) {
+	if err != nil || (found.wrong && !c.isDamaged()) {
 		return replayed, err
 	}
-	both := slices.Concat(entries, replayed)
-	slices.SortStableFunc(both, func(a, b index.Aborted) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
-	return slices.CompactFunc(both, func(a, b index.Aborted) bool { return a.LastOffset == b.LastOffset }), nil
+	if c.isDamaged() {
+		entries = c.found.entriesOfSkippedMarkers(entries)
+	}
+	return sortAborted(slices.Concat(entries, replayed)), nil
+}
+
+// sortAborted orders entries by their markers, and keeps the first entry of each marker.
+func sortAborted(entries []index.Aborted) []index.Aborted {
+	slices.SortStableFunc(entries, func(a, b index.Aborted) int { return cmp.Compare(a.LastOffset, b.LastOffset) })
+	return slices.CompactFunc(entries, func(a, b index.Aborted) bool { return a.LastOffset == b.LastOffset })
 }
 
 // replay returns the transactions that the batches of the segment abort below an offset.
@@ -376,7 +408,8 @@ func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 		ps, from = last.replayed, last.replayedTo
 	}
 	c.checker.replayed = nil
-	err = c.scan(c.segments[:c.at+1], from, to, func(b record.Batch) bool {
+	onDamage := func(r damagedRange) { c.found.noteUndecided(o.files, r.Range, ps) }
+	err = c.scan(from, to, onDamage, func(b record.Batch) bool {
 		done, ended := ps.Apply(b)
 		if p := ps.Find(b.ProducerID()); p != nil && p.TxnFirst < 0 {
 			ps.Forget(p) // only open transactions matter here
@@ -387,7 +420,16 @@ func (c *txnCheck) replay(to int64) (list []index.Aborted, err error) {
 		}
 		return true
 	})
-	if err == nil {
+	if err == nil && len(c.found.undecided) > 0 {
+		// A transaction that a later file has as open has no marker in the damaged range.
+		var later logstate.Producers
+		_, err = files.loadNewest(&later, to, to)
+		c.found.undecided = slices.DeleteFunc(c.found.undecided, func(u undecidedTxn) bool {
+			p := later.Find(u.ProducerID)
+			return p != nil && p.TxnFirst >= 0 && p.TxnFirst <= u.FirstOffset
+		})
+	}
+	if err == nil && !c.isDamaged() {
 		c.checker.replayed, c.checker.replayedTo = ps, to
 	}
 	return list, err
@@ -407,11 +449,11 @@ func (c *txnCheck) findReach() (int64, error) {
 		reach = max(next, b.NextOffset())
 		return len(open) > 0 || b.BaseOffset() < next
 	}
-	err := c.scan(c.segments[c.at:c.at+1], 0, next, see)
+	err := c.scan(c.segments[c.at].Base(), next, nil, see)
 	if err == nil && len(open) > 0 {
-		err = c.scan(c.segments[c.at+1:], next, end, see)
+		err = c.scan(next, end, nil, see)
 	}
-	if len(open) > 0 || c.damaged {
+	if len(open) > 0 || c.isDamaged() {
 		reach = math.MaxInt64
 	}
 	return reach, err
@@ -420,32 +462,32 @@ func (c *txnCheck) findReach() (int64, error) {
 var errScanned = errors.New("the scan has reached its end")
 
 // scan calls see for the transactional batches and the markers from one offset to another, until it
-// returns false. After damage it continues with the next segment.
-func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(record.Batch) bool) error {
-	pf := c.o.files
-	for _, s := range segments {
-		if s.NextOffset() <= from || from >= to {
-			continue
+// returns false. It calls onDamage, unless that is nil, for the ranges that it has to skip.
+func (c *txnCheck) scan(from, to int64, onDamage func(damagedRange), see func(record.Batch) bool) error {
+	pf, v := c.o.files, &view{c.segments}
+	scan := verifiedScan{files: pf, from: from, to: to, takesOutdated: c.takesOutdated}
+	scan.onBatch = func(b record.Batch) error {
+		pf.noteUse()
+		switch {
+		case pf.dir.closed.Load():
+			return ErrClosed
+		case !pf.dir.mayContinue(int64(b.Size())):
+			return errStopping
+		case b.Transactional() && !see(b):
+			return errScanned
 		}
-		opened, next := s.Opened(), max(from, s.Base())
-		err := c.scanner.Scan(s, next, func(b record.Batch, _ int64) error {
-			pf.noteUse()
-			switch {
-			case pf.dir.closed.Load():
-				return ErrClosed
-			case !pf.dir.mayContinue(int64(b.Size())):
-				return errStopping
-			case b.BaseOffset() >= to:
-				return errScanned
-			case b.BaseOffset() < next || !b.Transactional():
-				return nil
-			}
-			next = b.BaseOffset() + 1
-			if !see(b) {
-				return errScanned
-			}
-			return nil
-		})
+		return nil
+	}
+	scan.onDamage = func(r damagedRange) {
+		c.damage = append(c.damage, r)
+		if onDamage != nil {
+			onDamage(r)
+		}
+	}
+	for i := v.findOrFirst(from); i < len(v.segments) && v.segments[i].Base() < to; i++ {
+		s := v.segments[i]
+		opened := s.Opened()
+		err := scan.run(v, i)
 		if !opened && s.Sealed() { // a log may have thousands of segments
 			c.o.mu.Lock()
 			s.Idle()
@@ -454,9 +496,6 @@ func (c *txnCheck) scan(segments []*segment.Segment, from, to int64, see func(re
 		switch {
 		case errors.Is(err, errScanned):
 			return nil
-		case isCorrupt(err):
-			c.damaged = true
-			_ = pf.readFailed(err) // readers of the damaged part get the error
 		case err != nil:
 			return err
 		}

@@ -54,6 +54,10 @@ func sumAborted(entries []index.Aborted, base, to int64) abortSum {
 	return sum
 }
 
+// distrustedSum returns a sum that no index matches, so that its entries are replayed before their
+// next use.
+func distrustedSum(base, to int64) abortSum { return abortSum{from: base, to: max(base, to), hash: 1} }
+
 type abortSums []abortSum
 
 // of returns the sum for the segment from base to next, or for its first part. The range is empty
@@ -119,6 +123,24 @@ func parseAbortSums(b []byte) (list abortSums) {
 	return list
 }
 
+// HasAllAborted reports whether entries, which are ordered by marker, include all aborted transactions
+// with a marker between two offsets. sums is the content of millrace-aborts. isKnown is false if that
+// file does not tell.
+func HasAllAborted(sums []byte, entries []index.Aborted, from, to int64) (isComplete, isKnown bool) {
+	for _, sum := range parseAbortSums(sums) {
+		switch {
+		case sum.to <= from || from >= to:
+		case sum.from > from || sum == distrustedSum(sum.from, sum.to):
+			return false, false
+		case sumAborted(entries[searchAborted(entries, sum.from):], sum.from, sum.to) != sum:
+			return false, true
+		default:
+			from = sum.to
+		}
+	}
+	return from >= to, from >= to
+}
+
 // savedSums tells what millrace-aborts holds, and when it is written again.
 type savedSums struct {
 	list abortSums // the contents of the file; guarded by tableSlot.mu
@@ -162,11 +184,17 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	if o.files.topic == metadataTopic || (len(segments) == 1 && segments[0].Size() < threshold.Bytes(smallLog)) {
 		return nil
 	}
+	if err := o.saveEpochsSum(); err != nil {
+		return err
+	}
 	var list abortSums
 	for i, t := range txns {
 		next := end
 		if i+1 < len(segments) {
 			next = segments[i+1].Base()
+		}
+		if o.producerFiles.isProvisional && next > o.replayedFrom {
+			t = t.distrusted(segments[i].Base(), next)
 		}
 		list = list.add(t.knownSum(segments[i].Base(), next))
 	}

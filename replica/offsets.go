@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/wire"
 )
@@ -156,7 +157,7 @@ func (p *Partition) AbortedIn(dst []engine.AbortedTxn, from int64, r *ReadResult
 	if r.remoteTxns != nil {
 		return r.remoteTxns.appendTo(dst, from, r.remoteEnd), nil
 	}
-	all, err := p.Log().AbortedIn(dst, from, r.Bound, r.Slice)
+	all, err := p.Log().AbortedIn(dst, from, cmp.Or(r.decided, r.Bound), r.Slice)
 	if err == nil && from < p.Log().LogStart() && from < p.RemoteList().End() {
 		return dst, ErrWait // local retention has deleted the index since the read
 	}

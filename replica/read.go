@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -41,6 +42,8 @@ type ReadResult struct {
 	// Remote means that the offset is read from the bucket. Slice ends with its part at the latest.
 	Remote bool
 
+	// decided is the bound that a committed read from the disk has used, or 0. Damage may lower it.
+	decided     int64
 	downloading bool  // the error was ErrRemote
 	role        int64 // Partition.role at the time of the read
 	// With Remote: remoteState.downloads before the read, and the fields of the RemoteRead.
@@ -89,6 +92,9 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 	if o.Offset < r.LogStart || o.Offset > p.Log().LogEnd() {
 		return wire.OffsetOutOfRange
 	}
+	if o.Committed && o.Offset >= r.Bound && o.Offset < r.HighWatermark {
+		return p.readLocal(o, o.Offset, r) // it reads nothing, but fails if damage holds the reader back
+	}
 	if o.Offset >= r.Bound || (o.MaxBytes <= 0 && !o.MinOne) {
 		return nil
 	}
@@ -98,8 +104,10 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 	} else if o.Offset < local && p.lacksRecordsAbove(list, local) {
 		err = wire.ReplicaNotAvailable // the client keeps its offset, and looks for another leader
 	} else { // offsets between the list and the local start were deleted before the topic was tiered
-		r.Slice, err = p.Log().Read(max(o.Offset, local), r.Bound, o.MaxBytes, o.MinOne, o.Block)
-		if err == wire.OffsetOutOfRange && p.Log().LogStart() != local && p.RemoteList() != nil {
+		err = p.readLocal(o, max(o.Offset, local), r)
+		if err == nil && o.Offset < list.End() && p.trimAtLostRecords(o.Offset, list.End(), &r.Slice) {
+			err = p.readRemote(list, o, r)
+		} else if err == wire.OffsetOutOfRange && p.Log().LogStart() != local && p.RemoteList() != nil {
 			err = ErrWait // local retention has come in between; WhenReady calls at once
 		} else if err != nil && errors.As(err, new(*segment.CorruptError)) {
 			p.repairSoon()
@@ -109,6 +117,16 @@ func (p *Partition) Read(o *ReadOptions, r *ReadResult) error {
 		}
 	}
 	r.Hot = r.Slice.Length > 0
+	return err
+}
+
+// readLocal reads from the disk, from an offset up to r.Bound.
+func (p *Partition) readLocal(o *ReadOptions, offset int64, r *ReadResult) (err error) {
+	if o.Committed {
+		r.Slice, r.decided, err = engine.DamageOf(p.Log()).ReadCommitted(offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
+	} else {
+		r.Slice, err = p.Log().Read(offset, r.Bound, o.MaxBytes, o.MinOne, o.Block)
+	}
 	return err
 }
 

@@ -217,6 +217,18 @@ func (p *Partition) findTime(timestamp int64, block bool) (at Located, err error
 	if p.Log().Damaged() && p.table.o.Remote != nil {
 		remote = l.Len() // the disk may lack some of their records
 	}
+	at, err = p.findTimeIn(l, remote, local, timestamp, block)
+	if err != nil || remote == l.Len() || p.table.o.Remote == nil {
+		return at, err
+	}
+	if mayHave, err := p.mayHaveLostMatch(l, timestamp, at, block); !mayHave {
+		return at, err
+	}
+	return p.findTimeIn(l, l.Len(), local, timestamp, block)
+}
+
+// findTimeIn searches the first remote segments of a list, and the disk, whose log begins at local.
+func (p *Partition) findTimeIn(l *meta.RemoteList, remote int, local, timestamp int64, block bool) (at Located, err error) {
 	if timestamp == MaxTimestamp {
 		if at.Offset, at.Timestamp, at.LeaderEpoch, err = p.Log().MaxTimestamp(block); err == nil {
 			at, err = p.findRemoteMax(l, remote, at, block)

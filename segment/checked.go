@@ -46,7 +46,7 @@ func (s *Segment) CheckAt(offset int64, block bool, epochs batchcheck.Epochs) (e
 		return err
 	}
 	if b == nil {
-		_, err = c.before(offset, position, c.end)
+		_, err = c.before(offset, position, max(c.end, offset+1))
 		return err
 	}
 	_, _, err = c.first(offset, position)

@@ -49,6 +49,7 @@ type files struct {
 	// are taken to be cached.
 	wroteFrom  int64
 	wroteSlots int   // like wroteFrom, for the entries of the offset index
+	readSlots  int   // the entries of the offset index that come from its file
 	aheadTo    int64 // end of the zeros written behind the last batch; owned by the appender
 	// coldBelow is the position below which pages were evicted or bypassed.
 	coldBelow atomic.Int64
@@ -239,6 +240,7 @@ func (s *Segment) openIndexes(f *files, write bool, offsets, times int) (err err
 		if f.offsets, err = index.OpenSealedOffsets(s.o.FS, s.path(indexSuffix), s.base); err != nil {
 			return err
 		}
+		f.readSlots = f.offsets.Len()
 		f.times, err = index.OpenSealedTimes(s.o.FS, s.path(timeSuffix), s.base)
 		return err
 	}
@@ -250,7 +252,7 @@ func (s *Segment) openIndexes(f *files, write bool, offsets, times int) (err err
 	if err != nil {
 		return err
 	}
-	f.wroteSlots = offsets
+	f.wroteSlots, f.readSlots = offsets, offsets
 	f.times, err = index.OpenTimes(s.o.FS, s.path(timeSuffix), s.base, times, limit(times, index.TimeEntrySize))
 	return err
 }

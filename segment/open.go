@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"runtime/debug"
 
@@ -240,24 +241,16 @@ func (s *Segment) wantsEntry() bool {
 }
 
 // checkIndexes checks the last entries of the index files of a sealed segment, and rebuilds the
-// indexes from the log if they are wrong. If the log is damaged, the new indexes cover the part
-// before the damage; a reader that goes on gets an error there. checkIndexes also finds the largest
+// indexes from the log if they are wrong. If the log is damaged, the new indexes cover its good
+// batches, and a reader of the others gets an error. checkIndexes also finds the largest
 // timestamp. The caller holds s.files.
 func (s *Segment) checkIndexes() error {
 	_, timestamp, offset, _, err := s.lastEntries()
 	var bad *index.CheckError
 	if errors.As(err, &bad) {
 		s.o.Log.Warn("rebuilding the indexes", "path", s.name(), "err", err)
-		damage := s.rebuild()
-		if err = damage; err == nil || isCorrupt(err) {
-			_, timestamp, offset, _, err = s.lastEntries()
-			if damage == nil && errors.As(err, &bad) {
-				// The new indexes describe the log, so its offsets are wrong. The disk has not failed.
-				damage = &CorruptError{s.name(), 0, fmt.Errorf("the batches do not fit the segment: %w", err)}
-			}
-			if err != nil && damage != nil {
-				err = damage
-			}
+		if err = s.rebuildVerified(); err == nil {
+			timestamp, offset, err = s.lastTime()
 		}
 	}
 	if err == nil && timestamp < 0 {
@@ -268,7 +261,7 @@ func (s *Segment) checkIndexes() error {
 	}
 	s.stamps.Lock()
 	defer s.stamps.Unlock()
-	if !s.stamps.known {
+	if !s.stamps.known || bad != nil {
 		s.stamps.known = true
 		s.stamps.max = timestamp
 		s.stamps.offset = offset
@@ -441,6 +434,43 @@ func (s *Segment) rebuild() error {
 	}
 	err = s.withWholeLog(func(r *reader) error { return r.eachHeader(0, w.add) })
 	return errors.Join(err, w.end(true))
+}
+
+// rebuildVerified is rebuild for a sealed segment. It takes only batches with the right checksum,
+// also those behind damage, because their timestamps decide when retention deletes the segment.
+func (s *Segment) rebuildVerified() error {
+	w, err := s.newBuilderForReading(0, 0, 0, -1, s.base)
+	if err != nil {
+		return err
+	}
+	err = s.withWholeLog(func(r *reader) error {
+		offsets := batchcheck.Range{From: s.base, To: min(s.next.Load(), s.base+math.MaxInt32+1)}
+		walker := batchcheck.Walker{File: r.f.log, Size: r.limit, Offsets: offsets, Epochs: batchcheck.NoEpochs{}}
+		for {
+			step, err := walker.Next()
+			if err != nil || !step.Header.Known {
+				return err
+			}
+			_ = r.passage.Advance(walker.Position) // it does not sync
+			if err := w.add(step.Batch, walker.Position-int64(len(step.Raw))); err != nil {
+				return err
+			}
+		}
+	})
+	return errors.Join(err, w.end(true))
+}
+
+// lastTime returns the last entry of a time index that was just rebuilt.
+func (s *Segment) lastTime() (timestamp, offset int64, err error) {
+	if x := s.files.unwritten; x != nil {
+		_, timestamp, offset, _ = x.last()
+		return timestamp, offset, nil
+	}
+	n, timestamp, offset, err := index.LastTime(s.o.FS, s.path(timeSuffix), s.base)
+	if n == 0 {
+		return -1, s.base, err
+	}
+	return timestamp, offset, err
 }
 
 // Reindex writes both indexes again, in new files, for the first size bytes of the log. The segment

@@ -69,7 +69,8 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 	}
 	size := s.size.Load() // Loaded before next, so that all batches below size are below next.
 	next := s.next.Load()
-	start, end, warm, err := s.extent(f, offset, bound, size, next, maxBytes, minOne, block)
+	x, err := s.extent(f, offset, bound, size, next, maxBytes, minOne, block)
+	start, end, warm := x.start, x.end, x.warm
 	if err != nil || start == end {
 		f.pin.Release()
 		return vfs.Slice{}, s.damage(err)
@@ -91,7 +92,7 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 			}
 		}
 	}
-	if epochs != nil && !s.isFresh(f, start, end, size) {
+	if epochs != nil && (x.followsGap || !s.isFresh(f, start, end, size)) {
 		if slice.Length, err = s.goodLength(f, slice, offset, size, block, epochs); err != nil {
 			slice.Release()
 			return vfs.Slice{}, err
@@ -118,33 +119,40 @@ func (s *Segment) damage(err error) error {
 	return err
 }
 
-// extent finds the start and the end of a slice. The pages between start and warm were found in the
-// page cache.
-func (s *Segment) extent(f *files, offset, bound, size, next int64, maxBytes int, minOne, block bool) (start, end, warm int64, err error) {
+// sliceExtent has the positions of a slice.
+type sliceExtent struct {
+	start, end int64
+	warm       int64 // the pages from start up to here were found in the page cache
+	// followsGap means that the first batch lies above the offset, which a damaged one may have had.
+	followsGap bool
+}
+
+// extent finds the start and the end of a slice.
+func (s *Segment) extent(f *files, offset, bound, size, next int64, maxBytes int, minOne, block bool) (x sliceExtent, err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	if offset >= min(bound, next) || size == 0 {
-		return 0, 0, 0, nil
+		return x, nil
 	}
 	r := reader{s: s, f: f, limit: size, block: block, expect: min(int64(maxBytes), maxExpect)}
 	defer r.done()
 	start, first, err := r.find(offset)
 	if err != nil || first == nil || first.LastOffset() >= bound {
-		return 0, 0, 0, err
+		return x, err
 	}
-	warm = r.resident
+	warm, followsGap := r.resident, first.BaseOffset() > offset
 	whole := start + int64(first.Size())
-	end = start + int64(maxBytes)
+	end := start + int64(maxBytes)
 	if end < whole {
 		if !minOne {
-			return 0, 0, 0, nil
+			return x, nil
 		}
-		return start, whole, warm, nil
+		return sliceExtent{start, whole, warm, followsGap}, nil
 	}
 	end = min(end, size)
 	if bound < next && end > whole {
 		end, err = r.bound(bound, whole, end)
 	}
-	return start, end, warm, err
+	return sliceExtent{start, end, warm, followsGap}, err
 }
 
 // reader reads batch headers. It touches a page of the mapping only if that page is in the page
@@ -432,7 +440,16 @@ func (s *Segment) EndOf(slice vfs.Slice) (end int64, ok bool) {
 		_, position := x.At(low + i)
 		return position >= to
 	})
-	if i < x.Len() {
+	if i < f.readSlots {
+		// The entry comes from the disk. If damage has lowered its offset, a reader would miss aborted
+		// transactions, so the next entry has to agree.
+		offset, _ := x.At(i)
+		if i+1 < x.Len() {
+			if later, position := x.At(i + 1); position >= to && later > offset {
+				end = min(end, later)
+			}
+		}
+	} else if i < x.Len() {
 		end, _ = x.At(i)
 	}
 	return end, true

@@ -26,6 +26,8 @@ type RecoverOptions struct {
 	MinEpoch int32
 	// Holes allows missing offsets, which compaction leaves.
 	Holes bool
+	// NoGapAtFrom means that a batch ended at From, so that a gap there shows a damaged base offset.
+	NoGapAtFrom bool
 	// Replay is the offset from which on the callback gets batches, if it is smaller than From.
 	// Batches that end at or below From are not verified. The callback gets only their headers
 	// (record.HeaderSize bytes), except for control batches.
@@ -117,7 +119,8 @@ type recovery struct {
 
 	cachedFrom int64 // position from which the verified pages were not evicted
 
-	short bool // the file ends inside a batch
+	afterGap bool // a gap precedes the last batch below From
+	short    bool // the file ends inside a batch
 	// epochBefore is the leader epoch of the last batch below From, or MinEpoch if there is none.
 	epochBefore int32
 }
@@ -161,7 +164,7 @@ func (c *recovery) scan(distrust bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.out.NextOffset < c.ro.From && !c.ro.Holes {
+	if c.out.NextOffset < c.ro.From && (!c.ro.Holes || reason != "") {
 		return c.lost(c.out.Position, c.out.NextOffset)
 	}
 	return c.cut(reason)
@@ -207,7 +210,7 @@ func (c *recovery) begin(distrust bool) (offsets index.Offsets, position int64, 
 			timestamp, at = times.At(n - 1)
 		}
 		r := &reader{s: s, f: &files{log: c.log}, limit: c.size, block: true}
-		if offsets.Len() > 0 && r.checkLastTime(offsets, timestamp, at, position+1) != nil {
+		if offsets.Len() > 0 && (r.checkLastTime(offsets, timestamp, at, position+1) != nil || r.confirmLastTime(offsets, timestamp, at) != nil) {
 			offsets.Entries = nil
 			times.Entries = nil
 			position = 0
@@ -238,6 +241,9 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 		if err == nil && !c.follows(b, next) {
 			err = r.corrupt(position, fmt.Errorf("offset %d where %d was expected", b.BaseOffset(), max(next, c.s.base)))
 		}
+		if err == nil && c.ro.NoGapAtFrom && b.Magic() == 2 && b.BaseOffset() > next && b.NextOffset() > c.ro.From {
+			err = r.corrupt(position, fmt.Errorf("offset %d where one below %d was expected", b.BaseOffset(), c.ro.From))
+		}
 		if err == nil && b.NextOffset() == c.ro.From && b.Size() <= threshold.Count(checkedLast) {
 			err = r.checkWhole(position, b.Size())
 		}
@@ -263,7 +269,7 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 		} else if t := stampOf(b); t > c.w.s.stamps.max {
 			c.w.s.stamps.max, c.w.s.stamps.offset = t, b.LastOffset()
 		}
-		first = false
+		first, c.afterGap = false, b.Magic() == 2 && b.BaseOffset() > next && next >= 0
 		next, c.epochBefore = b.NextOffset(), b.LeaderEpoch()
 		if c.fn != nil && next > c.ro.Replay {
 			if b.Control() {
@@ -324,6 +330,9 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 			return err.Error(), nil
 		case err != nil:
 			return "", err
+		}
+		if c.afterGap && c.out.Scanned == 0 && b.BaseOffset() < next && batchcheck.Sum(sc.raw) == nil {
+			return "", &CorruptError{c.s.name(), position, fmt.Errorf("offset %d follows a batch that ends at %d", b.BaseOffset(), next)}
 		}
 		if reason := c.invalidReason(b, sc.raw, epoch); reason != "" {
 			return reason, nil

@@ -2,9 +2,11 @@ package segment
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"runtime/debug"
 
+	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -47,23 +49,30 @@ func (s *Segment) OffsetForTimeChecked(timestamp, from int64, block bool, epochs
 
 func (c *checker) searchTime(timestamp, from int64) (found Found, ok bool, err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
-	position, err := c.lookupTime(timestamp, from)
+	position, expected, err := c.lookupTime(timestamp, from)
 	if err != nil {
 		return Found{}, false, err
 	}
-	for position < c.limit {
+	for next := c.s.base; position < c.limit; {
 		b, err := c.header(position)
 		if err != nil {
 			return Found{}, false, err
 		}
+		if c.epochs != nil && (b.BaseOffset() < next || b.NextOffset() > c.end) {
+			return Found{}, false, c.corrupt(position, fmt.Errorf("a batch has the offsets %d to %d", b.BaseOffset(), b.LastOffset()))
+		}
+		next = b.NextOffset()
 		size, isWanted := int64(b.Size()), b.LastOffset() >= from
 		if isWanted && b.MaxTimestamp() >= timestamp {
 			found, ok, err = c.searchBatch(b, position, timestamp, from)
+			if ok && c.epochs != nil {
+				_, _, err = c.first(found.Offset, position)
+			}
 			if err != nil || ok {
 				return found, ok, err
 			}
 		}
-		if isWanted && c.epochs != nil {
+		if position >= expected && c.epochs != nil {
 			if err := c.sum(position, position+size); err != nil {
 				return Found{}, false, err
 			}
@@ -119,17 +128,22 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 	return found, ok, nil
 }
 
-// lookupTime returns a position before which no record at or above from reaches the timestamp. The
-// appender writes a time entry with each offset entry, unless the largest timestamp has not grown.
-// Therefore the scan can begin at the last offset entry before the time entry that reaches
-// timestamp. It covers one index interval, even if many batches have the same timestamp.
-func (r *reader) lookupTime(timestamp, from int64) (int64, error) {
+// lookupTime returns the position start, before which no record at or above from reaches the
+// timestamp.
+//
+// The appender writes a time entry with each offset entry, unless the largest timestamp has not
+// grown. So the record is expected behind the last offset entry before the time entry that reaches
+// timestamp. But the index has no checksum, and no single batch can show that an entry is too late.
+// The search therefore begins at the previous time entry, as in Kafka, and only if its batch
+// confirms it. If that is a long way, because many batches have the same timestamp, the batches at
+// both ends of the way may confirm the expected place instead.
+func (r *reader) lookupTime(timestamp, from int64) (start, expected int64, err error) {
 	if !r.f.times.Resident() || !r.f.offsets.Resident() {
 		if !r.block {
-			return 0, ErrCold
+			return 0, 0, ErrCold
 		}
 		if err := errors.Join(r.f.times.Warm(), r.f.offsets.Warm()); err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 	}
 	// In this order, because the appender writes the time entry first.
@@ -140,9 +154,71 @@ func (r *reader) lookupTime(timestamp, from int64) (int64, error) {
 		_, reached := times.At(slot + 1)
 		before = offsets.Slot(reached-1, 0)
 	}
+	expectedFrom := r.s.base
 	if before >= 0 {
-		last, _ := offsets.At(before)
-		from = max(from, last)
+		expectedFrom, _ = offsets.At(before)
 	}
-	return r.seek(from)
+	if expected, err = r.seek(max(from, expectedFrom)); err != nil {
+		return 0, 0, err
+	}
+	confirmed, err := r.lastConfirmed(times, slot, timestamp)
+	if err != nil {
+		return 0, 0, err
+	}
+	if before-offsets.Slot(max(from, confirmed), 0) > shortSearch {
+		if ok, err := r.confirmsExpected(times, slot, confirmed, expected); ok || err != nil {
+			return expected, expected, err
+		}
+		if !r.block {
+			return 0, 0, ErrCold
+		}
+	}
+	start, err = r.seek(max(from, confirmed))
+	r.resident = 0 // the look-ups have gone backwards
+	return min(start, expected), expected, err
+}
+
+// shortSearch is the number of index intervals up to which a search by time reads the whole way.
+const shortSearch = 4
+
+// confirmsExpected reports whether the time entry at slot and the next one fit their batches, and
+// the timestamps have not grown at the position expected. confirmed is the result of lastConfirmed.
+func (r *reader) confirmsExpected(times index.Times, slot int, confirmed, expected int64) (ok bool, err error) {
+	defer func() {
+		r.resident = 0
+		if err != nil && isCorrupt(err) {
+			err = nil // the search meets the damage if it matters
+		}
+	}()
+	largest, at := int64(record.NoTimestamp), r.s.base
+	if slot >= 0 {
+		largest, at = times.At(slot)
+	}
+	b, err := r.header(expected)
+	if err != nil || at != confirmed || stampOf(b) > largest {
+		return false, err
+	}
+	if slot+1 == times.Len() {
+		return true, nil
+	}
+	timestamp, offset := times.At(slot + 1)
+	_, b, err = r.walk(expected, r.limit, offset)
+	return confirms(b, timestamp, offset), err
+}
+
+// lastConfirmed returns the offset of a time entry up to slot whose batch has its timestamp, which
+// is smaller than the given one. Without such an entry it returns the base offset.
+func (r *reader) lastConfirmed(times index.Times, slot int, below int64) (int64, error) {
+	for back := 1; slot >= 0; slot, back = slot-back, 2*back {
+		timestamp, offset := times.At(slot)
+		r.resident = 0
+		_, b, err := r.find(offset)
+		if err != nil && !isCorrupt(err) {
+			return 0, err
+		}
+		if timestamp < below && confirms(b, timestamp, offset) {
+			return offset, nil
+		}
+	}
+	return r.s.base, nil
 }

@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -46,25 +47,60 @@ func (r *reader) checkLastTime(offsets index.Offsets, timestamp, offset, end int
 	return nil
 }
 
-// checkTimeFile is checkLastTime for the trimmed files. The last of the n offset entries has the
+// confirms reports whether b, the result of a search for offset, fits a time entry.
+func confirms(b record.Batch, timestamp, offset int64) bool {
+	return b != nil && b.MaxTimestamp() == timestamp && (b.BaseOffset() <= offset || b.Magic() < 2)
+}
+
+// confirmLastTime returns an *index.CheckError if the last time entry does not fit its batch. The
+// largest timestamp of the segment comes from that entry, and decides about retention. offsets must
+// include the last entry at or below offset, if there is one.
+func (r *reader) confirmLastTime(offsets index.Offsets, timestamp, offset int64) error {
+	if timestamp < 0 {
+		return nil
+	}
+	from := int64(0)
+	if i := offsets.Slot(offset, 0); i >= 0 {
+		_, from = offsets.At(i)
+	}
+	position, b, err := r.walk(from, r.limit, offset)
+	if isCorrupt(err) && from > 0 { // the offset entry may be wrong
+		position, b, err = r.walk(0, r.limit, offset)
+	}
+	if confirms(b, timestamp, offset) {
+		return nil
+	}
+	if b != nil {
+		err = r.checkWhole(position, b.Size())
+	}
+	if isCorrupt(err) {
+		return nil // a damaged batch must not overrule the index
+	} else if err != nil {
+		return err
+	}
+	return &index.CheckError{Reason: fmt.Sprintf("the time index ends with timestamp %d, which offset %d does not have", timestamp, offset)}
+}
+
+// checkTimeFile runs both checks on the trimmed files. The last of the n offset entries has the
 // given position. The time index of a sealed segment also covers the batches behind it.
 func (s *Segment) checkTimeFile(n int, position, timestamp, offset int64) error {
 	end := s.size.Load()
 	if !s.sealed.Load() {
-		if n == 0 {
-			return nil
-		}
-		end = position + 1
+		end = position + int64(min(n, 1))
 	}
 	h, err := s.o.FS.OpenFile(s.path(indexSuffix), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	first := max(0, n-threshold.Count(checkedTimeEntries))
-	offsets := index.Offsets{Base: s.base, Entries: make([]byte, (n-first)*index.OffsetEntrySize)}
-	if _, err := h.ReadAt(offsets.Entries, int64(first)*index.OffsetEntrySize); err != nil && err != io.EOF {
-		return err
+	offsets := index.Offsets{Base: s.base}
+	for count := threshold.Count(checkedTimeEntries); offsets.Len() < n && (offsets.Len() == 0 || (timestamp >= 0 && offsets.Slot(offset, 0) < 0)); count *= 8 {
+		offsets.Entries = make([]byte, min(count, n)*index.OffsetEntrySize)
+		if _, err := h.ReadAt(offsets.Entries, int64(n-offsets.Len())*index.OffsetEntrySize); err != nil && err != io.EOF {
+			return err
+		}
 	}
-	return s.withLog(func(r *reader) error { return r.checkLastTime(offsets, timestamp, offset, end) })
+	return s.withLog(func(r *reader) error {
+		return cmp.Or(r.confirmLastTime(offsets, timestamp, offset), r.checkLastTime(offsets, timestamp, offset, end))
+	})
 }

@@ -280,6 +280,9 @@ func compareCompactionMarks(t T, content []byte) {
 			want = engine.CompactionMarks{RemovedTo: removed, CompactedTo: compacted}
 		}
 	}
+	if text, sum, ok := bytes.Cut(content, []byte("crc: ")); ok && string(sum) != fmt.Sprintf("%08x\n", record.CRC32C(text)) {
+		want = engine.CompactionMarks{}
+	}
 	w := newWorld(t, firstIsCompacted)
 	p := w.partitions[0]
 	w.files.write(t, p.dirName()+"/millrace-compaction", content)

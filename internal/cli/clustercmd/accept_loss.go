@@ -23,6 +23,8 @@ func newAcceptLoss() *cobra.Command {
 topics unless you name some. cluster health fails until you accept the loss. Consumers then pass over the offsets. While the replica
 of another broker may have the records, the command refuses: start that broker instead.
 
+A transaction whose marker may be among the lost records is listed, too, and is aborted in that partition.
+
 The command also lists records that a replica has and its leader lacks, for example after an unclean election. Their copy stays in a
 *-stray directory when you accept the loss, and a halted replica follows its leader again.
 
@@ -69,6 +71,9 @@ func printLosses(losses *ops.Losses) error {
 		var parts []string
 		for _, r := range p.Lost {
 			parts = append(parts, r.String())
+		}
+		for _, t := range p.Transactions {
+			parts = append(parts, t.String())
 		}
 		if p.Offline {
 			parts = append(parts, "records without which its log is offline")

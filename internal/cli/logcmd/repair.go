@@ -274,6 +274,10 @@ func (p *repairPlan) print() error {
 		return err
 	}
 	for _, r := range p.Partitions {
+		if aborted := r.checked.Aborted; len(aborted) > 0 {
+			fmt.Fprintf(os.Stderr, "note: %s has lost the outcome of %s, the first one from offset %d on; the repair aborts them\n",
+				r.Partition, cli.Counted(len(aborted), "transaction"), aborted[0])
+		}
 		if n := len(r.Open); n > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n",
 				r.Partition, cli.Counted(n, "transaction"), r.Open[0])

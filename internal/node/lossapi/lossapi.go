@@ -43,6 +43,8 @@ type Partition struct {
 	Name
 	Broker int32   `json:"broker"`
 	Lost   []Range `json:"lost"`
+	// Transactions may have had their markers among the lost records. Accepting the loss aborts them.
+	Transactions []Transaction `json:"transactions,omitempty"`
 	// Offline means that the log cannot be opened, so Lost may be incomplete.
 	Offline bool   `json:"offline"`
 	Error   string `json:"error,omitempty"` // why the loss was not accepted
@@ -57,6 +59,16 @@ type Partition struct {
 type Truncated struct {
 	Range
 	Path string `json:"path,omitempty"`
+}
+
+// Transaction identifies a transaction in a partition.
+type Transaction struct {
+	ProducerID  int64 `json:"producer_id"`
+	FirstOffset int64 `json:"first_offset"`
+}
+
+func (t Transaction) String() string {
+	return fmt.Sprintf("the outcome of the transaction of producer %d from offset %d, which will be aborted", t.ProducerID, t.FirstOffset)
 }
 
 // Range is a range of offsets. To is exclusive, or -1 if it is unknown whether records followed From.

@@ -146,6 +146,9 @@ func (f *Finder) describe(p *replica.Partition) (d lossapi.Partition, ok bool) {
 		d.Lost = append(d.Lost, lossapi.Range(loss))
 	}
 	d.Awaited = f.awaited(p)
+	if len(d.Lost) > 0 {
+		d.Transactions = lostTransactions(log)
+	}
 	d.Offline = log.Damaged() && log.Failed()
 	return d, d.Offline || len(d.Lost) > 0
 }

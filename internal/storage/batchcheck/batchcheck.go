@@ -18,11 +18,20 @@ type Range struct{ From, To int64 }
 
 func (r Range) String() string { return fmt.Sprintf("offsets %d to %d", r.From, r.To-1) }
 
+// Overlaps reports whether two ranges have an offset in common.
+func (r Range) Overlaps(other Range) bool { return max(r.From, other.From) < min(r.To, other.To) }
+
 // Epochs tells the leader epochs of a log.
 type Epochs interface {
 	// At returns the leader epoch of the record at an offset, or -1 if it is unknown.
 	At(offset int64) int32
 }
+
+// NoEpochs are the Epochs of a reader that knows none.
+type NoEpochs struct{}
+
+// At returns -1.
+func (NoEpochs) At(int64) int32 { return -1 }
 
 // Header is the place of a batch in its log. The zero value is a batch that is unknown.
 type Header struct {

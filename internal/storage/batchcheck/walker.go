@@ -54,7 +54,7 @@ func (w *Walker) Next() (s Step, err error) {
 	s.Skipped = Range{w.before.Next, w.Offsets.To}
 	start := w.Position
 	for w.Position < w.Size && w.err == nil {
-		cause := w.read(&s)
+		cause := w.read(&s, w.Position > start)
 		if cause == nil {
 			s.Skipped.To, s.DamagedBytes = s.Header.Base, w.Position-start
 			w.before = s.Header
@@ -71,7 +71,7 @@ func (w *Walker) Next() (s Step, err error) {
 }
 
 // read fills s with the batch at Position, if that is good.
-func (w *Walker) read(s *Step) error {
+func (w *Walker) read(s *Step, followsDamage bool) error {
 	inDoubt := w.inDoubt
 	w.inDoubt = false
 	h, size := w.header(w.Position)
@@ -90,6 +90,10 @@ func (w *Walker) read(s *Step) error {
 	if err := h.Fits(w.before, after, w.Offsets.To, w.Epochs); err != nil {
 		w.inDoubt = h.Base >= w.before.Next && h.Next <= w.Offsets.To && h.Overlaps(after)
 		return err
+	}
+	// A batch that leaves no offset for the damaged bytes may have lost its base offset with them.
+	if followsDamage && h.Base == w.before.Next && b.Magic() == 2 && h.Next != w.Offsets.To && h.Next != after.Base {
+		return errNoBatch
 	}
 	if inDoubt && after.Known && h.Next != after.Base {
 		return errNoBatch

@@ -89,7 +89,7 @@ func KindOf(path string) Kind {
 	case "client.properties", "client.librdkafka", "client.env":
 		return Secret
 	case "meta.properties", ".kafka_cleanshutdown", "partition.metadata", "leader-epoch-checkpoint", "millrace-compaction", "millrace-owner", "quorum-state",
-		"millrace-segments", "millrace-losses", "millrace-kept", "millrace-clock", "millrace-refetch", "millrace-voters":
+		"millrace-segments", "millrace-epochs", "millrace-losses", "millrace-kept", "millrace-clock", "millrace-refetch", "millrace-voters":
 		return Text
 	}
 	switch {

@@ -50,7 +50,7 @@ func (v *verifier) small() {
 		v.endsMissing = v.endsMissing || err != nil
 		v.ends = append(v.ends, list...)
 	}
-	v.starts = slices.Clone(v.ends)
+	v.allEnds, v.starts = slices.Clone(v.ends), slices.Clone(v.ends)
 	slices.SortFunc(v.starts, func(a, b index.Aborted) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	for _, offset := range f.Snapshots {
 		v.snapshots = append(v.snapshots, named{offset, fmt.Sprintf("%020d.snapshot", offset)})

@@ -32,6 +32,8 @@ type Checked struct {
 	Next      int64 // one past the last good offset
 	// Open has the first offsets of the transactions that will have no end after Repair.
 	Open []int64
+	// Aborted has the first offsets of the transactions that Repair aborts, because their outcome is lost.
+	Aborted []int64
 	// Unread has the reasons why parts of the partition were not checked. Repair refuses then.
 	Unread []error
 
@@ -221,6 +223,7 @@ type verifier struct {
 	replay    engine.Replay
 	snapshots []named         // snapshots that are not compared yet, by offset
 	ends      []index.Aborted // the ends of aborted transactions in the transaction indexes
+	allEnds   []index.Aborted // ends, with those that the verifier has passed
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
 	txnIndexes map[int64][]index.Aborted
@@ -303,6 +306,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		}
 	}
 	to = min(to, base+math.MaxInt32+1)
+	v.abortUndecided(base, to)
 	for len(v.ends) > 0 && v.ends[0].LastOffset < to {
 		a := v.ends[0]
 		v.ends = v.ends[1:]

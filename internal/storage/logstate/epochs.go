@@ -29,6 +29,9 @@ func (e *Epochs) Latest() int32 {
 	return e.list[len(e.list)-1].epoch
 }
 
+// Clone returns a copy that later changes of e do not affect.
+func (e *Epochs) Clone() Epochs { return Epochs{slices.Clone(e.list)} }
+
 // Starts returns the first offsets of the epochs.
 func (e *Epochs) Starts() []int64 {
 	starts := make([]int64, len(e.list))

@@ -40,6 +40,9 @@ type Log struct {
 	// HasUnseenDamage means that a part of the log that a start does not verify is damaged, or
 	// lacks records. Readers may then get an error instead of some batches.
 	HasUnseenDamage bool
+	// ReachesIntoNextSegment means that this damage includes a batch whose offsets belong to a later
+	// segment, where no reader looks for it.
+	ReachesIntoNextSegment bool
 
 	inherited []transaction // transactions that began before the first segment
 }
@@ -231,9 +234,13 @@ func (r *recovery) takeAsTheyAre(bases []int64) {
 // take adds a batch of the segment with that base offset to the log.
 func (r *recovery) take(b Batch, base int64) {
 	for later := range r.segments {
-		r.log.HasUnseenDamage = r.log.HasUnseenDamage || (later > base && b.End() > later)
+		r.log.ReachesIntoNextSegment = r.log.ReachesIntoNextSegment || (later > base && b.End() > later)
 	}
-	if !b.ChecksumIsRight() || b.Base() < endOf(r.log.Batches, 0) {
+	if r.log.ReachesIntoNextSegment || !b.ChecksumIsRight() || b.Base() < endOf(r.log.Batches, 0) {
+		r.log.HasUnseenDamage = true
+	}
+	// A read compares the leader epoch of a batch with its neighbours and with the checkpoint.
+	if n := len(r.log.Batches); b.LeaderEpoch() < -1 || (n > 0 && b.LeaderEpoch() < r.log.Batches[n-1].LeaderEpoch()) {
 		r.log.HasUnseenDamage = true
 	}
 	r.log.Batches = append(r.log.Batches, b)
@@ -298,11 +305,14 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 		r.take(b, base)
 		rest, next = rest[min(len(b), len(rest)):], b.End()
 	}
-	trusted := min(r.mark, limit)
+	trusted, afterGap := min(r.mark, limit), false
 	for next < trusted && len(rest) > 0 {
 		b := WellFormed(rest, base)
 		if b == nil || !follows(b) {
 			return 0, false, damaged("no batch follows offset %d, below the mark %d", next, r.mark)
+		}
+		if b.End() > trusted && b.Magic() == 2 && b.Base() > next && isLast && r.hasSlot && r.mark > r.log.Start {
+			return 0, false, damaged("a gap follows offset %d, but a batch has ended at the mark %d", next, r.mark)
 		}
 		if b.End() > trusted {
 			break
@@ -310,7 +320,11 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 		if b.End() == trusted && len(b) <= largestVerified && !b.ChecksumIsRight() {
 			return 0, false, damaged("the batch that ends at %d has a wrong checksum", trusted)
 		}
+		afterGap = b.Magic() == 2 && b.Base() > next
 		take(b)
+	}
+	if b := WellFormed(rest, math.MinInt64); afterGap && b != nil && b.Base() < next && b.ChecksumIsRight() && r.journalBatch(next, limit) == nil {
+		return 0, false, damaged("offset %d follows a batch that ends at %d, behind a gap", b.Base(), next)
 	}
 	if next < trusted && len(rest) == 0 && !allowsGaps() {
 		return 0, false, damaged("the file of segment %d ends at %d, below %d", base, next, trusted)

@@ -91,7 +91,7 @@ func contents(path string, unclean bool) (f partitionDir, kept int, err error) {
 func isLeftOut(name string) bool {
 	return slices.Contains([]string{".deleted", ".cleaned", ".tmp", ".torn", ".producers"}, filepath.Ext(name)) ||
 		slices.Contains([]string{"millrace-compaction", "lost+found", ".DS_Store", "Thumbs.db", "desktop.ini", engine.OwnerName, engine.ManifestName}, name) ||
-		strings.HasPrefix(name, "._") || strings.HasPrefix(name, ".nfs")
+		name == engine.EpochsSumName || strings.HasPrefix(name, "._") || strings.HasPrefix(name, ".nfs")
 }
 
 // firstCleaned returns the name of the first segment of an unfinished compaction, or "". Kafka

@@ -1,0 +1,76 @@
+package engine
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// verifiedScan reads the batches from which producers and transactions are derived. It verifies
+// each checksum, and continues behind damage.
+type verifiedScan struct {
+	files    *partitionFiles
+	from, to int64 // the offsets to read
+	// takesOutdated also delivers the batches of a file that differs from the manifest.
+	takesOutdated bool
+
+	onBatch  func(record.Batch) error
+	onDamage func(damagedRange) // is called between the batches around the range
+}
+
+// run reads the segment with index i. It blocks.
+func (vs *verifiedScan) run(v *view, i int) (failed error) {
+	s, end := v.segments[i], int64(-1) // the last segment may grow meanwhile
+	if i+1 < len(v.segments) {
+		end = v.nextBase(i)
+	}
+	if max(vs.from, s.Base()) >= min(vs.to, v.nextBase(i)) {
+		return nil
+	}
+	// The leader epochs are left out, because the derived state does not depend on them.
+	err := s.Walk(max(vs.from, s.Base()), end, batchcheck.NoEpochs{}, func(step batchcheck.Step) bool {
+		if !vs.takesOutdated {
+			step = vs.files.withoutOutdated(step, v.nextBase(i))
+		}
+		if r := step.Skipped; max(r.From, vs.from) < min(r.To, vs.to) {
+			if vs.files.isLost(r) {
+				vs.onDamage(damagedRange{r, missing})
+			} else if step.DamagedBytes > 0 {
+				vs.onDamage(damagedRange{r, changed})
+			}
+		}
+		if !step.Header.Known || step.Header.Base >= vs.to {
+			return false
+		}
+		if step.Header.Base >= vs.from {
+			failed = vs.onBatch(step.Batch)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+// withoutOutdated turns the step to a batch inside a hole into the last step of its segment, which
+// ends at end. Such a batch has a valid checksum, but its file may be an older copy with records
+// that compaction has removed since.
+func (pf *partitionFiles) withoutOutdated(step batchcheck.Step, end int64) batchcheck.Step {
+	if !step.Header.Known || !pf.isMissing(batchcheck.Range{From: step.Header.Base, To: step.Header.Next}) {
+		return step
+	}
+	return batchcheck.Step{Skipped: batchcheck.Range{From: step.Skipped.From, To: end}}
+}
+
+// isLost reports whether a range without batches overlaps a hole, or a loss that no operator has
+// accepted yet.
+func (pf *partitionFiles) isLost(r batchcheck.Range) bool {
+	return pf.isMissing(r) || slices.ContainsFunc(pf.recordedLosses(), func(loss Loss) bool { return r.Overlaps(batchcheck.Range(loss)) })
+}
+
+// noteSkipped adds the damage that a scan has found to that of the log. Holes are known already.
+func (pf *partitionFiles) noteSkipped(r damagedRange) {
+	if r.kind == changed {
+		pf.noteDamage(r, errSkipped)
+	}
+}
