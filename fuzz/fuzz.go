@@ -53,6 +53,8 @@ var Targets = []Target{
 	{"ConfigProperties", "reads any text as server.properties; each error must name its place", "text", ConfigProperties},
 	{"ConsumerProtocol", "upgrades a classic group whose member has any subscription and assignment; another codec must read the same topics and partitions",
 		"subscription assignment", ConsumerProtocol},
+	{"DamageTwin", "damages any file of a replica and repairs it later; each answer must be that of an intact twin, or an error",
+		"script", model.DamageTwin},
 	{"Directory", "builds a data directory with a script and crashes; the broker must serve what the second reader finds", "script", compare.Directory},
 	{"DirectoryDamage", "changes fields in the files of a directory; the broker and the second reader must recover the same log",
 		"input", compare.DirectoryDamage},

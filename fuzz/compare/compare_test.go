@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/fuzz/blind"
+	"github.com/millrace/millrace/fuzz/swarm"
 	"github.com/millrace/millrace/internal/storage/fields"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/testing/legacytest"
@@ -99,6 +100,9 @@ func FuzzDirectory(f *testing.F) {
 	for number := range uint64(40) {
 		f.Add(randomScript(number, 24))
 	}
+	for _, s := range swarm.Seeds(300) {
+		f.Add(s)
+	}
 	blind.Fuzz(f, Directory)
 }
 
@@ -122,6 +126,9 @@ func FuzzDirectoryDamage(f *testing.F) {
 				f.Add(append([]byte{byte(number), change[0], field, change[1], 0, 0, 0, 0, 1, 0}, small...))
 			}
 		}
+	}
+	for _, s := range swarm.Seeds(300) {
+		f.Add(s)
 	}
 	blind.Fuzz(f, DirectoryDamage)
 }

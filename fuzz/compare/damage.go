@@ -31,6 +31,7 @@ const setsNumber = 0xff
 // the number of a file, two bytes for the number of a field from the end, and the kind of change. If
 // the first of the two bytes is setsNumber, the last byte is the new value of the field.
 func DirectoryDamage(t T, input []byte) {
+	input = Expand("DirectoryDamage", input)
 	if len(input) < scriptAt {
 		return
 	}
@@ -129,11 +130,11 @@ func (w *world) startAfterDamage(onlyCaches, checksTransactions bool) {
 		if err == nil {
 			err = w.retry(func() error { _, err := p.log.Producers(); return err }) // opens the log
 		}
-		if err != nil && !p.log.Damaged() && !errors.As(err, new(*segment.CorruptError)) && errs[i] == nil && !want[i].HasUnseenDamage {
+		if err != nil && !p.log.Damaged() && !errors.As(err, new(*segment.CorruptError)) && errs[i] == nil {
 			t.Fatalf("%s does not open, and is not called damaged: %v", p.dirName(), err)
 		}
 		if errs[i] == nil && want[i].HasUnseenDamage {
-			_, _ = w.read(p.log, want[i].Start, want[i].End, 1<<20) // any result, but no panic
+			w.compareDamaged(p, want[i])
 			continue
 		}
 		if (err == nil) != (errs[i] == nil) {
@@ -148,6 +149,34 @@ func (w *world) startAfterDamage(onlyCaches, checksTransactions bool) {
 		}
 		if onlyCaches && checksTransactions {
 			w.compareTransactions(p, want[i], batches)
+		}
+	}
+}
+
+// compareDamaged fetches each batch of a log with damage that a start may not see. A fetch may fail,
+// but it returns only intact batches in their order, and skips none whose place is certain.
+func (w *world) compareDamaged(p *partition, want *secondreader.Log) {
+	isOrdered := true
+	for i, b := range want.Batches {
+		isOrdered = isOrdered && (i == 0 || want.Batches[i-1].End() <= b.Base())
+	}
+	for _, b := range want.Batches {
+		if b.Base() < p.log.LogStart() || b.End() > p.log.LogEnd() || b.End() <= b.Base() {
+			continue
+		}
+		content, err := w.read(p.log, b.Base(), p.log.LogEnd(), 1<<20)
+		if errors.As(err, new(*segment.CorruptError)) {
+			continue
+		}
+		must(w.t, err)
+		got, _ := secondreader.Split(content, 0)
+		for i, served := range got {
+			if !served.ChecksumIsRight() || (i > 0 && served.Base() < got[i-1].End()) {
+				w.t.Fatalf("a fetch of %s at offset %d returns the damaged batch %x", p.dirName(), b.Base(), served)
+			}
+		}
+		if isOrdered && !want.ReachesIntoNextSegment && !bytes.HasPrefix(content, b) {
+			w.t.Fatalf("a fetch of %s at offset %d returns\n%x without an error, but the second reader finds\n%x", p.dirName(), b.Base(), content, b)
 		}
 	}
 }

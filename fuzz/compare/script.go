@@ -43,7 +43,7 @@ const longestScript = 40
 //
 // A script is a byte of options, and then two bytes for each operation: a letter and an argument.
 func Directory(t T, script []byte) {
-	if w := runScript(t, script); w != nil {
+	if w := runScript(t, Expand("Directory", script)); w != nil {
 		w.restart('k', 0)
 	}
 }
@@ -71,7 +71,8 @@ type partition struct {
 	log   *engine.Log
 	// appended has the records that the log may have, by offset.
 	appended map[int64]secondreader.Record
-	durable  int64 // a power cut keeps the records below this offset
+	produced []record.Batch // the batches of producers among them, which decide the next sequences
+	durable  int64          // a power cut keeps the records below this offset
 	// visible is the offset below which records were acknowledged to readers. No truncation goes below.
 	visible int64
 	deleted int64 // records below this offset may have been deleted
@@ -86,6 +87,7 @@ func (p *partition) dirName() string { return p.topic.Name + "-0" }
 // forgetFrom removes the records from offset on.
 func (p *partition) forgetFrom(offset int64) {
 	maps.DeleteFunc(p.appended, func(at int64, _ secondreader.Record) bool { return at >= offset })
+	p.produced = slices.DeleteFunc(p.produced, func(b record.Batch) bool { return b.NextOffset() > offset })
 	p.durable, p.visible = min(p.durable, offset), min(p.visible, offset)
 }
 
@@ -110,6 +112,7 @@ func operationOf(b byte) byte {
 
 // Describe returns the script in an input as text, or "" if the target has no script.
 func Describe(target string, input []byte) string {
+	input = Expand(target, input)
 	switch {
 	case target == "DirectoryDamage" && len(input) > scriptAt:
 		input = input[scriptAt:min(len(input), scriptAt+1+longestScript)]
@@ -362,13 +365,12 @@ func (w *world) build(o record.BuildOptions, argument byte) record.Batch {
 }
 
 func (w *world) appendRecords(p *partition, o record.BuildOptions, argument byte) error {
-	var producers []engine.Producer
-	if err := w.retry(func() (err error) { producers, err = p.log.Producers(); return err }); err != nil {
+	if err := w.retry(func() error { _, err := p.log.Producers(); return err }); err != nil { // opens the log
 		return err
 	}
-	for _, known := range producers {
-		if known.ID == o.ProducerID && known.Last {
-			o.BaseSequence = known.LastSequence + 1
+	for _, b := range p.produced {
+		if b.ProducerID() == o.ProducerID {
+			o.BaseSequence = b.LastSequence() + 1
 		}
 	}
 	return w.append(p, w.build(o, argument), 0)
@@ -382,6 +384,9 @@ func (w *world) append(p *partition, b record.Batch, gap int64) error {
 		must(w.t, err)
 		for _, r := range records { // an append that fails may have reached the disk
 			p.appended[r.Offset] = r
+		}
+		if b.ProducerID() >= 0 && !b.Control() {
+			p.produced = append(p.produced, b)
 		}
 		if gap > 0 {
 			return p.log.AppendFollower(b, w.now)
@@ -457,6 +462,7 @@ func (w *world) removeCaches(mask byte) {
 
 // cacheKind returns an index of cacheSuffixes, or -1.
 func cacheKind(name string) int {
+	name = strings.Replace(name, engine.EpochsSumName, "leader-epoch-checkpoint", 1)
 	return slices.IndexFunc(cacheSuffixes, func(suffix string) bool { return strings.HasSuffix(name, suffix) })
 }
 

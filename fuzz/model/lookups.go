@@ -253,10 +253,6 @@ func (w *world) checkRepetitions(p *partition, l *engine.Log) error {
 // checkRefusals appends batches that follow a lost one or come from a fenced producer or leader. It
 // also lets the engine compare its transaction indexes with the batches.
 func (w *world) checkRefusals(p *partition) error {
-	var producers []engine.Producer
-	if err := w.retry(func() (err error) { producers, err = p.log.Producers(); return err }); err != nil {
-		return err
-	}
 	refuses := func(o record.BuildOptions, leaderEpoch int32, want wire.Code) {
 		var builder record.Builder
 		builder.Reset(o)
@@ -268,7 +264,7 @@ func (w *world) checkRefusals(p *partition) error {
 			w.failf("the batch %+v in the leader epoch %d of %v returns %v, want %v", o, leaderEpoch, p, err, want)
 		}
 	}
-	for _, known := range producers {
+	for _, known := range p.producers() {
 		o := record.BuildOptions{Idempotent: true, ProducerID: known.ID, ProducerEpoch: known.Epoch, BaseSequence: known.LastSequence + 2,
 			Transactional: known.ID != idempotent}
 		if known.Last {
@@ -278,7 +274,7 @@ func (w *world) checkRefusals(p *partition) error {
 			refuses(o, p.leaderEpoch, wire.InvalidProducerEpoch)
 		}
 	}
-	if latest, err := p.log.LatestEpoch(); err == nil && latest > 0 {
+	if latest := p.latestEpoch(); latest > 0 {
 		refuses(record.BuildOptions{}, latest-1, wire.FencedLeaderEpoch)
 	}
 	if err := p.log.CheckTransactions(); err != nil {

@@ -63,11 +63,15 @@ const longestScript = 64
 // operations. Each start must find all records that were acknowledged for that kind of end.
 //
 // A script is two bytes of options, and then two bytes for each operation: a letter and an argument.
-func WriterDurability(t T, script []byte) { run(t, script, durabilityOperations, nil) }
+func WriterDurability(t T, script []byte) {
+	run(t, Expand("WriterDurability", script), durabilityOperations, nil)
+}
 
 // WriterRemovals is WriterDurability with mostly transactions, compaction and retention. A record,
 // a marker or a batch may be missing only if a rule allows its removal at that moment.
-func WriterRemovals(t T, script []byte) { run(t, script, removalOperations, nil) }
+func WriterRemovals(t T, script []byte) {
+	run(t, Expand("WriterRemovals", script), removalOperations, nil)
+}
 
 // An instruction is an operation of a script.
 type instruction struct{ op, argument byte }
@@ -95,12 +99,12 @@ func parse(script []byte, letters, operations string) (options uint16, list []in
 
 // Describe returns the script in an input as text, or "" for a target of another package.
 func Describe(target string, script []byte) string {
-	alphabet, isKnown := map[string][2]string{"WriterDurability": {allOperations, durabilityOperations},
+	alphabet, isKnown := map[string][2]string{"WriterDurability": {allOperations, durabilityOperations}, "DamageTwin": {twinOperations, twinOperations},
 		"WriterRemovals": {allOperations, removalOperations}, "WriterUploads": {uploadOperations, uploadOperations}}[target]
 	if !isKnown || len(script) == 0 {
 		return ""
 	}
-	options, list := parse(script, alphabet[0], alphabet[1])
+	options, list := parse(Expand(target, script), alphabet[0], alphabet[1])
 	text := fmt.Sprintf("options %016b:", options)
 	for _, in := range list {
 		text += fmt.Sprintf(" %c%d", in.op, in.argument)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/fuzz/blind"
+	"github.com/millrace/millrace/fuzz/swarm"
 )
 
 // An input leaves much garbage and little live memory, so the default collects after nearly each
@@ -33,12 +34,18 @@ func FuzzWriterDurability(f *testing.F) {
 	for _, s := range durabilitySeeds() {
 		f.Add(asSeed(s))
 	}
+	for _, s := range swarm.Seeds(200) {
+		f.Add(s)
+	}
 	blind.Fuzz(f, WriterDurability)
 }
 
 func FuzzWriterRemovals(f *testing.F) {
 	for _, s := range removalSeeds() {
 		f.Add(asSeed(s))
+	}
+	for _, s := range swarm.Seeds(100) {
+		f.Add(s)
 	}
 	blind.Fuzz(f, WriterRemovals)
 }
@@ -47,5 +54,17 @@ func FuzzWriterUploads(f *testing.F) {
 	for _, s := range uploadSeeds() {
 		f.Add(s)
 	}
+	for _, s := range swarm.Seeds(30) {
+		f.Add(s)
+	}
 	blind.Fuzz(f, WriterUploads)
+}
+
+// The target has no written seeds, so that its findings do not depend on what its author expected.
+func FuzzDamageTwin(f *testing.F) {
+	for _, s := range swarm.Seeds(200) {
+		f.Add(s)
+		f.Add(Expand("DamageTwin", s)) // mutations of this form change single operations
+	}
+	blind.Fuzz(f, DamageTwin)
 }

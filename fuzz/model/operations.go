@@ -189,10 +189,7 @@ func (w *world) build(p *partition, producer int64, argument byte) record.Batch 
 		Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2,
 	}
 	if producer > 0 {
-		known, _ := p.log.Producers() // the append returns the error, too
-		if i := slices.IndexFunc(known, func(k engine.Producer) bool { return k.ID == producer && k.Epoch == o.ProducerEpoch && k.Last }); i >= 0 {
-			o.BaseSequence = known[i].LastSequence + 1
-		}
+		o.BaseSequence = p.nextSequence(producer)
 	}
 	count := 1 + argument>>2&3
 	if count == 4 {

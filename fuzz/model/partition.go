@@ -338,3 +338,49 @@ func (w *world) checkState(p *partition, l *engine.Log, found map[int64]secondre
 	}
 	return nil
 }
+
+// lastData returns the last batch with records of a producer in an epoch, or nil.
+func (p *partition) lastData(producer int64, epoch int16) *batch {
+	for i, b := range slices.Backward(p.batches) {
+		if b.bytes.ProducerID() == producer && !b.bytes.Control() && b.bytes.ProducerEpoch() == epoch {
+			return &p.batches[i]
+		}
+	}
+	return nil
+}
+
+// nextSequence returns the sequence with which a producer continues the batches of the model.
+func (p *partition) nextSequence(producer int64) int32 {
+	if b := p.lastData(producer, p.producerEpochs[producer]); b != nil {
+		return b.bytes.LastSequence() + 1
+	}
+	return 0
+}
+
+// producers returns the producers that the log must know, because it still has their last batches.
+func (p *partition) producers() (list []engine.Producer) {
+	seen := map[int64]bool{-1: true}
+	for _, b := range slices.Backward(p.batches) {
+		known := engine.Producer{ID: b.bytes.ProducerID(), Epoch: b.bytes.ProducerEpoch()}
+		if seen[known.ID] {
+			continue
+		}
+		seen[known.ID] = true
+		if data := p.lastData(known.ID, known.Epoch); data != nil {
+			b, known.Last = *data, true
+			known.LastOffset, known.LastSequence = b.bytes.LastOffset(), b.bytes.LastSequence()
+		}
+		if !b.isGone && b.bytes.BaseOffset() >= p.start && (known.Last || b.removed == 0) {
+			list = append(list, known)
+		}
+	}
+	return list
+}
+
+// latestEpoch returns the leader epoch of the last batch, or -1 if the log may lack that batch.
+func (p *partition) latestEpoch() int32 {
+	if n := len(p.batches); n > 0 && !p.batches[n-1].isGone && p.batches[n-1].bytes.BaseOffset() >= p.start {
+		return p.batches[n-1].bytes.LeaderEpoch()
+	}
+	return -1
+}

@@ -2,8 +2,12 @@ package model
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/fuzz/swarm"
 )
 
 // A check proves nothing about a situation that no script reaches. "Compaction stops at" counts
@@ -129,5 +133,18 @@ func TestSeedsAreRunAsTheyAreWritten(t *testing.T) {
 				t.Errorf("%q has an unknown operation, or more than %d", script, longestScript)
 			}
 		}
+	}
+}
+
+func TestGeneratedScriptsReachEachKindOfRepair(t *testing.T) {
+	reached := map[string]int{}
+	situations := []string{"a repair with pieces", "a crash during a repair", "a copy of the whole log", "damage of .log", "damage of .timeindex",
+		"damage of .txnindex", "damage of leader-epoch-checkpoint", "damage of millrace-segments"}
+	for i := 0; i < 1000 && len(situations) > 0; i++ {
+		runTwins(t, Expand("DamageTwin", fmt.Append([]byte(swarm.Marker), i)), reached)
+		situations = slices.DeleteFunc(situations, func(s string) bool { return reached[s] > 0 })
+	}
+	if len(situations) > 0 {
+		t.Errorf("no script reaches %q", situations)
 	}
 }

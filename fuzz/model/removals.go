@@ -259,11 +259,10 @@ func (w *world) compact(p *partition, argument byte) error {
 	if argument&8 != 0 {
 		keepFrom = min(keepFrom, p.start+int64(argument>>4))
 	}
-	var producers []engine.Producer
-	if err := w.retry(func() (err error) { producers, err = p.log.Producers(); return err }); err != nil {
+	if err := w.retry(func() error { _, err := p.log.Producers(); return err }); err != nil { // opens the log
 		return err
 	}
-	c := w.newCleaning(p, keepFrom, producers)
+	c := w.newCleaning(p, keepFrom, p.producers())
 	p.cleaning = c
 	p.revision++
 	w.noteProtected(p)

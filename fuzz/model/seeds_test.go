@@ -48,6 +48,9 @@ func durabilitySeeds() (s seeds) {
 	// A submitted write is refused, lost or cut short, and a shorter one or a void entry takes its place.
 	s.add(fsync|probesAlways|largeJournalFiles, "B B B z160 a n1 a z0 * a J w a j", "J3|J5 w|J7 w|J7 v w v j|J7 t0|J7 w D|J7 x110 w|J1 v w|J1 p8")
 
+	// A crash interrupts a truncation to the end of a listed segment that ends with a gap.
+	s.add(fsync, "g167 t85 A116 v t133", "")
+
 	// A kill leaves a sealed segment that is not synced.
 	s.add(probesAlways|smallThresholds, "a f a a h* r a a t255 f", "0|8|24|32")
 	s.add(smallThresholds, "i H255 d128 g0 q h* q p", "60|72")

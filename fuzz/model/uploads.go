@@ -38,7 +38,7 @@ var tieredID = wire.UUID{7}
 // from the bucket, and a start must know the producers of the records that have left the disk.
 //
 // The first byte of a script selects the size of a part, and the second one the thresholds.
-func WriterUploads(t T, script []byte) { runUploads(t, script, nil) }
+func WriterUploads(t T, script []byte) { runUploads(t, Expand("WriterUploads", script), nil) }
 
 func runUploads(t T, script []byte, reached map[string]int) {
 	options, list := parse(script, uploadOperations, uploadOperations)

@@ -189,6 +189,9 @@ func (r *repro) runFile(file string) (result reproResult, err error) {
 func (r *repro) shrinkInput(t target, values []any, result *reproResult) (err error) {
 	panics := func(found string) bool { return strings.Contains(found, "panic: ") }
 	begin, tries := time.Now(), 0
+	if b, ok := values[0].([]byte); ok && len(values) == 1 { // only a written-out script can lose operations
+		values = []any{compare.Expand(t.Name, model.Expand(t.Name, b))}
+	}
 	small := input.Shrink(values, func(candidate []any) bool {
 		if err != nil || time.Since(begin) > shrinkTime {
 			return false

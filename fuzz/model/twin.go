@@ -1,0 +1,321 @@
+package model
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/secondreader"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// twinOperations are the letters of DamageTwin, which FUZZING.md explains.
+const twinOperations = "aayiTUCAerrtdRcxukpqDLVSWh"
+
+// alone are the options with which the damaged log has no other replica. DamageTwin shares fsync,
+// compacted, tinySegments and denseIndex with the other targets.
+const alone = twoDirectories | probesAlways
+
+// DamageTwin applies a script to two replicas of a partition, and damages the files of one. Damage
+// and repair are separate operations, so reads, crashes, truncation, compaction and retention all
+// meet the damage. Each answer of the damaged log must be that of its twin or an error. After a
+// repair, and if only caches were damaged, it must not be an error.
+func DamageTwin(t T, script []byte) { runTwins(t, Expand("DamageTwin", script), nil) }
+
+// twins is the state of DamageTwin.
+type twins struct {
+	*history
+	subject, twin *node
+	now           int64
+	// appended has all batches that no truncation has removed. The replicas compact at different
+	// times, so it decides which records either of them may lack.
+	appended      partition
+	faults        faults
+	versions      map[string][][]byte // earlier contents of the subject's files, by path
+	crashAt       int                 // the next repair loses power after this many changes; 0: never
+	isOver        bool                // a loss was accepted, so the two logs differ for good
+	abortedByLoss []engine.AbortedTxn
+}
+
+// node is a process of the engine with one log.
+type node struct {
+	disk    *vfs.Mem
+	config  engine.Config
+	boot    int
+	dir     *engine.Dir
+	log     *engine.Log
+	jobs    []func()
+	changed func() // runs after each change of the disk; may be nil
+}
+
+const (
+	twinDirectory = "/data"
+	twinPartition = twinDirectory + "/t-0"
+)
+
+func runTwins(t T, script []byte, reached map[string]int) {
+	options, list := parse(script, twinOperations, twinOperations)
+	if len(list) == 0 {
+		return
+	}
+	w := &twins{history: &history{t: t, options: options, random: rand.New(rand.NewPCG(1, 1)), reached: reached},
+		now: firstStart, versions: map[string][][]byte{}}
+	c := engine.Config{SegmentBytes: 2000, SegmentIndexBytes: 1200, IndexInterval: 150, FileDeleteDelayMs: -1, Durable: w.has(fsync),
+		Compacted: w.has(compacted), KeepAll: w.has(compacted), RetentionMs: 5000, DeleteRetentionMs: 500, MinCleanableRatio: -1}
+	if w.has(tinySegments) {
+		c.SegmentBytes = 400
+	}
+	if w.has(denseIndex) {
+		c.IndexInterval = 1
+	}
+	w.twin = &node{disk: vfs.NewMem(), config: c}
+	c.Alone = options&alone == alone
+	w.subject = &node{disk: vfs.NewMem(), config: c}
+	w.start(w.twin)
+	w.start(w.subject)
+	for i, in := range append(list, instruction{'V', 0}, instruction{'W', 0}, instruction{'k', 0}, instruction{'V', 1}) {
+		w.operation = fmt.Sprintf("%c%d (operation %d)", in.op, in.argument, i+1)
+		if !w.isOver {
+			w.do(in.op, in.argument)
+		}
+	}
+}
+
+func (w *twins) failf(format string, args ...any) {
+	w.t.Helper()
+	w.t.Fatalf("at %s: %s; the damage so far: %q", w.operation, fmt.Sprintf(format, args...), w.faults.story)
+}
+
+func (w *twins) must(err error) {
+	if err != nil {
+		w.t.Helper()
+		w.failf("%v", err)
+	}
+}
+
+// succeeds reports whether a call on the subject has returned no error. It accepts only errors that
+// report damage, and only while records are damaged.
+func (w *twins) succeeds(err error) bool {
+	if err != nil && (!w.faults.allowErrors() || !errors.As(err, new(*segment.CorruptError))) {
+		w.t.Helper()
+		w.failf("the log returns %v", err)
+	}
+	return err == nil
+}
+
+func (w *twins) do(op, argument byte) {
+	p, subject := &w.appended, w.subject
+	offset := p.batchBase(p.start + int64(argument)*(p.end-p.start)/256)
+	switch op {
+	case 'a', 'i', 'T', 'U':
+		w.produce(map[byte]int64{'T': 1, 'U': 2, 'i': idempotent}[op], argument)
+	case 'y':
+		for i := range 2 + argument&7 {
+			w.produce(0, argument*(i+1)&^tombstone)
+		}
+	case 'C', 'A':
+		_, b := record.AppendControl(nil, record.Marker{Commit: op == 'C', ProducerID: 1 + int64(argument&1), Timestamp: w.now})
+		w.append(b)
+	case 'e':
+		p.leaderEpoch += 1 + int32(argument&3)
+	case 'r':
+		w.onBoth(func(l *engine.Log) error { return l.Roll() })
+	case 't':
+		if offset >= max(p.highWatermark, p.start) && offset < p.end && !subject.config.Alone {
+			p.endAt(offset)
+			p.leaderEpoch++
+			clear(w.versions) // they have batches of another history, with valid checksums
+			w.onBoth(func(l *engine.Log) error { return l.TruncateTo(offset) })
+		}
+	case 'd':
+		w.deleteBefore(offset)
+	case 'R':
+		w.retain()
+	case 'c':
+		w.compact(argument)
+	case 'x':
+		w.now += 20 * int64(argument)
+		w.tick(subject)
+	case 'u', 'k', 'p', 'q':
+		if op == 'p' {
+			w.flush()
+		}
+		w.rememberFiles()
+		w.interrupt(op, func() {})
+	case 'D', 'L':
+		w.damage(argument, op == 'L')
+	case 'V':
+		w.compare(argument)
+	case 'S':
+		w.scrub()
+	case 'h':
+		w.crashAt = 1 + int(argument%48)
+	case 'W':
+		w.repair(argument)
+	}
+}
+
+func (w *twins) start(n *node) {
+	changed := func(change) {
+		if n.changed != nil {
+			n.changed()
+		}
+	}
+	queue := func(job func()) { n.jobs = append(n.jobs, job) }
+	n.jobs = nil
+	var err error
+	n.dir, err = engine.OpenDir(engine.DirOptions{Path: twinDirectory, FS: watchedDisk{n.disk, changed, func(string) {}, false},
+		BootID: fmt.Sprint("boot ", n.boot), ClusterID: "twins", JournalBytes: 24 << 10, Rand: w.random.Uint64,
+		Wall: func() int64 { return w.now }, Log: slog.New(slog.DiscardHandler), Go: queue, Rest: queue})
+	w.must(err)
+	n.dir.SetProducerExpiry(1 << 60)
+	w.must(n.dir.MarkLossReported())
+	n.log = n.dir.Log("t", wire.UUID{1}, 0, n.config)
+}
+
+// retry calls f, and runs the background jobs, until f no longer returns engine.ErrWait.
+func (n *node) retry(f func() error) error {
+	for range 100 {
+		err := f()
+		for runOne(&n.jobs) {
+		}
+		if !errors.Is(err, engine.ErrWait) {
+			return err
+		}
+	}
+	return errors.New("the call waits for ever")
+}
+
+// call opens the log and calls f with it.
+func (n *node) call(f func(*engine.Log) error) error {
+	return n.retry(func() error {
+		if _, err := n.log.LatestEpoch(); err != nil {
+			return err
+		}
+		return f(n.log)
+	})
+}
+
+func (w *twins) tick(n *node) { w.must(n.retry(func() error { return n.dir.Tick(w.now) })) }
+
+// onBoth changes both logs. If damage prevents the change, the subject is copied again.
+func (w *twins) onBoth(change func(*engine.Log) error) {
+	w.must(w.twin.call(change))
+	if !w.isOver && !w.succeeds(w.subject.call(change)) {
+		w.copyTwin()
+	}
+}
+
+// interrupt closes the subject's log ('u') or ends its process, calls meanwhile, and starts again.
+func (w *twins) interrupt(how byte, meanwhile func()) {
+	n := w.subject
+	if engine.DamageOf(n.log).Whole() && !n.log.Failed() && w.faults.allowErrors() {
+		w.copyTwin() // a broker does that at once, and a later open may not see the reason again
+		w.settle()
+	}
+	switch how {
+	case 'u':
+		_ = n.retry(func() error { n.log.Idle(w.now, 0); return nil })
+		meanwhile()
+		return
+	case 'q':
+		w.succeeds(n.dir.Close(true))
+		n.disk = n.disk.CrashClone(w.random, 100)
+	case 'k':
+		n.disk = n.disk.CrashClone(w.random, 100)
+	case 'p':
+		n.disk = n.disk.CrashClone(w.random, 0)
+		n.boot++
+	}
+	meanwhile()
+	w.start(n)
+}
+
+// flush makes the subject's records durable. WriterDurability covers the loss of other records.
+func (w *twins) flush() {
+	w.succeeds(w.subject.call(func(l *engine.Log) error { _, err := l.Flush(); return err }))
+}
+
+// produce appends one or two records. The argument has the key in bits 0 and 1, the number of records
+// in bit 2, a tombstone in bit 4, and the timestamp in the bits above.
+func (w *twins) produce(producer int64, argument byte) {
+	var builder record.Builder
+	builder.Reset(record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, Transactional: producer == 1 || producer == 2,
+		BaseSequence: w.appended.nextSequence(producer)})
+	w.now += [8]int64{10, 10, 0, 0, 1, 10, 10, 300}[argument>>5]
+	for i := range 1 + argument>>2&1 {
+		w.serial++
+		value := fmt.Append(nil, w.serial)
+		if argument&tombstone != 0 && i == 0 {
+			value = nil
+		}
+		builder.Add(w.now+[8]int64{3: -50, 5: 50}[argument>>5]+int64(i), []byte{'a' + (argument+i)%4}, value)
+	}
+	_, b, err := builder.Build(nil)
+	w.must(err)
+	w.append(b)
+}
+
+func (w *twins) append(b record.Batch) {
+	p := &w.appended
+	b.Stamp(p.end, p.leaderEpoch)
+	records, err := secondreader.Batch(b).Records()
+	w.must(err)
+	p.batches, p.end = append(p.batches, batch{bytes: b, records: records}), b.NextOffset()
+	w.onBoth(func(l *engine.Log) error { return l.AppendFollower(slices.Clone(b), w.now) })
+}
+
+func (w *twins) deleteBefore(offset int64) {
+	p := &w.appended
+	p.start = max(p.start, offset)
+	w.onBoth(func(l *engine.Log) error { return l.DeleteBefore(p.start) })
+}
+
+// retain applies retention to the subject, and moves the start of the twin to the same offset.
+func (w *twins) retain() {
+	p := &w.appended
+	p.highWatermark = p.end
+	if !w.succeeds(w.subject.call(func(l *engine.Log) error { _, err := l.Retain(w.now, p.end); return err })) {
+		return
+	}
+	start := w.subject.log.LogStart()
+	for _, b := range p.batches {
+		isYoung := w.now-b.newest(p.start) <= w.subject.config.RetentionMs
+		if base := b.bytes.BaseOffset(); base < start && isYoung && !w.faults.hidesTimestamp[base] && !w.isLost(base) {
+			w.failf("retention has deleted offset %d before its time", base)
+		}
+	}
+	w.deleteBefore(start)
+}
+
+// compact cleans both logs, or only one of them if the low three bits of the argument are 1 or 2.
+func (w *twins) compact(argument byte) {
+	p := &w.appended
+	if !w.has(compacted) {
+		return
+	}
+	w.rememberFiles()
+	p.highWatermark, p.cleanedTo = p.end, p.end
+	clean := func(l *engine.Log) error {
+		_, err := l.Flush()
+		if err == nil {
+			_, err = engine.NewCleaner(engine.CleanerOptions{KeyBytes: 4096, IOBytes: 1000}).Clean(l, w.now, p.end)
+		}
+		return err
+	}
+	if argument&7 != 1 {
+		w.must(w.twin.call(clean))
+	}
+	if argument&7 == 2 {
+		return
+	}
+	if err := w.subject.call(clean); !engine.IsCleanerPaused(err) || !w.faults.allowErrors() {
+		w.succeeds(err)
+	}
+}

@@ -1,0 +1,319 @@
+package model
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/testing/secondreader"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// reading is what a consumer gets from a log if it skips each offset that returns an error.
+type reading struct {
+	batches map[int64]secondreader.Batch  // by base offset
+	records map[int64]secondreader.Record // by offset, without those that the consumer drops
+	refused map[int64]bool                // the offsets that have returned an error
+}
+
+func (r *reading) has(offset int64) bool {
+	_, ok := r.records[offset]
+	return ok
+}
+
+// compare asks both logs all questions. The argument selects the size of the fetches, and whether
+// the consumer of committed records comes before any other reader has met the damage.
+func (w *twins) compare(argument byte) {
+	p, l := &w.appended, w.subject.log
+	if !w.succeeds(w.subject.call(func(*engine.Log) error { return nil })) {
+		return
+	}
+	if w.subject.config.Alone && l.LogStart() > p.start && len(engine.Losses(l)) > 0 {
+		w.deleteBefore(l.LogStart()) // a log that has lost its first segments begins later
+	}
+	if engine.DamageOf(l).Whole() && w.faults.allowErrors() {
+		return // such a replica leaves the ISR
+	}
+	if l.LogStart() != p.start || l.LogEnd() != p.end {
+		w.failf("the log has the offsets %d to %d, want %d to %d", l.LogStart(), l.LogEnd(), p.start, p.end)
+	}
+	maxBytes := [4]int{1 << 20, 1, 250, 1 << 20}[argument&3]
+	var committed *reading
+	if argument&4 == 0 {
+		committed = w.read(w.subject, true, maxBytes)
+	}
+	times := w.askTimes()
+	got, want := w.read(w.subject, false, maxBytes), w.read(w.twin, false, 1<<20)
+	if committed == nil {
+		committed = w.read(w.subject, true, maxBytes)
+	}
+	if l.Failed() && w.faults.allowErrors() {
+		return
+	}
+	w.compareRecords(got, want)
+	w.compareCommitted(committed, got)
+	w.compareTimes(times, got)
+	w.compareEpochs(got)
+	w.compareProducers()
+	if isReported := l.Damaged() || len(engine.Losses(l)) > 0; len(got.refused)+len(committed.refused) > 0 && !isReported {
+		w.failf("reads fail, but the log does not count as damaged")
+	} else if isReported && !w.faults.allowErrors() {
+		w.failf("the log counts as damaged at %v, but its records are intact", engine.DamageOf(l).Ranges())
+	}
+	for offset := range got.refused {
+		if !slices.ContainsFunc(w.faults.nearby, func(r batchcheck.Range) bool { return r.From <= offset && offset < r.To }) {
+			w.failf("offset %d is refused, although its segment and the next one are intact", offset)
+		}
+	}
+	w.comparePieces(got)
+}
+
+// fetch returns the whole batches of one response, and its aborted transactions.
+func (n *node) fetch(offset int64, committed bool, maxBytes int) (batches []secondreader.Batch, aborted []engine.AbortedTxn, err error) {
+	err = n.call(func(l *engine.Log) (err error) {
+		bound := l.LogEnd()
+		var s vfs.Slice
+		if committed {
+			s, bound, err = engine.DamageOf(l).ReadCommitted(offset, l.LastStable(bound), maxBytes, true, true)
+		} else {
+			s, err = l.Read(offset, bound, maxBytes, true, true)
+		}
+		if err != nil {
+			return err
+		}
+		defer s.Release()
+		content, err := contentOf(s)
+		batches, _ = secondreader.Split(content, 0)
+		if err == nil && committed && s.Length > 0 {
+			aborted, err = l.AbortedIn(nil, offset, bound, s)
+		}
+		return err
+	})
+	return batches, aborted, err
+}
+
+func (w *twins) read(n *node, committed bool, maxBytes int) *reading {
+	r := &reading{map[int64]secondreader.Batch{}, map[int64]secondreader.Record{}, map[int64]bool{}}
+	for offset := w.appended.start; offset < w.appended.end; {
+		batches, aborted, err := n.fetch(offset, committed, maxBytes)
+		if n == w.twin {
+			w.must(err)
+		}
+		if !w.succeeds(err) {
+			r.refused[offset] = true
+			offset++
+			continue
+		}
+		if len(batches) == 0 {
+			break
+		}
+		dropping := map[int64]bool{}
+		for _, b := range batches {
+			records, err := b.Records()
+			if err != nil || !b.ChecksumIsRight() || b.End() <= offset {
+				w.failf("a fetch at offset %d returns the batch %x", offset, b)
+			}
+			r.batches[b.Base()], offset = b, b.End()
+			for ; len(aborted) > 0 && aborted[0].FirstOffset < b.End(); aborted = aborted[1:] {
+				dropping[aborted[0].ProducerID] = true
+			}
+			if isMarker, commits := b.Marker(); isMarker && !commits {
+				delete(dropping, b.ProducerID())
+			}
+			for _, one := range records {
+				if !dropping[b.ProducerID()] {
+					r.records[one.Offset] = one
+				}
+			}
+		}
+	}
+	return r
+}
+
+// compareRecords checks that the subject serves the twin's records. Either may have compacted
+// further than the other, but both must give each key the same last value.
+func (w *twins) compareRecords(got, want *reading) {
+	p := &w.appended
+	markers, matched := p.markers(), 0
+	staleAt := map[string]int64{} // the keys whose last served value was replaced or deleted
+	for i, b := range p.batches {
+		base := b.bytes.BaseOffset()
+		if served := got.batches[base]; served != nil && !w.isLost(base) {
+			matched++
+			if served.End() != b.bytes.NextOffset() || served.LeaderEpoch() != b.bytes.LeaderEpoch() ||
+				(base >= p.cleanedTo && !bytes.Equal(served, want.batches[base])) {
+				w.failf("the log has the batch %x, want %x", served, b.bytes)
+			}
+		}
+		for j, r := range b.records {
+			isData := !b.bytes.Control() && !p.aborts(markers[i])
+			isReplaced := isData && p.replacement(place{i, j}, markers) >= 0
+			isNeeded := r.Offset >= p.cleanedTo || (isData && !isReplaced && r.Value != nil)
+			isExcused := r.Offset < p.start || got.refused[r.Offset] || w.isLost(base)
+			switch {
+			case isExcused:
+			case got.has(r.Offset) && !sameRecord(got.records[r.Offset], r):
+				w.failf("the log has the record %+v, want %+v", got.records[r.Offset], r)
+			case isNeeded && (!got.has(r.Offset) || !want.has(r.Offset)):
+				w.failf("offset %d is skipped without an error; the twin has it: %v", r.Offset, want.has(r.Offset))
+			}
+			if isData && (isExcused || got.has(r.Offset)) {
+				delete(staleAt, string(r.Key))
+			}
+			if !isExcused && isReplaced && r.Value != nil && got.has(r.Offset) {
+				staleAt[string(r.Key)] = r.Offset
+			}
+		}
+	}
+	if matched != len(got.batches) && !w.subject.config.Alone {
+		w.failf("the log has %d batches that were never appended", len(got.batches)-matched)
+	}
+	if len(staleAt) > 0 {
+		w.failf("deleted keys have returned, at the offsets %v", staleAt)
+	}
+}
+
+// compareCommitted checks that a consumer of committed records gets exactly these, or an error.
+func (w *twins) compareCommitted(committed, all *reading) {
+	p := &w.appended
+	stable := w.twin.log.LastStable(p.end)
+	for i, marker := range p.markers() {
+		b := &p.batches[i]
+		isCommitted := marker < len(p.batches) && !p.aborts(marker)
+		for _, r := range b.records {
+			switch {
+			case b.bytes.Control() || r.Offset < p.start || w.isLost(b.bytes.BaseOffset()):
+			case committed.has(r.Offset) && !isCommitted:
+				w.failf("offset %d is served as committed", r.Offset)
+			case w.isAbortedByLoss(i, marker):
+			case isCommitted && r.Offset < stable && all.has(r.Offset) && !committed.has(r.Offset) && !committed.refused[r.Offset]:
+				w.failf("the committed offset %d is withheld without an error", r.Offset)
+			}
+		}
+	}
+}
+
+// askTimes returns the results of the look-ups by time that have not failed. The key -1 has the
+// record with the largest timestamp.
+func (w *twins) askTimes() map[int64]stamp {
+	answers := map[int64]stamp{}
+	ask := func(timestamp int64) {
+		var s stamp
+		err := w.subject.call(func(l *engine.Log) (err error) {
+			if timestamp < 0 {
+				s.offset, s.timestamp, s.leaderEpoch, err = l.MaxTimestamp(true)
+			} else {
+				s.offset, s.timestamp, s.leaderEpoch, err = l.OffsetForTime(timestamp, true)
+			}
+			return err
+		})
+		if w.succeeds(err) {
+			answers[timestamp] = s
+		}
+	}
+	if w.appended.start == 0 && w.appended.cleanedTo == 0 { // the largest timestamp of a segment may be that of a deleted record
+		ask(-1)
+	}
+	for _, b := range w.appended.batches {
+		ask(b.newest(0))
+	}
+	return answers
+}
+
+func (w *twins) compareTimes(answers map[int64]stamp, got *reading) {
+	p := &w.appended
+	for timestamp, answer := range answers {
+		if got.refused[answer.offset] || w.isLost(p.batchBase(answer.offset)) {
+			continue // the consumer gets the error with its first fetch
+		}
+		if answer.offset >= 0 && (got.records[answer.offset].Timestamp != answer.timestamp || answer.timestamp < timestamp) {
+			w.failf("the time %d is at %+v, where the log has %+v", timestamp, answer, got.records[answer.offset])
+		}
+		for _, b := range p.batches {
+			base := b.bytes.BaseOffset()
+			for _, r := range b.records {
+				isBetter := r.Timestamp >= timestamp && (answer.offset < 0 || r.Offset < answer.offset)
+				if timestamp < 0 {
+					isBetter = r.Timestamp > answer.timestamp
+				}
+				exists := got.has(r.Offset) || (r.Offset >= p.cleanedTo && !w.faults.hidesTimestamp[base] && !w.faults.hasChangedLength)
+				if isBetter && exists && r.Offset >= p.start && !w.isLost(base) {
+					w.failf("the time %d is at %+v, but offset %d has the time %d", timestamp, answer, r.Offset, r.Timestamp)
+				}
+			}
+		}
+	}
+}
+
+// compareEpochs checks the leader epoch of each batch that the subject serves or will get back.
+func (w *twins) compareEpochs(got *reading) {
+	p, l := &w.appended, w.subject.log
+	for _, b := range p.batches {
+		base, want := b.bytes.BaseOffset(), b.bytes.LeaderEpoch()
+		if base < p.start || w.isLost(base) || (got.batches[base] == nil && base < p.cleanedTo) {
+			continue
+		}
+		first, err1 := l.EpochAt(base)
+		last, err2 := l.EpochAt(b.bytes.LastOffset())
+		epoch, end, err3 := l.EpochEnd(want)
+		if got.refused[base] && (first < 0 || w.faults.hasChangedEpochs || w.subject.config.Alone) {
+			continue // both places that had the epoch are damaged
+		}
+		if w.succeeds(errors.Join(err1, err2, err3)) && (first != want || last != want || epoch != want || end < b.bytes.NextOffset()) {
+			w.failf("the batch at offset %d has the leader epochs %d and %d, want %d, which ends as %d at %d", base, first, last, want, epoch, end)
+		}
+	}
+}
+
+// comparePieces checks that the subject would give another replica no batch that is damaged or
+// outdated, and would not pass off a missing batch as a gap.
+func (w *twins) comparePieces(got *reading) {
+	p, damage := &w.appended, engine.DamageOf(w.subject.log)
+	for offset := p.start; offset < p.end && len(got.refused) > 0 && !w.subject.config.Alone; offset++ {
+		piece, err := damage.Piece(batchcheck.Range{From: offset, To: p.end}, 1<<20, false)
+		if err != nil {
+			continue
+		}
+		for _, loss := range engine.Losses(w.subject.log) {
+			if max(loss.From, piece.From) < min(loss.To, piece.To) {
+				w.failf("the log lacks %v, but offers the %v to other replicas", loss, piece.Range)
+			}
+		}
+		for _, b := range p.batches {
+			if base := b.bytes.BaseOffset(); base >= max(offset, p.cleanedTo) && base < piece.To && !bytes.Contains(piece.Batches, b.bytes) {
+				w.failf("the piece with the %v lacks offset %d", piece.Range, base)
+			}
+		}
+		offset = max(offset, piece.To-1)
+	}
+}
+
+// compareProducers sends the last batch of each producer again, which must count as a duplicate.
+func (w *twins) compareProducers() {
+	p, l := &w.appended, w.subject.log
+	if w.subject.config.Alone && (w.faults.allowErrors() || w.isOver) {
+		return // the first copy may be lost for good
+	}
+	seen := map[int64]bool{-1: true}
+	for _, b := range slices.Backward(p.batches) {
+		id, base := b.bytes.ProducerID(), b.bytes.BaseOffset()
+		if seen[id] || b.bytes.Control() || base < max(p.start, p.cleanedTo) {
+			continue
+		}
+		seen[id] = true
+		var a engine.Appended
+		err := w.subject.call(func(l *engine.Log) (err error) {
+			a, err = l.Append(record.Batch(slices.Clone(b.bytes)), p.leaderEpoch, w.now)
+			return err
+		})
+		if w.succeeds(err) && (!a.Duplicate || a.BaseOffset != base) {
+			w.failf("a retry of the batch at offset %d returns %+v", base, a)
+		}
+	}
+	if got, want := l.LastStable(p.end), w.twin.log.LastStable(p.end); got != want && p.start == 0 && !w.faults.allowErrors() {
+		w.failf("the last stable offset is %d, want %d", got, want)
+	}
+}

@@ -1,0 +1,156 @@
+package model
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// scrub reads the whole log of the subject, as the weekly check does. It returns false if only a
+// copy of the whole log can repair it.
+func (w *twins) scrub() bool {
+	n := w.subject
+	damage := engine.DamageOf(n.log)
+	err := n.call(func(l *engine.Log) (err error) {
+		engine.CheckFiles(l)
+		for at, next := int64(-1), int64(0); next > at && err == nil; {
+			at = next
+			next, _, err = damage.Check(at, 500)
+		}
+		if err != nil {
+			return err
+		}
+		return damage.Examine()
+	})
+	if n.log.Damaged() && !w.faults.allowErrors() {
+		w.failf("the log counts as damaged at %v, but its records are intact", damage.Ranges())
+	}
+	return w.succeeds(err) && !damage.Whole()
+}
+
+// repair heals the subject as a broker does: with pieces of the twin, or else with a whole copy.
+// Bit 0 of the argument makes the pieces single batches.
+func (w *twins) repair(argument byte) {
+	n := w.subject
+	if n.config.Alone && w.faults.allowErrors() {
+		w.acceptLoss()
+		return
+	}
+	// A hole among deleted records is not repaired, because retention removes its segment.
+	w.succeeds(n.call(func(l *engine.Log) error {
+		_, err := engine.SegmentsOf(l).Retain(w.now, l.LogStart(), -1, -1)
+		return err
+	}))
+	var crashed *vfs.Mem
+	if w.crashAt > 0 {
+		w.flush()
+		n.changed = func() {
+			if w.crashAt--; w.crashAt == 0 {
+				crashed = n.disk.CrashClone(w.random, 50*int(argument>>1%3))
+			}
+		}
+	}
+	isRepaired := w.scrub() && w.repairRanges([2]int{1 << 20, 1}[argument&1])
+	n.changed, w.crashAt = nil, 0
+	switch {
+	case crashed != nil:
+		w.reach("a crash during a repair")
+		n.disk = crashed
+		n.boot++
+		w.start(n)
+	case !isRepaired:
+		w.copyTwin()
+	default:
+		w.faults = faults{story: w.faults.story, lacksWitness: w.faults.lacksWitness}
+	}
+	w.compare(argument)
+}
+
+// repairRanges returns false if a piece does not fit, because compaction has changed either log.
+func (w *twins) repairRanges(pieceBytes int) bool {
+	damage := engine.DamageOf(w.subject.log)
+	for round := 0; len(damage.Ranges()) > 0; round++ {
+		if round > 4*longestScript {
+			w.failf("the repair of %v does not end", damage.Ranges())
+		}
+		err := w.repairSegment(damage.NewRepair(damage.Ranges()[0]), pieceBytes)
+		if errors.Is(err, batchcheck.ErrUnfit) && (w.appended.cleanedTo > 0 || w.faults.hasChangedEpochs) {
+			return false
+		}
+		if err != nil && w.subject.log.Failed() {
+			return w.succeeds(err)
+		}
+		w.must(err)
+		w.reach("a repair with pieces")
+		if !w.scrub() {
+			return false
+		}
+	}
+	return true
+}
+
+func (w *twins) repairSegment(repair *engine.Repair, pieceBytes int) (err error) {
+	defer repair.Close()
+	for done := false; !done && err == nil; {
+		var piece batchcheck.Piece
+		err = w.twin.call(func(l *engine.Log) (err error) {
+			piece, err = engine.DamageOf(l).Piece(repair.Need(), pieceBytes, false)
+			return err
+		})
+		if err == nil {
+			err = w.subject.retry(func() (err error) { done, err = repair.Add(&piece); return err })
+		}
+	}
+	return err
+}
+
+// copyTwin replaces the subject by a copy of the twin.
+func (w *twins) copyTwin() {
+	n := w.subject
+	w.reach("a copy of the whole log")
+	w.must(n.log.Renew())
+	if n.log.LogEnd() != 0 || n.log.Damaged() {
+		w.failf("a log that needs a copy does not start again")
+	}
+	n.disk, n.boot = w.twin.disk.CrashClone(w.random, 100), 0
+	w.start(n)
+	w.faults = faults{story: w.faults.story}
+	clear(w.versions)
+}
+
+// acceptLoss gives up the missing records of a log without other replicas, and ends the script.
+func (w *twins) acceptLoss() {
+	l := w.subject.log
+	if w.faults.hasChangedBytes || !w.scrub() {
+		return // the log needs millrace log repair
+	}
+	w.compare(0)
+	var err error
+	w.abortedByLoss, err = engine.LostTransactions(l)
+	w.isOver = true
+	if !w.succeeds(err) || !w.succeeds(w.subject.retry(func() error { return engine.AcceptLoss(l) })) {
+		return
+	}
+	if len(w.abortedByLoss) > 0 {
+		w.reach("an accepted loss aborts a transaction")
+	}
+	w.faults.segments = nil
+	w.deleteBefore(l.LogStart())
+	for _, how := range []byte("pq") {
+		w.compare(how)
+		w.interrupt(how, func() {})
+	}
+}
+
+// isAbortedByLoss reports whether a batch belongs to a transaction that acceptLoss has aborted. That
+// is allowed only if a batch was lost before the end of the transaction.
+func (w *twins) isAbortedByLoss(index, marker int) bool {
+	batches := w.appended.batches
+	b := batches[index].bytes
+	return marker >= 0 && slices.ContainsFunc(w.abortedByLoss, func(t engine.AbortedTxn) bool {
+		return t.ProducerID == b.ProducerID() && t.FirstOffset <= b.BaseOffset()
+	}) && slices.ContainsFunc(batches[index:min(marker+1, len(batches))], func(later batch) bool { return w.isLost(later.bytes.BaseOffset()) })
+}
