@@ -64,10 +64,11 @@ func (rc *recovery) recover() (*opened, error) {
 // succeeds if an older copy has replaced the partition directory, or if only unsynced records are
 // missing. Otherwise it returns damage. The caller holds work.
 func (rc *recovery) recoverAfterDamage(damage error) (*opened, error) {
+	ended := rc.slot.recordCopy().written
 	if older, err := rc.adoptOlderCopy(); err != nil {
 		return nil, err
 	} else if older {
-		return rc.recover()
+		return rc.recoverOlderCopy(ended)
 	}
 	if r := rc.slot.recordCopy(); !rc.files.config.Load().Alone || rc.wasOpen || r.written <= rc.offsets.syncedTo.Load() {
 		return nil, damage

@@ -146,3 +146,17 @@ func TestATransactionWithALostMarkerIsRefusedAndThenAborted(t *testing.T) {
 		}
 	}
 }
+
+func TestTheNextCommitDoesNotDecideATransactionAtTheEndOfAnOlderCopy(t *testing.T) {
+	w, config := memWorld(t).open(), Config{Alone: true}
+	l := w.writeLetters(config, "aTAa")
+	w.close()
+	name := offsetName(0, logSuffix)
+	w.succeed(writeFile(w.fs, l.files.path(name), w.contentOf("t-0/" + name)[:2*len(batch(1, 10, w.now))]))
+	l = w.openLog(config)
+	w.mustAppend(l, transactional(1, 0, 1, 1, w.now), 0)
+	w.mustAppend(l, marker(1, 0, true, w.now), 0)
+	w.wantCommitted(l, "0 error")
+	w.succeed(AcceptLoss(l))
+	w.wantCommitted(l, "0 4")
+}

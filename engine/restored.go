@@ -74,6 +74,26 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	return true, nil
 }
 
+// recoverOlderCopy recovers a log after adoptOlderCopy. If the copy ends inside a transaction, the
+// next marker of that producer would decide it, and could commit aborted records. Such a log goes on
+// at its old end instead, which leaves room for the abort markers of AcceptLoss.
+func (rc *recovery) recoverOlderCopy(ended int64) (*opened, error) {
+	o, err := rc.recover()
+	if err != nil || len(o.producers.Open) == 0 || o.list.active().NextOffset() >= ended {
+		return o, err
+	}
+	err = o.list.active().Close(true)
+	o.abandon()
+	if err != nil {
+		return nil, err
+	}
+	rc.files.logError("the older copy ends inside a transaction, so the log goes on at its old end instead", "logEnd", ended)
+	if err := rc.skipTo(ended); err != nil {
+		return nil, err
+	}
+	return rc.recover()
+}
+
 // skipRemovedSegments makes a log whose last segments were removed go on at its old end. It returns
 // false if the journal has later records, which the log cannot take.
 func (rc *recovery) skipRemovedSegments(ends, ended int64) (bool, error) {

@@ -62,10 +62,10 @@ func (pf *partitionFiles) withoutOutdated(step batchcheck.Step, end int64) batch
 	return batchcheck.Step{Skipped: batchcheck.Range{From: step.Skipped.From, To: end}}
 }
 
-// isLost reports whether a range without batches overlaps a hole, or a loss that no operator has
-// accepted yet.
+// isLost reports whether a range without batches overlaps a hole, or is a lost end of the log that
+// no operator has accepted yet.
 func (pf *partitionFiles) isLost(r batchcheck.Range) bool {
-	return pf.isMissing(r) || slices.ContainsFunc(pf.recordedLosses(), func(loss Loss) bool { return r.Overlaps(batchcheck.Range(loss)) })
+	return pf.isMissing(r) || slices.ContainsFunc(pf.recordedLosses(), func(loss Loss) bool { return loss.To == r.To && loss.From < loss.To })
 }
 
 // noteSkipped adds the damage that a scan has found to that of the log. Holes are known already.

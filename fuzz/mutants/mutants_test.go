@@ -1,4 +1,4 @@
-// Package mutants measures the fuzz targets. It plants each bug of its two lists, one at a time,
+// Package mutants measures the fuzz targets. It plants each bug of its lists, one at a time,
 // and reports whether fuzzing alone finds it: first with the corpus of the repository, then with a
 // search. The compiler gets a changed copy of the file (-overlay), so the checkout stays as it is.
 package mutants
@@ -147,7 +147,7 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	selected, err := regexp.Compile(*plant)
 	must(t, err)
 	var planted, found, silent, ofWriter int
-	for _, b := range slices.Concat(bugs, writerBugs, storageBugs) {
+	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {

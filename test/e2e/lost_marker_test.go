@@ -7,10 +7,15 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // The segment with an abort marker is removed with its indexes. Both remedies keep the transaction
@@ -67,4 +72,46 @@ func TestATransactionStaysAbortedWithoutTheSegmentOfItsMarker(t *testing.T) {
 			commands(t).Must(0, "log verify "+dir)
 		})
 	}
+}
+
+// A bit of the producer ID changes in the commit marker of a killed node, which replays that marker at
+// its start. After the repair it becomes the only replica.
+func TestARepairedCommitMarkerEndsItsTransaction(t *testing.T) {
+	t.Parallel()
+	c := prepareThree(t).withoutDemotion()
+	c.Set("transaction.state.log.num.partitions=1", "millrace.durability=replicated")
+	c.Start(0, 1, 2)
+	client, producer := c.Client(), c.Client(kgo.TransactionalID("x"))
+	c.topic(client, "t", 1, 2, 3)
+	c.AwaitInSync(kadm.NewClient(client), "t")
+	noError(t, producer.BeginTransaction())
+	brokertest.Produce(t, producer, &kgo.Record{Topic: "t"})
+	noError(t, producer.EndTransaction(bounded(t), kgo.TryCommit))
+	wantCommitted := func(count int) {
+		consumer, ctx := c.Client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())), bounded(t)
+		defer consumer.Close()
+		for count > 0 {
+			count -= consumer.PollFetches(ctx).NumRecords()
+			noError(t, ctx.Err())
+		}
+	}
+	wantCommitted(1)
+	for range 3 {
+		brokertest.Produce(t, client, &kgo.Record{Topic: "t"})
+	}
+	dir := filepath.Join(c.dirs[0], "t-0")
+	wait.For(t, "the mark behind the records", func() bool {
+		folders, err := engine.Look(nil, dir, "")
+		return err == nil && folders[0].Durable == 5
+	})
+	c.Nodes[0].Kill()
+	content, err := os.ReadFile(segment.Path(dir, 0, ".log"))
+	noError(t, err)
+	content[record.Batch(content).Size()+50] ^= 4
+	noError(t, os.WriteFile(segment.Path(dir, 0, ".log"), content, 0o644))
+	c.Start(0)
+	c.AwaitInSync(kadm.NewClient(client), "t")
+	commands(t, "-b", c.At.Clients[0]).Must(0, "cluster verify")
+	commands(t, "-b", c.At.Clients[0]).Must(0, "cluster move t --to 1")
+	wantCommitted(4)
 }

@@ -1,0 +1,26 @@
+package mutants
+
+// damageBugs show only while a log is damaged, or after its repair. The model that wrote DamageTwin has
+// chosen them, and has written no seed for them.
+var damageBugs = []bug{
+	{"damage: a repair keeps the provisional producers", "engine/provisional.go",
+		`return x.reopen(func() error { return nil })`, `return nil`, false},
+	{"damage: a repair keeps the batches of an older copy", "engine/repair.go",
+		`s = l.files.withoutOutdated(s, r.end)`, ``, false},
+	{"damage: the segment before a hole is not checked", "engine/provisional.go",
+		`o.list.txns[i] = o.list.txns[i].distrusted(o.list.segments[i].Base(), o.list.nextBase(i))`, `o.list.txns[i].checkTo = 0`, false},
+	{"damage: any batch confirms a time entry", "segment/time_check.go",
+		`b != nil && b.MaxTimestamp() == timestamp &&`, `b != nil &&`, false},
+	{"damage: any checksum matches the leader epochs", "engine/leader_epochs_check.go",
+		`e.matchedSum = e.storedSum == sum`, `e.matchedSum = true`, false},
+	{"damage: a repair takes pieces that are compacted differently", "engine/repair.go",
+		`if g.mayLackRemovals || marks.RemovedTo > g.from || forgotten {`, `if forgotten {`, false},
+	{"damage: an accepted loss commits the transaction", "engine/lost_txns.go",
+		`record.Marker{ProducerID: u.ProducerID,`, `record.Marker{Commit: true, ProducerID: u.ProducerID,`, false},
+	{"damage: a read passes over a hole", "engine/damage.go",
+		`case r.From <= offset:`, `case r.From < offset:`, false},
+	{"damage: retention takes the age of a segment with a hole", "engine/holes.go",
+		`(hs.in(v, i) != nil || v.segments[i].Size() == 0)`, `v.segments[i].Size() == 0`, false},
+	{"damage: a piece has a gap in place of a damaged batch", "engine/piece.go",
+		`(l.isDamage(s, s.Skipped.To <= v.active().Base()) || l.files.isMissing(skipped))`, `l.files.isMissing(skipped)`, false},
+}
