@@ -25,6 +25,7 @@ type handover struct {
 	sealedAt  int64 // ms: the first Tick after the seal; 0: none yet
 	accepted  bool  // the controller has held the election
 	abandoned bool  // the controller did not respond, and appends continue
+	overdue   bool  // the log has been sealed for stoppingLagMs
 	// successorsHaveLog is set once a sufficient ISR without this broker has the whole sealed log.
 	successorsHaveLog bool
 }
@@ -63,6 +64,10 @@ func (p *Partition) advanceHandoverLocked(c *config.TopicConfig, wake *woken) {
 	if l.change != nil || !caughtUpTo(end) {
 		return
 	}
+	if !unused && !leavesISR && p.awaitsFinalCommitLocked(c) {
+		return
+	}
+	l.notifyRecords(wake) // sends the high watermark now, ahead of the election
 	isr := slices.Clone(l.isr)
 	if leavesISR {
 		h.successorsHaveLog = !unused
@@ -70,6 +75,13 @@ func (p *Partition) advanceHandoverLocked(c *config.TopicConfig, wake *woken) {
 	}
 	p.proposeLocked(isr, wake)
 	l.change.HandsOver = true
+}
+
+// awaitsFinalCommitLocked reports whether a stopping leader should first commit the rest of its log.
+// Its successor may be left below min.insync.replicas, and then cannot make these records visible.
+func (p *Partition) awaitsFinalCommitLocked(c *config.TopicConfig) bool {
+	canCommit := p.hasMinISRLocked(c) && !p.mu.leading.handover.overdue
+	return canCommit && p.highWatermark.Load() < p.Log().LogEnd() && p.table.isStopping()
 }
 
 // applyHandoverLocked ends the handover if the new state of the partition has no mark for this leader.
@@ -116,6 +128,7 @@ func (p *Partition) tickHandoverLocked(c *config.TopicConfig, now int64, wake *w
 	if h.sealedAt == 0 {
 		h.sealedAt = now
 	}
+	h.overdue = h.overdue || now-h.sealedAt > stoppingLagMs
 	if now-h.sealedAt > maxSealedMs && !h.accepted {
 		h.abandoned, h.successorsHaveLog = true, false
 		if l.change != nil && l.change.HandsOver {

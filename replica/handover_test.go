@@ -95,3 +95,32 @@ func TestADemotedFollowerIsReportedUntilItHasCaughtUp(t *testing.T) {
 		}
 	}
 }
+
+// The successor is below min.insync.replicas, so it cannot raise the high watermark itself.
+func TestAStoppingLeaderPassesOnItsFinalHighWatermark(t *testing.T) {
+	for _, diskResponds := range []bool{true, false} {
+		x := &watchedPair{pair: newPair(t, "min.insync.replicas", "2")}
+		x.connect()
+		x.append(10)
+		x.settle()
+		x.sender.o.Later = func() {} // the timer for high watermarks never fires
+		x.expectAppend(nil)
+		leaderFlush := x.jobs
+		x.jobs = nil
+		x.settle()
+		x.apply(meta.BrokerShutdownRecord{ID: 1, Epoch: x.life(1).Epoch})
+		x.mark(meta.HandoverAway)
+		x.tables[1].Tick(1000)
+		x.expectAsked()
+		if !diskResponds {
+			x.tables[1].Tick(1001 + stoppingLagMs)
+			x.expectAsked(1, 2)
+		}
+		x.jobs = append(x.jobs, leaderFlush...)
+		x.settle()
+		x.expectAsked(1, 2)
+		if got := x.partition(2).HighWatermark(); diskResponds && got != 2 {
+			t.Fatalf("the successor has the high watermark %d, want 2", got)
+		}
+	}
+}
