@@ -54,6 +54,7 @@ func (h *controllerHalf) forwardWith(c *call, send func(*member.Forwarding, func
 	f := h.forwardingOf(c)
 	f.Timeout = time.Duration(c.timeoutMs()) * time.Millisecond
 	f.ReadOnly = c.header.Key == wire.KeyDescribeQuorum
+	f.AwaitsElections = c.header.Key == wire.KeyElectLeaders || c.header.Key == wire.KeyAlterPartitionReassignments
 	frame := func(id *forward.ID) []byte {
 		if !withOrigin {
 			return bytes.Clone(c.reply.Frame)

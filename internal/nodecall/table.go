@@ -25,6 +25,9 @@ const (
 	LaneSchemaGet
 	LaneSchemaLookUp
 	LaneSchemaChange
+	// LaneElections has the forwarded requests whose responses wait for leader elections. Those need
+	// requests on LaneControl, and the responses of one lane arrive in order.
+	LaneElections
 
 	// Lanes is the size of a table that is indexed by lane.
 	Lanes

@@ -97,8 +97,8 @@ const (
 	// electionPoll is the time between two looks at the unclean elections for which a request waits.
 	electionPoll = 10 * time.Millisecond
 	// The timeout of such a request is brought into this range. Kafka elects at once, so a client may
-	// send no timeout at all.
-	shortestElectionWait, longestElectionWait = time.Second, 30 * time.Second
+	// send no timeout at all. The wait must end before a forwarding broker gives up its connection.
+	shortestElectionWait, longestElectionWait = time.Second, respondWithin - 3*time.Second
 )
 
 // AwaitUncleanElections calls done when the unclean elections that a request has begun have ended, or

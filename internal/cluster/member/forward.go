@@ -21,6 +21,8 @@ type Forwarding struct {
 	Timeout time.Duration
 	// ReadOnly allows repetitions also where the cluster does not remember requests.
 	ReadOnly bool
+	// AwaitsElections is set if the controller responds only after handovers or comparisons of logs.
+	AwaitsElections bool
 
 	began time.Time
 }
@@ -89,12 +91,13 @@ func (c *Client) Forward(f *Forwarding, frame func(*forward.ID) []byte, done fun
 	}
 	again := func() { c.ForwardAgain(f, frame, done) }
 	l := c.links.to(leader)
-	if l == nil {
+	link := f.linkOf(l)
+	if link == nil {
 		again()
 		return
 	}
 	send := func() {
-		askWithin(l.ask, frame(f.ID()), f.patience(), func(response []byte, err error) {
+		askWithin(link, frame(f.ID()), f.patience(), func(response []byte, err error) {
 			switch {
 			case errors.Is(err, nodecall.ErrUnreachable):
 				again()
@@ -120,6 +123,17 @@ func (c *Client) Forward(f *Forwarding, frame func(*forward.ID) []byte, done fun
 			again()
 		}
 	})
+}
+
+// linkOf returns the connection for the request, or nil if the controller has none. l may be nil.
+func (f *Forwarding) linkOf(l *nodeLinks) *peer.Link {
+	switch {
+	case l == nil:
+		return nil
+	case f.AwaitsElections:
+		return l.lane(nodecall.LaneElections)
+	}
+	return l.ask
 }
 
 // ForwardAgain is Forward after an attempt without a result.

@@ -90,6 +90,17 @@ func (l *nodeLinks) close() {
 	l.eachLane((*peer.Link).Close)
 }
 
+// resetControllerLanes fails the open requests that this node has sent to the other as the controller.
+func (l *nodeLinks) resetControllerLanes() {
+	l.ask.Reset()
+	l.mu.Lock()
+	elections := l.lanes[nodecall.LaneElections]
+	l.mu.Unlock()
+	if elections != nil {
+		elections.Reset()
+	}
+}
+
 // eachLane calls do for the link of each open lane.
 func (l *nodeLinks) eachLane(do func(*peer.Link)) {
 	l.mu.Lock()

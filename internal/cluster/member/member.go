@@ -306,7 +306,7 @@ func (m *Member) run() {
 		m.locator.connectNodes()
 		if now := m.quorum.Leader(); now != leader {
 			if l := m.Links.to(leader); l != nil {
-				l.ask.Reset() // requests to the previous leader are repeated to the new one
+				l.resetControllerLanes() // requests to the previous leader are repeated to the new one
 			}
 			leader = now
 			m.Controller.elections = elections{}

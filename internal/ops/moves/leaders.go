@@ -3,6 +3,7 @@ package moves
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -64,7 +65,8 @@ func Elect(ctx context.Context, cl *client.Cluster, topics client.Selection, dry
 
 // electionRefusal returns the reason why a preferred replica was not elected.
 func electionRefusal(r kadm.ElectLeadersResult) string {
-	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) {
+	// Kafka's standard message names no cause, but that of a cancelled handover does.
+	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) && !strings.Contains(r.ErrMessage, "hand over") {
 		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down or demoted, its disk is full, or the replica is not in sync"
 	}
 	return client.KafkaError(r.Err, r.ErrMessage)

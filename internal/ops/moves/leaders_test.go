@@ -21,3 +21,11 @@ func TestElectionRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestACancelledHandoverKeepsItsReason(t *testing.T) {
+	const reason = "The leader did not hand over to broker 3 within 5000 ms"
+	got := electionRefusal(kadm.ElectLeadersResult{Err: kerr.PreferredLeaderNotAvailable, ErrMessage: reason})
+	if want := "PREFERRED_LEADER_NOT_AVAILABLE: " + reason; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

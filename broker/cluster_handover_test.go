@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/meta"
+)
+
+// The controller responds to these requests after the handovers, which need further requests from the
+// very broker that has forwarded them.
+func TestALeaderHandsOverWhileItForwardsTheRequestForThat(t *testing.T) {
+	t.Parallel()
+	const partitions = 20
+	c := newThree(t).withoutDemotion()
+	c.start(0, 1, 2)
+	untilImage(t, c.nodes[0], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
+	first := c.other(c.leader())
+	a, b := c.nodes[first], c.nodes[c.other(first)]
+	create := newTopicRequest("t", -1, -1)
+	for i := range int32(partitions) {
+		create.Topics[0].ReplicaAssignment = append(create.Topics[0].ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: []int32{a.id, b.id}})
+	}
+	mustCreateCopies(t, a, create)
+	reassign := func(through *Node, replicas ...int32) {
+		topic := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: "t"}
+		for i := range int32(partitions) {
+			topic.Partitions = append(topic.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: i, Replicas: replicas})
+		}
+		q := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+		q.Topics = append(q.Topics, topic)
+		ask[*kmsg.AlterPartitionAssignmentsResponse](dial(t, through), q)
+	}
+	expectLeader := func(seenBy, leader *Node) {
+		t.Helper()
+		for i, p := range seenBy.image().TopicByName("t").Partitions {
+			if p.Leader != leader.id {
+				t.Fatalf("partition %d is %s, want the leader %d", i, p, leader.id)
+			}
+		}
+	}
+
+	reassign(a, b.id, a.id)
+	ask[*kmsg.ElectLeadersResponse](dial(t, a), &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 60_000})
+	expectLeader(a, b)
+	reassign(b, a.id)
+	expectLeader(b, a)
+}
