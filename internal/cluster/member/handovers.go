@@ -92,7 +92,15 @@ func (c *Client) AfterHandovers(im *meta.Image, done func(*meta.Image)) {
 	})
 }
 
-// handsOver reports whether a broker leads a partition that it is to hand over.
-func handsOver(im *meta.Image, broker int32) bool {
-	return slices.ContainsFunc(im.PendingHandovers(), func(h meta.PendingHandover) bool { return h.Leader == broker })
+// handsOver reports whether a stopping broker has partitions left to hand over. The controller marks
+// them in batches, so between two batches none has a mark.
+func handsOver(im *meta.Image, broker int32) (found bool) {
+	if b := im.Broker(broker); b == nil || b.ShutdownOffset == 0 {
+		return false
+	}
+	im.EachTopic(func(t *meta.Topic) bool {
+		found = slices.ContainsFunc(t.Partitions, func(p meta.Partition) bool { return p.Leader == broker && len(p.ISR) > 1 })
+		return !found
+	})
+	return found
 }
