@@ -273,6 +273,10 @@ func TestALostJournalIsRememberedUntilItIsReported(t *testing.T) {
 	first.Start()
 	first.Await(wait.Limit, func() bool { return strings.Contains(first.Log()[earlier:], "waiting for a majority") })
 	first.Kill()
-	c.startInTurn()
+	earlier = len(first.Log())
+	c.Start(0, 2, 1) // the journal had metadata, too, so node 1 votes only when all voters have responded
+	if log := first.Log()[earlier:]; !strings.Contains(log, "may lack the last records that were acknowledged") {
+		t.Errorf("the second start has forgotten the loss:\n%s", log)
+	}
 	c.expectAll()
 }
