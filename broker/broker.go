@@ -178,6 +178,7 @@ func (n *Node) open() (err error) {
 		if err != nil {
 			n.disks.BeginStop()
 			n.workers.Rest.Wait()
+			n.workers.Background.Wait()
 			n.workers.Files.Wait()
 			_ = n.disks.Close(false) // the first error is reported
 		}

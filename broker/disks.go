@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/logdirs"
 	"github.com/millrace/millrace/internal/recorder"
+	"github.com/millrace/millrace/internal/storage/iosched"
 )
 
 // deletionPause follows each 4 MiB that a deletion frees at a moderate load. That makes at most
@@ -34,6 +35,8 @@ func (n *common) openDisks() (err error) {
 		FS:            n.options.FS,
 		Go:            n.workers.Files.Go,
 		Rest:          n.workers.Rest.Go,
+		Background:    n.workers.Background.Go,
+		Disks:         &iosched.Disks{Clock: recorder.Now},
 		Each:          work.Each,
 		Pause:         func() { time.Sleep(deletionPause) },
 		Log:           n.log,

@@ -30,7 +30,8 @@ func (h *brokerHalf) openReports() {
 		ends: logends.Finder{Image: h.image, Table: h.table, Call: h.member.Links.Call, AtOnce: lookOnLoop}}
 	h.scrubber = scrub.New(scrub.Options{NodeID: h.id, FS: h.options.FS, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.reporter = reporter.New(reporter.Options{
-		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
+		Saturated: h.saturatedDisks,
+		NodeID:    h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
 		Call:        h.member.Links.Call,
 		Invalid:     func() { h.metrics.unknown.Add(1) },
 		Scrub:       h.scrubber.Begin,
@@ -178,3 +179,12 @@ func (v View) Phases() map[string]*recorder.Counts {
 // SlowCounts returns the number of slow requests since the start by their cause, and the
 // time of the pauses of the process.
 func (v View) SlowCounts() recorder.Totals { return v.n.recorder.Totals() }
+
+func (h *brokerHalf) saturatedDisks() (disks []observe.SaturatedDisk) {
+	for _, dir := range h.disks.All {
+		if _, load := dir.Disk().Stats(); load.Saturated {
+			disks = append(disks, observe.NewSaturatedDisk(h.id, dir.Path(), &load.PerSecond))
+		}
+	}
+	return disks
+}

@@ -305,7 +305,11 @@ func TestAPlannedMoveEndsNoAttempt(t *testing.T) {
 	open := sync.OnceFunc(func() { close(gate) })
 	defer open()
 	disks[first-1].gate.Store(&gate)
-	mustSucceed(t, n, &kmsg.ElectLeadersRequest{Version: 2, TimeoutMillis: 60_000, Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}}})
+	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) { // a handover would wait for the gate
+		return []meta.Record{meta.PartitionChangeRecord{TopicID: id, Leader: second}}, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
 	w = workerAt(second)
 	waiting := w.waits(n, w.next(1))
 	open()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/quorum"
@@ -112,6 +113,8 @@ type DirectoryStats struct {
 	Offline     bool
 	Cordoned    bool  // the directory gets no new replicas
 	Total, Free int64 // bytes of the directory's volume; -1: unknown
+	// IO counts the work of the disk by class. Directories on one device have the same values.
+	IO iosched.Stats
 }
 
 // Offline returns the number of log directories that have failed or were not found.
@@ -169,6 +172,7 @@ func (v View) Node() NodeStats {
 		s.Producers.Evicted += evicted
 		s.Producers.Refused += refused
 		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Cordoned: n.cordons.Has(dir.Path()), Total: -1, Free: -1}
+		d.IO, _ = dir.Disk().Stats()
 		if total, usable, err := dir.Space(); err == nil {
 			d.Total, d.Free = total, usable
 		}

@@ -108,7 +108,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 			err = wire.FencedLeaderEpoch
 		default:
 			l.files.share.Load().SetFollower(true)
-			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now, true)
+			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now, !l.catchingUp)
 		}
 	}
 	l.mu.Unlock()

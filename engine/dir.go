@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
@@ -29,7 +30,8 @@ import (
 type Dir struct {
 	o      DirOptions
 	fs     vfs.FS
-	device uint64 // device of the directory's volume; 0: unknown
+	device uint64        // device of the directory's volume; 0: unknown
+	disk   *iosched.Disk // nil without DirOptions.Disks
 	lock   io.Closer
 	meta   metaProperties
 	joined atomic.Pointer[string] // cluster ID since Join; nil: the one in meta
@@ -64,6 +66,7 @@ type Dir struct {
 	lostEnds          lostEnds
 	kept              keptList
 	journal           journal
+	writeBack         writeBackQueue
 	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
 	appended          atomic.Int64                         // bytes appended to all logs since the start

@@ -102,6 +102,8 @@ func (d *Dir) start() error {
 	if info, err := d.fs.Stat(d.o.Path); err == nil {
 		d.device = vfs.Device(info)
 	}
+	d.disk = d.o.Disks.Of(d.device)
+	d.writeBack.run = d.o.Background
 	if d.tailLost && d.how == stopCrash {
 		if err := d.distrustWritten(); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -21,6 +22,11 @@ type DirOptions struct {
 	// Rest runs jobs of low priority, one after the other, and must drop none. No request waits for
 	// them. nil: Go.
 	Rest func(job func())
+	// Background runs write-back and checkpoints, about ten jobs at a time for each directory. They wait
+	// for their turns at the disk. nil: Rest.
+	Background func(job func())
+	// Disks has the I/O schedulers of the node. nil: background work does not yield to commits.
+	Disks *iosched.Disks
 	// Pause sleeps for some milliseconds. A deletion calls it after each few MiB that it has freed,
 	// so that flushes get their turn at the disk. nil: files are freed at once.
 	Pause func()
@@ -47,7 +53,7 @@ type DirOptions struct {
 	AllProducers int64
 	// BudgetPercent limits the space allocated ahead, in percent of the free space. 0: 5.
 	BudgetPercent int
-	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 8 MiB.
+	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 32 MiB.
 	JournalBytes int64
 	// ReserveBytes is the space that the directory holds for a start and for deletions on a full disk.
 	// 0: none.
@@ -75,8 +81,7 @@ type DirOptions struct {
 	// RetentionTime replaces Wall for retention while MayExpire is false. It returns a time that has
 	// certainly passed, or 0. nil: retention deletes nothing by age meanwhile.
 	RetentionTime func() int64
-	// Clock returns ns of a monotonic clock, to measure the writes of the journal. While they are
-	// delayed, the journal takes fewer bytes. nil: it always takes the most.
+	// Clock returns ns of a monotonic clock, to measure the commits for Disks.
 	Clock func() int64
 }
 
@@ -84,6 +89,9 @@ func (o DirOptions) withDefaults() DirOptions {
 	o.FS = vfs.OrOS(o.FS)
 	if o.Rest == nil {
 		o.Rest = o.Go
+	}
+	if o.Background == nil {
+		o.Background = o.Rest
 	}
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)

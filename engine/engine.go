@@ -141,7 +141,9 @@ type Config struct {
 	// a log is cleaned. 0: the default, 0.5; -1: always.
 	MinCleanableRatio float64
 	Durable           bool // millrace.durability=fsync: a sync follows soon after each append
-	OS                bool // millrace.durability=os: no request waits for a sync
+	// GroupCommit lets the flushes of a log that is not Durable use the journal, too.
+	GroupCommit bool
+	OS          bool // millrace.durability=os: no request waits for a sync
 	// FlushMs is the time after which Tick syncs appended records at the latest. 0: no limit.
 	FlushMs int64
 	// Alone: no other broker has a replica. Then an older copy of the files is served, because

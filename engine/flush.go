@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 )
@@ -23,6 +24,23 @@ func (l *Log) Flush() (flushedTo int64, err error) {
 // directory is offline, because the kernel may have dropped unsynced data. Sync blocks, and may run
 // at the same time as Append.
 func (l *Log) Sync() (flushedTo int64, err error) {
+	d := l.files.dir
+	if l.SyncsInBackground() {
+		if d.disk.Committing() || l.isCatchingUp() {
+			l.writeBack(iosched.WriteBack)
+		}
+		return l.syncFiles()
+	}
+	bytes, began := l.unwritten(), d.o.Clock()
+	flushedTo, err = l.syncFiles()
+	if bytes > 0 {
+		d.disk.Committed(bytes, d.o.Clock()-began, false)
+	}
+	return flushedTo, err
+}
+
+// syncFiles is Sync without the I/O scheduler.
+func (l *Log) syncFiles() (flushedTo int64, err error) {
 	l.flushing.Lock()
 	err = l.flush()
 	l.flushing.Unlock()
@@ -94,10 +112,13 @@ func (l *Log) flush() error {
 			return l.files.syncFailed(err)
 		}
 	}
-	if err := l.files.writeOut(active); err != nil {
-		return err
-	}
 	flushed, err := active.Flush()
+	if isFull(err) && active.Waiting() { // the reserve may have room for the buffers
+		if err := l.files.writeOut(active); err != nil {
+			return err
+		}
+		flushed, err = active.Flush()
+	}
 	if err != nil {
 		return l.files.syncFailed(err)
 	}
@@ -133,7 +154,7 @@ func (l *Log) flush() error {
 	l.offsets.syncedTo.Store(max(flushed, l.offsets.syncedTo.Load()))
 	if flushed >= l.offsets.flushedTo.Load() {
 		l.offsets.flushedTo.Store(flushed)
-		o.journal.durable = end
+		o.journal.advance(end, true)
 	}
 	l.mu.Unlock()
 	return nil

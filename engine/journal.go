@@ -20,8 +20,8 @@ import (
 // file is reused once all its logs are synced, and then the table of logs. So even after kill -9 the
 // journal may have the only copy of durable batches.
 //
-// Commit never waits for room in the journal. If there is none, or if the new bytes of a log exceed
-// the budget, the caller syncs the files of the log.
+// Commit never waits for room in the journal. If there is none, the caller holds its producers back
+// until there is (AwaitRoom). A log with many new bytes syncs its own files (writepath.Bypasses).
 //
 // After a crash, each log takes its batches from the journal while it verifies its segments (see
 // journal_replay.go).
@@ -59,7 +59,12 @@ type journal struct {
 	marked   bool   // meta.properties says that there may be a journal
 	buf      []byte
 	taken    []taken
-	budget   writepath.Budget
+	// stalled has the calls of AwaitRoom, and stuck means that the last checkpoint has failed.
+	stalled  []func()
+	stuck    bool
+	busyLogs int // number of logs in the last checkpoint
+	// bytesBefore is the value of bytes at the start of that checkpoint, and bytesDuring its rise until the end.
+	bytesBefore, bytesDuring uint64
 	// submitted is the commit of StartCommit.
 	submitted submission
 	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
@@ -84,27 +89,19 @@ type journal struct {
 
 // Sizes in bytes.
 const (
-	journalBlock      = vfs.Block      // writes begin at a multiple of this
-	journalLeastRoom  = 16 << 10       // a file with less room is full
-	journalWriteLimit = 1 << 20        // largest write
-	journalFirst      = int64(1 << 20) // size of the first two files; each following one is four times as large
-	journalMost       = 8 << 20        // largest size of a file
-	journalFiles      = 9              // most files
-	// journalEarly is the number of new bytes of a log after which they are written to the segment.
-	// If megabytes are written at once, the flushes of the journal wait for them.
-	journalEarly = 256 << 10
-	// journalPerLog is the size of the full files, for each log in them, at which the logs are synced.
-	journalPerLog = 512 << 10
-	// journalStep is the number of logs that one job syncs in the background.
-	journalStep = 32
-	// journalSettlers is the most jobs that do so at the same time.
-	journalSettlers = 4
+	journalBlock      = vfs.Block // writes begin at a multiple of this
+	journalLeastRoom  = 16 << 10  // a file with less room is full
+	journalWriteLimit = 1 << 20   // largest write
 )
 
 const (
-	// journalIdle is the time in ms after which the logs of a file are synced, although it is not
-	// full. It limits what a start after a crash has to read.
-	journalIdle = 10_000
+	// journalFiles limits the files if DirOptions.JournalBytes gives their size.
+	journalFiles = 9
+	// journalStep is the number of logs that a checkpoint writes back and syncs together.
+	journalStep = 32
+	// journalBurst limits the logs that a checkpoint syncs together while they have unwritten bytes, because
+	// a sync takes no turns at the disk.
+	journalBurst = 6
 	// journalRetry is the time in ms after which a file is tried again that could not be made.
 	journalRetry = 60_000
 )
@@ -115,7 +112,7 @@ type JournalStats struct {
 	Bytes  uint64 // bytes of these writes
 	Voids  uint64 // writes with a void entry
 	Synced uint64 // syncs of logs in the background
-	Budget int64  // most new bytes of one log that a write takes now
+	Budget int64  // most new bytes of one log that a write takes
 	// Submitted is the part of Groups for which no thread has waited.
 	Submitted uint64
 }
@@ -123,7 +120,7 @@ type JournalStats struct {
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	j := &d.journal
-	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.budget.Bytes(), j.submits.Load()}
+	return JournalStats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), threshold.Bytes(writepath.MostJournaled), j.submits.Load()}
 }
 
 // tick syncs the logs of a file that is in use for long, and repeats work that has failed.
@@ -133,11 +130,12 @@ func (j *journal) tick(now int64) {
 	}
 	j.lock()
 	defer j.writing.Unlock()
-	j.budget.Review(j.d.o.Clock(), j.d.appended.Load())
-	if f := j.current; f != nil && f.first != 0 && now-f.since >= journalIdle {
+	maxAge := j.usage().MaxAge()
+	isOld := func(f *journalFile) bool { return f != nil && f.first != 0 && now-f.since >= maxAge }
+	if isOld(j.current) {
 		j.retire()
 	}
-	if len(j.full) > 0 && now-j.full[0].since >= journalIdle {
+	if len(j.full) > 0 && isOld(j.full[0]) {
 		j.startSettling()
 	}
 	if len(j.owed) > 0 && !j.d.space.low.Load() {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
@@ -73,7 +72,7 @@ func (x *buffered) reuseJournal() {
 	x.t.Helper()
 	other := x.d.Log("other", testID, 0, Config{Durable: true})
 	for range 4 {
-		x.now += journalIdle
+		x.now += writepath.LeastAge
 		must(x.t.(*testing.T), x.d.Tick(x.now))
 		x.pump()
 		x.mustAppend(other, batch(1, 10, x.now), 1)
@@ -179,7 +178,7 @@ func TestAFullDiskKeepsTheJournalOfBatchesInBuffers(t *testing.T) {
 	x.refuseWrites(vfs.ErrNoSpace)
 	x.l.Idle(x.now, 0)
 	for range 3 {
-		x.now += journalIdle
+		x.now += writepath.LeastAge
 		must(t, x.d.Tick(x.now))
 		x.pump()
 	}
@@ -249,57 +248,4 @@ func TestALogThatDoesNotFitTheRestOfAJournalFile(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestTheJournalTakesLessWhileItsWritesAreDelayed(t *testing.T) {
-	w := memWorld(t)
-	var clock, delay time.Duration
-	o := w.options()
-	o.JournalBytes, o.Clock = 1<<20, func() int64 { return int64(clock) }
-	var err error
-	w.d, err = OpenDir(o)
-	must(t, err)
-	w.mem().SetHook(func(op, name string) error {
-		if op == "write" && strings.Contains(name, journalPrefix) {
-			clock += delay
-		}
-		return nil
-	})
-	l, other := w.d.Log("t", testID, 0, Config{Durable: true}), w.d.Log("other", testID, 0, Config{Durable: true})
-	expect := func(when string, size int, want bool) {
-		t.Helper()
-		w.mustAppend(l, batch(1, size, w.now), 1)
-		shares, before := l.SharesFlush(), w.d.JournalStats().Groups
-		w.commit(l, other)
-		if took := w.d.JournalStats().Groups > before; took != want || shares != want || l.FlushedTo() != l.LogEnd() {
-			t.Errorf("%s, %d bytes: the journal takes them: %v, SharesFlush: %v", when, size, took, shares)
-		}
-	}
-	w.mustAppend(l, batch(1, 10, w.now), 1)
-	w.commit(l)
-	must(t, w.d.Tick(w.now))
-	w.pump()
-	expect("at first", writepath.FullBudget-100, true)
-	expect("at first", writepath.FullBudget, false)
-	clock += time.Second
-	must(t, w.d.Tick(w.now))
-	delay = 100 * time.Millisecond
-	for range 2 {
-		for range 3 {
-			expect("with delays", 16<<10, true)
-		}
-		must(t, w.d.Tick(w.now))
-	}
-	for range 3 {
-		expect("with delays", 16<<10, false)
-	}
-	clock += 2 * delay // the disk takes more than before
-	must(t, w.d.Tick(w.now))
-	expect("with delays", writepath.LeastBudget, false)
-	if got := w.d.JournalStats().Budget; got != writepath.LeastBudget {
-		t.Errorf("the budget is %d", got)
-	}
-	delay, clock = 0, clock+time.Minute
-	must(t, w.d.Tick(w.now))
-	expect("a minute later", writepath.LeastBudget, true)
 }

@@ -3,7 +3,6 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 
@@ -500,26 +499,6 @@ func TestCommitAllocatesNothing(t *testing.T) {
 		}
 	}); n > 0 {
 		t.Errorf("%v allocations", n)
-	}
-}
-
-// Many logs are synced less often than few, for the same bytes in the journal.
-func TestWhenTheLogsOfTheJournalAreSynced(t *testing.T) {
-	for _, c := range []struct {
-		logs, full, free int
-		due              bool
-	}{
-		{4, 1, 0, true},
-		{4 * journalMost / journalPerLog, 3, 0, false},
-		{4 * journalMost / journalPerLog, 4, 0, true},
-		{5000, journalFiles - 3, 3, false},
-		{5000, journalFiles - 2, 2, true},
-	} {
-		f := []*journalFile{{size: journalMost, logs: make([]*Log, c.logs)}}
-		j := journal{files: c.full + c.free, full: slices.Repeat(f, c.full), free: slices.Repeat(f, c.free)}
-		if j.settlingIsDue() != c.due {
-			t.Errorf("want %+v", c)
-		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -27,27 +28,26 @@ type position struct {
 
 // journalPosition tells how far the journal has followed an open log. Log.mu guards it.
 type journalPosition struct {
-	durable position // end of the batches that are durable; the next journal write begins here
-	written position // end of the batches whose writeback was requested; see journalEarly
+	durable  position // end of the batches that are durable; the next journal write begins here
+	previous int64    // bytes by which durable has moved last
+	bypassed bool     // a sync of the files has moved it, and not the journal
 }
 
-// advance notes that the journal has the batches up to end. It reports whether their writeback is
-// due.
-func (p *journalPosition) advance(end position) (due bool) {
+// advance notes that the batches up to end are durable.
+func (p *journalPosition) advance(end position, bypassed bool) {
+	if end.segment == p.durable.segment && end.at > p.durable.at {
+		p.previous = end.at - p.durable.at
+	}
 	p.durable = end
-	if p.written.segment != end.segment {
-		p.written = position{segment: end.segment}
-	}
-	if due = end.at-p.written.at >= threshold.Bytes(journalEarly); due {
-		p.written = end
-	}
-	return due
+	p.bypassed = bypassed
 }
+
+func (c *Config) usesJournal() bool { return c.Durable || c.GroupCommit }
 
 // SharesFlush reports whether the next flush should be Dir.Commit, together with other logs.
 // Otherwise it is Sync. Appends continue until a commit begins, so it may still refuse the log.
 func (l *Log) SharesFlush() bool {
-	if !l.files.config.Load().Durable {
+	if !l.files.config.Load().usesJournal() {
 		return false
 	}
 	l.mu.Lock()
@@ -56,22 +56,33 @@ func (l *Log) SharesFlush() bool {
 	if o == nil || o.journal.durable.segment != o.list.active() {
 		return true
 	}
-	return l.fitsBudgetLocked(o.list.active().Size() - o.journal.durable.at)
+	bytes := o.list.active().Size() - o.journal.durable.at
+	if o.journal.bypassed {
+		if latency, behind := l.files.dir.disk.Behind(); behind {
+			return !writepath.KeepsBypassing(bytes, o.journal.previous, latency)
+		}
+	}
+	return !writepath.Bypasses(bytes, writepath.ManyLogs)
 }
 
-// fitsBudgetLocked reports whether the journal takes so many new bytes of the log.
-func (l *Log) fitsBudgetLocked(bytes int64) bool {
-	fits := bytes <= l.files.dir.journal.budget.Bytes()
-	if !fits {
-		l.commits.NoteLarge()
+// KeepsBypassing is for a directory in which several logs are syncing their own files. now tells whether
+// this log should do so next, and soon whether its last commit was large enough to expect that.
+func (l *Log) KeepsBypassing() (now, soon bool) {
+	latency, behind := l.files.dir.disk.Behind()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := l.mu.o
+	if !behind || o == nil || o.journal.durable.segment != o.list.active() {
+		return false, false
 	}
-	return fits
+	now = writepath.KeepsBypassing(o.list.active().Size()-o.journal.durable.at, o.journal.previous, latency)
+	return now, now || o.journal.previous >= threshold.Bytes(writepath.LeastBypass)
 }
 
 // Commit makes everything durable that was appended to the logs before the call, with one flush for
 // many logs. committed[i] tells whether that is true for logs[i]. The caller calls Sync for the
-// other logs: they have too many new bytes, or the journal has no room. After an error the
-// directory is offline. Commit blocks, and may run at the same time as Append.
+// other logs: they have too many new bytes, or the journal has no room (see AwaitRoom). After an
+// error the directory is offline. Commit blocks, and may run at the same time as Append.
 func (d *Dir) Commit(logs []*Log, committed []bool) error {
 	j := &d.journal
 	clear(committed)
@@ -84,11 +95,14 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 		}
 		room := j.room(need)
 		if room == 0 {
+			if len(logs) > journalBurst { // so many logs should not wait for a tick to get the first file
+				j.want()
+			}
 			return nil
 		}
 		j.begin()
 		for ; next < len(logs); next++ {
-			if need, committed[next] = j.take(logs[next], next, min(room, limit), len(logs) == 1); need > 0 {
+			if need, committed[next] = j.take(logs[next], next, min(room, limit), len(logs)); need > 0 {
 				break // this log begins the next write
 			}
 		}
@@ -114,7 +128,7 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 // Commit makes everything durable that was appended before the call, with the journal if possible.
 // Otherwise it is the same as Sync.
 func (l *Log) Commit() (flushedTo int64, err error) {
-	if l.files.config.Load().Durable {
+	if l.files.config.Load().usesJournal() {
 		var done [1]bool
 		if err := l.files.dir.Commit([]*Log{l}, done[:]); err != nil || done[0] {
 			return l.offsets.flushedTo.Load(), err
@@ -123,7 +137,7 @@ func (l *Log) Commit() (flushedTo int64, err error) {
 	return l.Sync()
 }
 
-// writeLimit returns the size of the largest write. It must hold the budget of one log.
+// writeLimit returns the size of the largest write. It must hold all that the journal takes of one log.
 func writeLimit() int { return max(threshold.Count(journalWriteLimit), 1<<10) }
 
 // begin starts an empty write.
@@ -134,9 +148,9 @@ func (j *journal) begin() {
 }
 
 // take adds the new batches of a log to the write. If the write would get larger than most bytes, need
-// is the size of a write with this log alone. done means that the log has nothing new. alone means
-// that the commit has one log.
-func (j *journal) take(l *Log, at, most int, alone bool) (need int, done bool) {
+// is the size of a write with this log alone. done means that the log has nothing new. logs is the
+// number of logs in the commit.
+func (j *journal) take(l *Log, at, most, logs int) (need int, done bool) {
 	l.mu.Lock()
 	o, end := l.mu.o, l.offsets.logEnd.Load()
 	if l.offsets.flushedTo.Load() >= end {
@@ -158,7 +172,7 @@ func (j *journal) take(l *Log, at, most int, alone bool) (need int, done bool) {
 			break
 		}
 	}
-	takes := first >= 0 && l.fitsBudgetLocked(bytes) && l.commits.Journal(bytes, alone)
+	takes := first >= 0 && !writepath.Bypasses(bytes, logs)
 	l.mu.Unlock()
 	if !takes {
 		return 0, false
@@ -198,9 +212,8 @@ func (l *Log) committed(t taken) bool {
 	defer l.mu.Unlock()
 	if l.mu.o == t.o && t.o.journal.durable.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
 		l.offsets.flushedTo.Store(t.end.offset)
-		if t.o.journal.advance(t.end) {
-			l.files.dir.o.Rest(t.end.segment.StartWriteback)
-		}
+		t.o.journal.advance(t.end, false)
+		t.end.segment.WriteBackSoon()
 	}
 	return l.offsets.flushedTo.Load() >= t.end.offset
 }
@@ -254,6 +267,7 @@ func (j *journal) noteWritten() {
 		}
 		t.l.lastWrite.Store(f.last)
 	}
+	f.entries += len(j.taken)
 	j.writes.Add(1)
 	j.bytes.Add(uint64(len(j.buf)))
 }
@@ -291,7 +305,7 @@ func (j *journal) endPut(f *journalFile, n int, settled uint64, began int64, err
 		}
 		return j.d.fail(fmt.Errorf("journal: %w", err))
 	}
-	j.budget.Wrote(j.d.o.Clock() - began)
+	j.d.disk.Committed(int64(n), j.d.o.Clock()-began, true)
 	if f.first == 0 {
 		f.first, f.since = j.sequence, j.d.now.Load()
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -72,7 +73,7 @@ func (ts *topics) live(w *world, r *rand.Rand, rounds int) {
 			w.pump()
 		}
 		if r.IntN(8) == 0 {
-			w.now += journalIdle
+			w.now += writepath.LeastAge
 		}
 		if r.IntN(12) == 0 {
 			if ts.renew(w, r.IntN(len(ts.logs))) != nil {

@@ -7,20 +7,23 @@ import (
 	"os"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
 // journalFile is an open file of the journal.
 type journalFile struct {
-	file  vfs.File
-	size  int64
-	end   int64  // position of the next write
-	first uint64 // sequence of the first write; 0: none
-	since int64  // time in ms of the first write, as Tick knows it
-	logs  []*Log // logs with entries in this file
-	last  uint64 // sequence of the last write, also of an earlier round; 0: none
-	head  []byte // the first block of the file
+	file    vfs.File
+	size    int64
+	end     int64  // position of the next write
+	first   uint64 // sequence of the first write; 0: none
+	since   int64  // time in ms of the first write, as Tick knows it
+	logs    []*Log // logs with entries in this file
+	entries int    // number of these entries
+	last    uint64 // sequence of the last write, also of an earlier round; 0: none
+	head    []byte // the first block of the file
 }
 
 // room returns the number of bytes that a write may have, or 0 if no file has room. It continues
@@ -31,9 +34,7 @@ func (j *journal) room(need int) int {
 		if f != nil {
 			// The end of each file is kept for void entries.
 			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= threshold.Bytes(journalLeastRoom) && (room >= int64(need) || f.end == 0) {
-				if len(j.free) == 0 && f.end > f.size/2 {
-					j.want()
-				}
+				j.plan()
 				return int(room)
 			}
 		}
@@ -51,6 +52,70 @@ func (j *journal) room(need int) int {
 	}
 }
 
+// usage describes the files. The caller holds writing.
+func (j *journal) usage() writepath.Journal {
+	u := writepath.Journal{Logs: j.busyLogs, DuringCheckpoint: int64(j.bytesDuring)}
+	add := func(f *journalFile, used int64) {
+		u.Size += f.size
+		u.Used += used
+		u.Logs = max(u.Logs, len(f.logs))
+		u.Entries += f.entries
+	}
+	for _, f := range j.full {
+		add(f, f.size)
+	}
+	for _, f := range j.free {
+		add(f, 0)
+	}
+	if f := j.current; f != nil {
+		add(f, f.end)
+	}
+	return u
+}
+
+// plan makes room for later writes, by another file or by a checkpoint. The caller holds writing.
+func (j *journal) plan() {
+	u := j.usage()
+	if u.IsHalfFull() {
+		j.want()
+	}
+	if u.CheckpointIsDue(j.wanted.Load()) && !j.stuck {
+		j.startSettling()
+	}
+}
+
+// AwaitRoom is for a log that Commit has left out. If the journal is full and room is being made, it
+// returns true, and calls retry once, on any goroutine, when another Commit is worth trying. This
+// backpressure keeps a disk that is behind from getting one fsync for each log. Otherwise the caller
+// needs Sync. AwaitRoom may wait for a journal write.
+func (d *Dir) AwaitRoom(retry func()) bool {
+	j := &d.journal
+	j.lock()
+	defer j.writing.Unlock()
+	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.settling && !j.wanted.Load()) {
+		return false
+	}
+	j.stalled = append(j.stalled, retry)
+	if len(j.free) > 0 {
+		j.resume()
+	}
+	return true
+}
+
+// resume makes the calls of AwaitRoom. Each job that makes room ends with it, also after a failure. The
+// caller holds writing.
+func (j *journal) resume() {
+	stalled := j.stalled
+	j.stalled = nil
+	if len(stalled) > 0 {
+		j.d.o.Background(func() {
+			for _, retry := range stalled {
+				retry()
+			}
+		})
+	}
+}
+
 // next continues in the file that has been free for the longest time. It returns false if there is
 // none.
 func (j *journal) next() bool {
@@ -60,9 +125,6 @@ func (j *journal) next() bool {
 	j.retire()
 	j.current = j.free[0]
 	j.free = slices.Delete(j.free, 0, 1)
-	if j.settlingIsDue() {
-		j.startSettling()
-	}
 	return true
 }
 
@@ -76,11 +138,17 @@ func (j *journal) retire() {
 
 // want requests a job that makes another file, if there may be one more.
 func (j *journal) want() {
-	if j.files >= journalFiles || j.d.closed.Load() || j.failed.Load() != 0 || j.wanted.Swap(true) {
+	mayGrow := j.usage().MayGrow() && (j.d.o.JournalBytes == 0 || j.files < journalFiles)
+	if !mayGrow || j.d.closed.Load() || j.failed.Load() != 0 || j.wanted.Swap(true) {
 		return
 	}
-	j.d.o.Go(func() {
-		defer j.wanted.Store(false)
+	j.d.o.Background(func() {
+		defer func() {
+			j.lock()
+			defer j.writing.Unlock()
+			j.wanted.Store(false)
+			j.resume()
+		}()
 		j.making.Lock()
 		defer j.making.Unlock()
 		if j.d.closed.Load() {
@@ -109,6 +177,7 @@ func (j *journal) want() {
 // caller holds writing.
 func (j *journal) make() (f *journalFile, err error) {
 	size, number := j.claim()
+	size = min(size, journalWriteLimit) // commits wait meanwhile
 	if err = j.mark(); err == nil {
 		f, err = j.create(size, number, true)
 	}
@@ -139,7 +208,7 @@ func (j *journal) unable(err error) {
 func (j *journal) claim() (size int64, number uint64) {
 	size = j.d.o.JournalBytes
 	if size == 0 {
-		size = min(journalFirst<<(2*max(0, min(j.files, 8)-1)), journalMost)
+		size = j.usage().NextFile()
 	}
 	j.files++
 	j.number++
@@ -165,7 +234,7 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 		}
 		j.d.budget.Release(size)
 	}()
-	direct, step := vfs.Direct, max(threshold.Count(journalEarly), 2*journalBlock)
+	direct, step := vfs.Direct, max(threshold.Count(4*iosched.Request), 2*journalBlock)
 	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
 	if errors.Is(err, vfs.ErrNotSupported) {
 		// Each sync writes whole folios, so a file in the page cache must consist of small ones.
@@ -175,7 +244,7 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(fill(f, size, vfs.AlignedBuffer(step)), f.Close()); err != nil {
+	if err := errors.Join(j.fill(f, size, vfs.AlignedBuffer(step)), f.Close()); err != nil {
 		return nil, err
 	}
 	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {
@@ -192,14 +261,18 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 }
 
 // fill durably writes size zeros to an empty file.
-func fill(f vfs.File, size int64, zeros []byte) error {
+func (j *journal) fill(f vfs.File, size int64, zeros []byte) error {
 	if err := f.Allocate(0, size); err != nil && !errors.Is(err, vfs.ErrNotSupported) {
 		return err
 	}
-	for at := int64(0); at < size; at += int64(len(zeros)) {
-		if _, err := f.WriteAt(zeros[:min(int64(len(zeros)), size-at)], at); err != nil {
+	for at := int64(0); at < size; {
+		turn := j.d.disk.Begin(iosched.Growth, min(int64(len(zeros)), size-at))
+		_, err := f.WriteAt(zeros[:turn.Bytes], at)
+		turn.End(turn.Bytes)
+		if err != nil {
 			return err
 		}
+		at += turn.Bytes
 	}
 	return f.Sync()
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -52,7 +54,7 @@ func TestJournalKeepsWhatAnUnusedLogNeeds(t *testing.T) {
 		for range 100 {
 			w.mustAppend(l, batch(1, 10, w.now), 1)
 			w.commit(l)
-			w.now += journalIdle
+			w.now += writepath.LeastAge
 			must(t, w.d.Tick(w.now))
 			w.pump()
 		}
@@ -133,7 +135,7 @@ func TestTheJournalLeavesNoLargeWrites(t *testing.T) {
 		w.commit(l)
 		must(t, w.d.Tick(w.now))
 		w.pump()
-		if size-disk.to > journalEarly+2*int64(len(b)) {
+		if size-disk.to > iosched.Request+2*int64(len(b)) {
 			t.Fatalf("%d bytes wait for their writeback", size-disk.to)
 		}
 	}

@@ -5,26 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
 )
-
-// settlingIsDue reports whether the logs of the full files should be synced now. Waiting saves
-// syncs if there are many logs, but needs more files, which a start after a crash has to read.
-func (j *journal) settlingIsDue() bool {
-	var full, free int64
-	logs := 0
-	for _, f := range j.full {
-		full, logs = full+f.size, max(logs, len(f.logs))
-	}
-	for _, f := range j.free {
-		free += f.size
-	}
-	// The free files take the writes that come during the syncs.
-	last := (j.files >= journalFiles || j.failed.Load() != 0) && 2*free < full
-	return last || full >= max(threshold.Bytes(journalMost), int64(logs)*threshold.Bytes(journalPerLog))
-}
 
 // startSettling requests a job that syncs the logs of the full files. The caller holds writing.
 func (j *journal) startSettling() {
@@ -34,11 +18,12 @@ func (j *journal) startSettling() {
 		return
 	}
 	j.settling = true
-	j.d.o.Rest(j.settle)
+	j.bytesBefore = j.bytes.Load()
+	j.d.o.Background(j.settle)
 }
 
 // settle syncs the logs of the full files, and makes the files free. Each log is synced once for
-// all of these files. Other jobs of low priority run between the steps.
+// all of these files. This is the checkpoint of the journal.
 func (j *journal) settle() {
 	j.lock()
 	full := slices.Clone(j.full)
@@ -53,55 +38,24 @@ func (j *journal) settle() {
 			}
 		}
 	}
-	s := &settling{j: j, full: full, logs: logs}
-	s.jobs = min(max(len(logs)/threshold.Count(journalStep), 1), journalSettlers)
-	for range s.jobs - 1 {
-		j.d.o.Rest(s.step)
-	}
-	s.step()
+	j.lock()
+	j.busyLogs = len(logs)
+	j.writing.Unlock()
+	j.settleStep(full, logs)
 }
 
-// settling is the work of one call of settle. Several jobs share it, because one cannot sync many logs
-// as fast as a good disk fills the journal.
-type settling struct {
-	j    *journal
-	full []*journalFile
-
-	mu   sync.Mutex
-	logs []*Log // logs that no job has taken
-	jobs int    // jobs that have not ended
-	err  error  // first error of a sync
-}
-
-// step syncs some logs, and requests the next step. The last job to end makes the files free.
-func (s *settling) step() {
-	s.mu.Lock()
-	mine := s.logs[:min(len(s.logs), threshold.Count(journalStep))]
-	s.logs = s.logs[len(mine):]
-	s.mu.Unlock()
-	err := s.j.syncLogs(mine)
-
-	s.mu.Lock()
-	if s.err = cmp.Or(s.err, err); s.err != nil {
-		s.logs = nil
-	}
-	more := len(s.logs) > 0
-	if !more {
-		s.jobs--
-	}
-	last := s.jobs == 0
-	err = s.err
-	s.mu.Unlock()
-	if more {
-		s.j.d.o.Rest(s.step)
-	}
-	if !last {
+// settleStep syncs some logs, and requests the next step. The last step makes the files free.
+func (j *journal) settleStep(full []*journalFile, logs []*Log) {
+	count := min(len(logs), threshold.Count(journalStep))
+	err := j.syncLogs(logs[:count])
+	if err == nil && count < len(logs) {
+		j.d.o.Background(func() { j.settleStep(full, logs[count:]) })
 		return
 	}
 	if err == nil {
-		err = s.j.d.table.sync()
+		err = j.d.table.sync()
 	}
-	s.j.reuse(s.full, err)
+	j.reuse(full, err)
 }
 
 // reuse makes files free whose logs are synced. err is the error of the syncs.
@@ -112,12 +66,16 @@ func (j *journal) reuse(full []*journalFile, err error) {
 	j.lock()
 	defer j.writing.Unlock()
 	j.settling = false
+	j.bytesDuring = j.bytes.Load() - j.bytesBefore
+	j.stuck = err != nil
+	j.resume()
 	if err != nil || j.d.closed.Load() {
 		return // if a small file could not be written, Tick tries again
 	}
 	for _, f := range full {
 		clear(f.logs)
 		f.logs = f.logs[:0]
+		f.entries = 0
 		f.end = 0
 		f.first = 0
 	}
@@ -139,32 +97,35 @@ func (j *journal) noteSettled() {
 	}
 }
 
-// syncLogs syncs the files of the logs. The kernel writes them all at the same time, so that each
-// sync finds little left to wait for.
+// syncLogs syncs the files of the logs. It first writes their records back in turns, so that the syncs
+// find little to write, and can run together.
 func (j *journal) syncLogs(logs []*Log) error {
-	for _, l := range logs {
-		l.startWriteback()
-	}
-	for _, l := range logs {
+	disk := j.d.disk
+	disk.Together(len(logs), func(i int) {
+		if l := logs[i]; !l.mu.isGone() && l.offsets.syncedTo.Load() < l.offsets.flushedTo.Load() {
+			l.writeBack(iosched.Checkpoint)
+		}
+	})
+	for len(logs) > 0 {
 		if j.d.closed.Load() {
 			return ErrClosed
 		}
-		if err := l.settle(); err != nil {
+		disk.Yield(iosched.Checkpoint)
+		count := 0
+		for dirty := 0; count < len(logs) && dirty < journalBurst; count++ {
+			if logs[count].unwritten() > 0 {
+				dirty++
+			}
+		}
+		errs := make([]error, count)
+		disk.Together(count, func(i int) { errs[i] = logs[i].settle() })
+		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
-		j.synced.Add(1)
+		j.synced.Add(uint64(count))
+		logs = logs[count:]
 	}
 	return nil
-}
-
-// startWriteback begins to write what was not synced.
-func (l *Log) startWriteback() {
-	if l.mu.isGone() || l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() {
-		return
-	}
-	for _, s := range l.mu.unsynced() {
-		s.StartWriteback()
-	}
 }
 
 // settle syncs the files of a log, so that nothing of it is only in the journal.
@@ -172,7 +133,7 @@ func (l *Log) settle() error {
 	if l.mu.isGone() || (l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() && l.mu.hasDurableNames()) {
 		return nil
 	}
-	if _, err := l.Sync(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
+	if _, err := l.syncFiles(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
 		return l.syncOffline()
 	} else if err != nil {
 		return err
@@ -183,7 +144,7 @@ func (l *Log) settle() error {
 		err := l.open(false)
 		l.work.Unlock()
 		if err == nil {
-			_, err = l.Sync()
+			_, err = l.syncFiles()
 		}
 		if (err != nil && l.files.dir.Err() == nil && l.files.offline() != nil) || errors.Is(err, ErrClosed) {
 			return nil

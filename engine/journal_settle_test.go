@@ -5,13 +5,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
-// Several jobs share the syncs. The journal file is free only when each of them has succeeded.
+// A checkpoint has several steps. The journal file is free only when each of them has succeeded.
 func TestSeveralJobsSyncTheLogsOfAJournalFile(t *testing.T) {
 	for _, failing := range []string{"", "/t-0/", "/t-40/", "/t-159/"} {
 		w := memWorld(t).open()
-		logs := make([]*Log, (journalSettlers+1)*journalStep)
+		logs := make([]*Log, 5*journalStep)
 		for i := range logs {
 			logs[i] = w.d.Log("t", testID, int32(i), Config{Durable: true})
 		}
@@ -30,7 +32,7 @@ func TestSeveralJobsSyncTheLogsOfAJournalFile(t *testing.T) {
 			}
 			return nil
 		})
-		j.tick(w.now + journalIdle)
+		j.tick(w.now + writepath.LeastAge)
 		w.pump()
 		if settled := j.settled.Load() > last; settled != (failing == "") || settled == errors.Is(w.d.Err(), ErrOffline) {
 			t.Errorf("failing %q: settled %v, %v", failing, settled, w.d.Err())

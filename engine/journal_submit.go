@@ -73,7 +73,7 @@ func (j *journal) takeAll(q vfs.Queue, logs []*Log, committed []bool) bool {
 	j.begin()
 	for i, l := range logs {
 		var need int
-		if need, committed[i] = j.take(l, i, min(room, writeLimit()), len(logs) == 1); need > 0 {
+		if need, committed[i] = j.take(l, i, min(room, writeLimit()), len(logs)); need > 0 {
 			return false
 		}
 	}

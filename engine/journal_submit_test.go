@@ -98,7 +98,7 @@ func TestASubmittedWriteCountsAtItsEnd(t *testing.T) {
 // A commit needs no write for a log without new batches, or with more than the journal takes.
 func TestStartCommitWithoutAWrite(t *testing.T) {
 	w := journalWorld(t)
-	flushed, large := w.durableLog("flushed", 10), w.durableLog("large", writepath.FullBudget)
+	flushed, large := w.durableLog("flushed", 10), w.durableLog("large", writepath.MostJournaled)
 	w.flush(flushed)
 	c := started{err: errCrashed} // the result of an earlier commit
 	if !c.start(w, flushed, large) || c.queue.Running() {

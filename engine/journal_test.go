@@ -102,8 +102,6 @@ func containsLine(b []byte, line string) bool {
 	return slices.Contains(strings.Split(string(b), "\n"), line)
 }
 
-// After a commit that is too large for the journal, the next small ones of the same log alone sync
-// its files, too. Together with another log it uses the journal at once.
 func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 	w := memWorld(t).open()
 	defer w.close()
@@ -122,11 +120,8 @@ func TestABusyLogAloneBypassesTheJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.pump()
-	got := []uint64{writes(10, busy), writes(writepath.FullBudget, busy), writes(10, busy, other)}
-	for range writepath.OwnAfterLarge + 1 {
-		got = append(got, writes(10, busy))
-	}
-	if want := []uint64{1, 0, 1, 0, 0, 0, 0, 1}; !slices.Equal(got, want) {
+	got := []uint64{writes(10, busy), writes(writepath.MostJournaled, busy), writes(10, busy, other)}
+	if want := []uint64{1, 0, 1}; !slices.Equal(got, want) {
 		t.Errorf("writes to the journal: %v, want %v", got, want)
 	}
 }

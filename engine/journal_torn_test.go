@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
 // settleJournal lets the journal sync all its logs, so that its files are free.
 func (w *world) settleJournal() {
 	w.t.Helper()
-	w.now += journalIdle
+	w.now += writepath.LeastAge
 	if err := w.d.Tick(w.now); err != nil {
 		w.t.Fatal(err)
 	}
@@ -175,7 +176,7 @@ func tearJournal(t *testing.T, seed uint64, write int, v variant) (*vfs.Mem, *to
 		} else {
 			ts.live(w, r, 3)
 		}
-		w.now += journalIdle
+		w.now += writepath.LeastAge
 		_ = w.d.Tick(w.now)
 		w.pump()
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
@@ -47,11 +46,11 @@ type Log struct {
 
 	// The following fields are guarded by work.
 
-	foreign bool              // the partition directory on disk belongs to another topic, according to the table
-	ours    bool              // the partition directory on disk belongs to this topic, according to the table
-	wasOpen bool              // the log has been open since its directory was opened
-	commits writepath.Commits // mu guards it, not work; here it fills padding
-	begun   begun             // the first append to the active segment, kept while the files are closed
+	foreign    bool  // the partition directory on disk belongs to another topic, according to the table
+	ours       bool  // the partition directory on disk belongs to this topic, according to the table
+	wasOpen    bool  // the log has been open since its directory was opened
+	catchingUp bool  // see SetCatchingUp; mu guards it, not work; here it fills padding
+	begun      begun // the first append to the active segment, kept while the files are closed
 	// previous is an older log with the same name. Its partition directory must be removed before
 	// this log gets one.
 	previous *Log

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -227,6 +228,9 @@ func (m *Move) copyCurrent(end int64) error {
 		if err := m.copyRange(m.dst, m.src, c.size, to); err != nil {
 			return err
 		}
+		if err := m.future.dir.disk.WriteBack(iosched.Maintenance, m.dst, c.size, to); err != nil {
+			return err
+		}
 		c.segment.CountScanned(c.size, to)
 		m.size.Add(to - c.size)
 		m.unsynced += to - c.size
@@ -254,7 +258,7 @@ func (m *Move) copyRange(dst, src vfs.File, at, end int64) error {
 	}
 	for at < end {
 		p := m.buf[:min(end-at, threshold.Bytes(copyChunk))]
-		if n, err := src.ReadAt(p, at); n < len(p) {
+		if n, err := m.from.files.dir.disk.Reader(src).ReadAt(p, at); n < len(p) {
 			return fmt.Errorf("read %s at position %d: %w", src.Name(), at, err)
 		}
 		if _, err := dst.WriteAt(p, at); err != nil {

@@ -68,6 +68,8 @@ func (pf *partitionFiles) segmentOptions() segment.Options {
 		FS:            pf.dir.fs,
 		Go:            pf.dir.o.Go,
 		Rest:          pf.dir.o.Rest,
+		Background:    pf.dir.writeBack.add,
+		Disk:          pf.dir.disk,
 		IndexInterval: int(c.IndexInterval),
 		MaxBytes:      int(c.SegmentBytes),
 		MaxIndexBytes: int(c.SegmentIndexBytes),

@@ -1,6 +1,9 @@
 package engine
 
-import "github.com/millrace/millrace/internal/vfs"
+import (
+	"github.com/millrace/millrace/internal/storage/iosched"
+	"github.com/millrace/millrace/internal/vfs"
+)
 
 // trashLate is the time in ms after which a deletion that is due makes no more pauses.
 const trashLate = 60_000
@@ -37,6 +40,7 @@ func (p *trashPace) Freed(bytes int64) bool {
 		urgent := d.space.low.Load() || d.now.Load()-p.dueAt >= trashLate || p.Step() >= vfs.EraseStep
 		if !urgent && !d.closed.Load() && !d.stop.begun.Load() {
 			d.o.Pause()
+			d.disk.Yield(iosched.Maintenance)
 		}
 	}
 	return d.mayContinue(bytes)

@@ -30,22 +30,21 @@ func (p *Partition) flushUnlocked(started bool) {
 	}
 }
 
-// queueFlush gives a flush to the flusher. Flushes of `os` topics run few at a time, because
-// no request waits for them. Partitions with the same load are due at the same moment, and four
+// queueFlush gives a flush to the flusher. Flushes of `os` topics and of followers outside the ISR run
+// few at a time, because no request waits for them. Partitions with the same load are due at the same moment, and four
 // flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {
 	if p.flushJob == nil { // only one flush of the partition is started at a time
 		p.flushJob = p.flush
 	}
 	switch {
+	case p.flushBatch.Load().syncs.postpone(p):
 	case p.Log().SharesFlush():
 		p.flushBatch.Load().add(p)
-	case p.hasBuffered():
-		p.table.o.Flush.direct(p)
-	case p.Topic.Config().Durability == config.OS:
+	case p.Log().SyncsInBackground() && !p.hasBuffered():
 		p.table.o.Flush.o.Rest(p.flushJob)
 	default:
-		p.table.o.Flush.o.Go(p.flushJob)
+		p.flushBatch.Load().syncs.add(p)
 	}
 }
 

@@ -26,6 +26,7 @@ type flushBatch struct {
 	running bool
 
 	flushGroup // the running commit owns it
+	syncs      syncRounds
 }
 
 // overlapFrom is the number of partitions from which the responses of a commit overlap the next one.
@@ -51,6 +52,7 @@ func (f *Flusher) batchOf(dir *engine.Dir) *flushBatch {
 		}
 	}
 	b := &flushBatch{f: f, dir: dir}
+	b.syncs.init(f)
 	b.jobs.start = b.start
 	b.jobs.commit = b.commit
 	b.jobs.commitCollected = b.commitCollected
@@ -111,8 +113,8 @@ func (b *flushBatch) submit(q vfs.Queue) {
 
 // endSubmitted continues after the write of submit. It must not block.
 func (b *flushBatch) endSubmitted() {
-	if alone := b.respond(b.f); alone != nil {
-		b.f.o.Go(alone.flushJob)
+	if b.respond(&b.syncs) {
+		b.syncs.start()
 	}
 	again := b.end()
 	if again && !b.f.o.Inline(b.jobs.submit) {
@@ -128,29 +130,47 @@ func (b *flushBatch) commit() {
 
 func (b *flushBatch) commitCollected() {
 	b.err = b.dir.Commit(b.logs, b.committed)
+	b.holdBack()
 	if len(b.partitions) >= overlapFrom && b.queued() >= overlapFrom {
 		group := b.flushGroup
 		b.flushGroup = flushGroup{}
 		b.start()
-		if alone := group.respond(b.f); alone != nil {
-			alone.flush()
+		if group.respond(&b.syncs) {
+			b.syncs.start()
 		}
 		return
 	}
-	alone := b.respond(b.f)
-	again := b.end()
-	if again && b.f.o.Inline(b.jobs.submit) {
-		again = false
-	}
+	syncs := b.respond(&b.syncs)
+	again := b.end() && !b.f.o.Inline(b.jobs.submit)
 	switch {
-	case alone != nil: // one partition needs no other job for the sync of its files
+	case syncs:
 		if again {
 			b.start()
 		}
-		alone.flush()
+		b.syncs.startWith(func(job func()) { job() }) // one partition needs no other worker
 	case again:
 		b.f.o.Next(b.jobs.commit)
 	}
+}
+
+// holdBack takes the partitions out of the commit that have found the journal full. They are queued again
+// when it has room. Internal topics sync their own files instead, so that groups and transactions go on.
+func (b *flushBatch) holdBack() {
+	kept := 0
+	for i, p := range b.partitions {
+		if b.err == nil && !b.committed[i] && !p.Topic.Internal && b.dir.AwaitRoom(p.queueFlush) {
+			continue
+		}
+		b.partitions[kept] = p
+		b.logs[kept] = b.logs[i]
+		b.committed[kept] = b.committed[i]
+		kept++
+	}
+	clear(b.partitions[kept:])
+	clear(b.logs[kept:])
+	b.partitions = b.partitions[:kept]
+	b.logs = b.logs[:kept]
+	b.committed = b.committed[:kept]
 }
 
 // queued returns the number of partitions that wait for the next commit.
@@ -169,8 +189,9 @@ func (b *flushBatch) end() (again bool) {
 }
 
 // respond ends the flushes that the commit has covered, and empties the group. The other partitions
-// sync their own files, several at a time. The caller starts that for alone.
-func (g *flushGroup) respond(f *Flusher) (alone *Partition) {
+// sync their own files. If the result is true, the caller starts their round.
+func (g *flushGroup) respond(syncs *syncRounds) (start bool) {
+	f := syncs.f
 	o := &f.o
 	f.took.Observe(o.Clock() - g.began)
 	o.Begin()
@@ -178,14 +199,14 @@ func (g *flushGroup) respond(f *Flusher) (alone *Partition) {
 		switch {
 		case g.err != nil || g.committed[i]:
 			p.endFlush(g.err)
-		case alone == nil:
-			alone = p
-		default:
-			o.Go(p.flushJob)
+		case p.Log().SyncsInBackground():
+			o.Rest(p.flushJob)
+		case syncs.queue(p):
+			start = true
 		}
 		g.partitions[i], g.logs[i] = nil, nil
 	}
 	o.End()
 	g.logs, g.committed = g.logs[:0], g.committed[:0]
-	return alone
+	return start
 }

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -48,21 +47,20 @@ const osFlushBytes = 4 << 20
 
 // Flusher groups the flushes of partitions. Each partition has at most one running flush, which
 // covers everything that was appended before it began. Durable partitions of the same log directory
-// share the flushes of its journal (see flushBatch). The others sync their files, several at a
-// time. The flusher starts no goroutine: Go, Rest and Later run its jobs.
+// share the flushes of its journal (see flushBatch). The others sync their files in rounds (see
+// syncRounds). The flusher starts no goroutine: Go, Rest and Later run its jobs.
 type Flusher struct {
 	o    FlusherOptions
 	took metric.Histogram
 
 	mu struct {
 		sync.Mutex
-		lazy   []*Partition // partitions that wait for the next call of Later
-		spare  []*Partition // the previous list, to be filled next
-		direct []*Partition // partitions that wait for the next call of Soon
+		lazy  []*Partition // partitions that wait for the next call of Later
+		spare []*Partition // the previous list, to be filled next
 		// batches has one value for each log directory.
 		batches []*flushBatch
 	}
-	flushLazy, flushDirect func()
+	flushLazy func()
 }
 
 // NewFlusher returns a flusher.
@@ -86,35 +84,8 @@ func NewFlusher(o FlusherOptions) *Flusher {
 		o.Begin, o.End = func() {}, func() {}
 	}
 	f := &Flusher{o: o}
-	f.flushLazy, f.flushDirect = f.runLazy, f.runDirect
+	f.flushLazy = f.runLazy
 	return f
-}
-
-// direct queues the flush of a partition with more batches in buffers than the journal takes.
-// The flush begins when the requests that have arrived together are appended, because it
-// costs more CPU than receiving several batches of 64 KiB.
-func (f *Flusher) direct(p *Partition) {
-	f.mu.Lock()
-	first := len(f.mu.direct) == 0
-	f.mu.direct = append(f.mu.direct, p)
-	f.mu.Unlock()
-	if first && !f.o.Soon(f.flushDirect) {
-		f.runDirect()
-	}
-}
-
-func (f *Flusher) runDirect() {
-	for {
-		f.mu.Lock()
-		if len(f.mu.direct) == 0 {
-			f.mu.Unlock()
-			return
-		}
-		p := f.mu.direct[0]
-		f.mu.direct = slices.Delete(f.mu.direct, 0, 1)
-		f.mu.Unlock()
-		f.o.Go(p.flushJob)
-	}
 }
 
 // later puts a partition on the list that is flushed next. The partition makes sure that it is on

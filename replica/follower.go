@@ -334,8 +334,8 @@ func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake
 		f.heldBytes += len(body)
 	}
 	f.followLocked(h.HighWatermark, h.LogStart, wake)
-	// Otherwise the flush acknowledges the records.
-	if c.Durability != config.Fsync || f.unacked >= partitionWindow/4 || bytesIn == 0 {
+	// Otherwise the flush acknowledges the records. So the leader pauses while this disk is far behind.
+	if c.Durability != config.Fsync || (f.unacked >= partitionWindow/4 && p.mu.flush.unflushed < osFlushBytes) || bytesIn == 0 {
 		f.ackLocked()
 	}
 	return flush, later, err

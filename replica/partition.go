@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -421,6 +422,7 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	case m.Leader != meta.NoLeader:
 		flags = roleFollows
 	}
+	p.Log().SetCatchingUp(flags == roleFollows && !slices.Contains(m.ISR, self))
 	// A new leader compares its log with the list before it serves, so it opens the log again.
 	reopens := changed && flags == roleLeads && p.remote.Load() != nil && p.opened.Swap(false)
 	role := p.role.Load()

@@ -538,6 +538,7 @@ func engineConfig(c *config.TopicConfig) engine.Config {
 		KeepAll:           !c.CleanupDelete,
 		Compacted:         c.CleanupCompact,
 		Durable:           c.Durability == config.Fsync,
+		GroupCommit:       c.Durability == config.Replicated,
 		FlushMs:           c.FlushMs,
 		DeleteRetentionMs: c.DeleteRetentionMs,
 		MinCompactionLag:  c.MinCompactionLagMs,

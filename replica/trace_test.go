@@ -64,7 +64,7 @@ type tracer struct {
 	flushes []func()
 	laters  []func()
 	during  [][]string
-	asked   bool // a running flush has asked for the time
+	syncs   uint64 // syncs that had ended at the last call of clock
 	acks    map[string]*AckWaiter
 	acksOf  map[string]*Partition
 	out     strings.Builder
@@ -132,9 +132,11 @@ func (tr *tracer) apply(rs ...meta.Record) {
 	tr.image = im
 }
 
-// clock is the clock of the flusher, which asks for the time before and after each sync.
+// clock is the clock of the flusher, which asks for the time after each sync. A commit that the journal has
+// refused asks, too.
 func (tr *tracer) clock() int64 {
-	if tr.asked = !tr.asked; !tr.asked {
+	if ended, _ := tr.table.o.Dirs[0].Syncs(); ended > tr.syncs {
+		tr.syncs = ended
 		due := tr.during
 		tr.during = nil
 		for _, words := range due {

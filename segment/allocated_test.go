@@ -51,7 +51,7 @@ func TestNoWriteDuringALargeAllocation(t *testing.T) {
 	defer s.Close(false)
 	resumed := false
 	fs.allocating = func(bytes int64) {
-		if bytes <= zeroStep {
+		if bytes <= quickStep {
 			return
 		}
 		if err := s.Append(batch(s.NextOffset(), 0, 10, 1)); !errors.Is(err, ErrWait) {

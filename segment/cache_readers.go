@@ -188,7 +188,8 @@ func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64, waited bool) 
 	}
 	// If the budget allows less than is wanted, the loaded bytes may end before the next step.
 	due := waited || slice.Position/step != end/step || next.Length < want
-	if !due || next.Length < least || f.readingAhead.Swap(true) {
+	// Beside commits the job would wait for turns on a worker that appends need.
+	if !due || next.Length < least || s.o.Disk.Committing() || f.readingAhead.Swap(true) {
 		return
 	}
 	f.pin.TryRetain() // slice holds the pin, so this succeeds
@@ -197,7 +198,7 @@ func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64, waited bool) 
 		defer f.readingAhead.Store(false)
 		for at := 0; at < next.Length; {
 			part := next.Part(at, min(int(step-(end+int64(at))%step), next.Length-at))
-			if !part.Resident() && part.Warm() != nil {
+			if !part.Resident() && s.o.Disk.Warm(part, size) != nil {
 				return // the reader gets the error when it comes here
 			}
 			at += part.Length

@@ -206,7 +206,7 @@ func (c *checker) warm(from, to int64) error {
 	case !c.block:
 		return ErrCold
 	}
-	return part.Warm()
+	return c.s.o.Disk.Warm(part, c.limit)
 }
 
 // sum verifies the checksum of the batch between two positions.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
@@ -93,7 +94,7 @@ func (c *Cleaned) AppendStored(b record.Batch, raw []byte) error {
 	return nil
 }
 
-// cleanedWriteback is the number of bytes after which their writeback starts. Otherwise the next
+// cleanedWriteback is the number of bytes after which they are written back. Otherwise the next
 // sync of another file could have to wait for hundreds of megabytes of this one.
 const cleanedWriteback = 1 << 20
 
@@ -106,7 +107,9 @@ func (c *Cleaned) write(p []byte) error {
 	}
 	c.written += int64(len(p))
 	if c.written-c.started >= threshold.Bytes(cleanedWriteback) {
-		c.h.StartWriteback(c.started, c.written-c.started)
+		if err := c.s.o.Disk.WriteBack(iosched.Maintenance, c.h, c.started, c.written); err != nil {
+			return err
+		}
 		c.started = c.written
 	}
 	return c.passage.Advance(c.written)

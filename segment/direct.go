@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/internal/storage/direct"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -15,7 +16,7 @@ import (
 // of the appends.
 //
 // Flush writes the buffers out. If the owner makes the batches durable in a journal instead, they wait
-// until StartWriteback, until the buffers need their space, or for one or two ticks.
+// until WriteBack, until the buffers need their space, or for one or two ticks.
 //
 // A background job changes the path. Appends continue while it starts the direct path. They wait
 // while it ends it, because the page cache must not get ahead of the bytes in the buffers. A write
@@ -80,7 +81,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 
 	switch f.path.Load() {
 	case pathCached:
-		if f.stream.Starts(c.limits) {
+		if f.stream.Starts(c.limits) && writepath.MayJoin(c.ring.Files(), len(b), s.recentBytes(f)) {
 			f.path.Store(pathStarting)
 			s.work.want(wantPath)
 		}
@@ -107,8 +108,11 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 }
 
 // writeOutLater is the job that package direct requests for batches that have waited for long.
-func (s *Segment) writeOutLater() {
-	s.o.Rest(func() { _ = s.WriteOut() }) // the next append returns the error, or ends the direct path
+func (s *Segment) writeOutLater(f *files) {
+	s.o.Background(func() {
+		f.direct.TakeRequest()
+		s.WriteBack(iosched.WriteBack, true)
+	})
 }
 
 // tickDirect requests the writing of the batches below lastSize, the size at the previous tick. It

@@ -65,6 +65,7 @@ type files struct {
 
 	missed       atomic.Bool // a reader had to wait for the disk
 	readingAhead atomic.Bool
+	writingBack  atomic.Bool // a job of WriteBackSoon is queued or running
 
 	// indexTrust is the number of look-ups before residency of the offset index is checked again.
 	indexTrust atomic.Int32
@@ -77,9 +78,6 @@ type files struct {
 	// stepAt is the size of the log at which the appender requests the next allocation step.
 	stepAt      atomic.Int64
 	writebackAt atomic.Int64 // size of the log at which the appender requests writeback
-
-	syncs   atomic.Int64 // number of syncs since the last allocation step
-	stepped int64        // size of the log at the last allocation step; guarded by Segment.files
 
 	stepFailed bool // the last allocation step has failed; guarded by Segment.files
 
@@ -128,7 +126,7 @@ func (s *Segment) openFiles(mode openMode, offsets, times int) (_ *files, err er
 		return nil, err
 	}
 	if write && s.o.Durable && s.o.Cache != nil {
-		f.direct = direct.NewFile(f.log, s.o.Cache.cache.ring, s.writeOutLater)
+		f.direct = direct.NewFile(f.log, s.o.Cache.cache.ring, func() { s.writeOutLater(f) })
 		f.log = f.direct
 	}
 	defer func() {
@@ -192,7 +190,6 @@ func (f *files) close() error {
 func (s *Segment) mapLog(f *files, write bool, size int64) error {
 	f.wroteFrom, f.counted = size, size
 	f.wrote = size
-	f.stepped = size
 	f.stepAt.Store(never)
 	f.writebackAt.Store(never)
 	f.room.Store(size)

@@ -20,8 +20,7 @@ func (s *Segment) Flush() (int64, error) {
 		return s.flushedTo.Load(), err
 	}
 	defer f.pin.Release()
-	f.syncs.Add(1)
-	if err := f.log.Sync(); err != nil {
+	if err := s.syncLog(f); err != nil {
 		return s.flushedTo.Load(), s.fail(err)
 	}
 	if sealed {
@@ -33,6 +32,17 @@ func (s *Segment) Flush() (int64, error) {
 	s.flushedTo.Store(next)
 	s.syncedSize.Store(size)
 	return next, nil
+}
+
+// syncLog writes the buffers out and syncs the log file.
+func (s *Segment) syncLog(f *files) error {
+	if f.direct == nil || !f.direct.Waiting() {
+		return f.log.Sync()
+	}
+	if err := s.o.Disk.Gather(f.direct.WriteOut); err != nil {
+		return err
+	}
+	return f.direct.File.Sync() // later appends belong to the next Flush
 }
 
 // beginFlush returns the files to sync, retained, or nil when there is nothing to do. For a segment

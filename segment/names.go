@@ -2,6 +2,7 @@ package segment
 
 import (
 	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -29,4 +30,15 @@ type (
 	Range = batchcheck.Range
 	// Piece is a part of a log for the repair of another copy of it.
 	Piece = batchcheck.Piece
+)
+
+// These are the I/O scheduler of Options.Disk, and the types of its methods.
+type (
+	Disk           = iosched.Disk
+	Disks          = iosched.Disks
+	DiskClass      = iosched.Class
+	DiskTurn       = iosched.Turn
+	DiskStats      = iosched.Stats
+	DiskClassStats = iosched.ClassStats
+	DiskLoad       = iosched.Load
 )

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -44,6 +45,10 @@ type Options struct {
 	Go func(job func())
 	// Rest runs jobs of low priority, one after the other. No request waits for them. nil: Go
 	Rest func(job func())
+	// Background runs jobs that wait for turns of Disk. nil: Rest
+	Background func(job func())
+	// Disk schedules write-back and reads from the disk. nil: they do not wait.
+	Disk *iosched.Disk
 	// IndexInterval is the number of bytes between two index entries. 0: 4096; below 0: one entry
 	// for each batch except the first.
 	IndexInterval int
@@ -71,6 +76,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Rest == nil {
 		o.Rest = o.Go
+	}
+	if o.Background == nil {
+		o.Background = o.Rest
 	}
 	switch {
 	case o.IndexInterval == 0:

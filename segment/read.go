@@ -84,7 +84,7 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 			f.missed.Store(true)
 			err = ErrCold
 			if block {
-				err = cold.Warm()
+				err = s.o.Disk.Warm(cold, min(size, hot))
 			}
 			if err != nil {
 				slice.Release()
@@ -264,6 +264,9 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 			return r.f.b[position : position+n : position+n], nil
 		case !trusted:
 			want = min(want, r.resident-position) // further pages may be on the disk
+		}
+		if disk := r.s.o.Disk; disk.Committing() {
+			_ = disk.Warm(vfs.Slice{Pin: r.f.pin, Position: position, Length: int(want)}, r.limit) // the read below meets the error, too
 		}
 	}
 	if r.buf == nil || position < r.from || position+n > r.from+int64(r.n) {

@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -19,7 +18,7 @@ var (
 
 // scanner reads whole batches one after the other.
 type scanner struct {
-	log      vfs.File
+	log      io.ReaderAt
 	position int64 // position of the next batch in the file
 	size     int64 // end of the part to read
 	buf      []byte
@@ -141,7 +140,7 @@ func (sn *Scanner) Scan(s *Segment, offset int64, fn func(b record.Batch, positi
 	if err != nil {
 		return err
 	}
-	sc := scanner{log: f.log, position: position, size: size, buf: sn.buf[:0], chunk: sn.Chunk}
+	sc := scanner{log: s.o.Disk.Reader(f.log), position: position, size: size, buf: sn.buf[:0], chunk: sn.Chunk}
 	counted := position
 	defer func() {
 		s.CountScanned(counted, sc.position+int64(len(sc.buf)-sc.from))

@@ -165,3 +165,6 @@ func (c *recovery) chunks(end int64, fn func(p []byte, at int64) error) error {
 	}
 	return nil
 }
+
+// zeros is one page of zeros.
+var zeros [4 << 10]byte

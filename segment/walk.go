@@ -29,7 +29,7 @@ func (s *Segment) Walk(offset, end int64, epochs batchcheck.Epochs, fn func(batc
 	s.files.Unlock()
 	if err == nil {
 		defer h.Close()
-		first.File = h
+		first.File = s.o.Disk.Reader(h)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

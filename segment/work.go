@@ -14,6 +14,7 @@ const (
 	minStep       = 64 << 10
 	maxStep       = 64 << 20
 	writebackStep = 2 << 20
+	quickStep     = 1 << 20 // the largest allocation during which appends continue
 )
 
 // Kinds of background work that other calls wait for.
@@ -84,13 +85,6 @@ func (w *background) wait(kind int, need int64) error {
 	w.wants |= kind
 	w.start()
 	return ErrWait
-}
-
-// appendWaits reports whether an append has asked for space since the current work began.
-func (w *background) appendWaits() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.need > 0
 }
 
 func (w *background) whenReady(f func()) {
@@ -254,10 +248,6 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 	}
 	least := max(0, need-room)
 	want := min(max(room, smallest), threshold.Bytes(maxStep)) // doubles the file
-	small, synced := s.syncsSmall(f, size)
-	if small {
-		want = min(want, threshold.Bytes(zeroStep))
-	}
 	want = min(max(want, least), int64(s.o.MaxBytes)-room)
 	var grant int64
 	if f.allocates && want > 0 {
@@ -270,11 +260,6 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 		}
 		switch {
 		case err == nil:
-			if small && synced && least == 0 { // no append waits for the space
-				if err := s.writeZeros(room, room+grant); err != nil {
-					return err
-				}
-			}
 			room += grant
 		case errors.Is(err, vfs.ErrNotSupported) && room == 0:
 			s.withoutFallocate(f)
@@ -304,7 +289,7 @@ func (s *Segment) step(f *files, need, smallest int64) error {
 // allocate reserves between least and want bytes of the budget, and allocates them behind room.
 func (s *Segment) allocate(f *files, room, want, least int64) (int64, error) {
 	grant := s.o.Budget.take(want, least)
-	f.allocating.Store(grant > zeroStep)
+	f.allocating.Store(grant > quickStep)
 	defer f.allocating.Store(false)
 	if err := f.log.Allocate(room, grant); err != nil {
 		s.o.Budget.Release(grant)
@@ -335,7 +320,9 @@ func (s *Segment) wantWriteback(f *files) {
 func (s *Segment) writeback(f *files) {
 	step := threshold.Bytes(writebackStep)
 	boundary := s.size.Load() / step * step
-	if boundary > f.wrote {
+	if s.o.Disk.Committing() {
+		s.WriteBackSoon()
+	} else if boundary > f.wrote {
 		f.log.StartWriteback(f.wrote, boundary-f.wrote)
 		f.wrote = boundary
 	}

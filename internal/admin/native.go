@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/storage/iosched"
 )
 
 const uncleanElections = "Leaders elected that may lack acknowledged records, while this node was the active controller."
@@ -52,6 +53,7 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 			out.gauge("millrace_disk_size_bytes", "Size of the volume that holds the log directory.", float64(d.Total), "directory", d.Path)
 			out.gauge("millrace_disk_free_bytes", "Bytes of that volume that are free for the broker.", float64(d.Free), "directory", d.Path)
 		}
+		diskWork(out, d.Path, &d.IO)
 	}
 	out.histogram("millrace_fsync_seconds", "Duration of the flushes of partitions; one flush covers everything appended before it, often of many partitions.",
 		&n.Flushes)
@@ -59,7 +61,7 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.counter("millrace_journal_async_flushes_total", "Flushes of the journal through Linux AIO, which a light load uses where it is allowed.",
 		float64(n.Journal.Submitted))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
-	out.gauge("millrace_journal_budget_bytes", "The most new bytes of a partition that a flush of the journal takes; it falls while a disk is the limit.",
+	out.gauge("millrace_journal_budget_bytes", "The most new bytes of a partition that a flush of the journal takes; more bypass it.",
 		float64(n.Journal.Budget))
 	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.",
 		float64(n.Cache.Budget))
@@ -153,5 +155,16 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 	for i, busy := range n.Busy {
 		out.counter("millrace_loop_busy_seconds_total", "Time an event loop has worked.", busy.Seconds(), "loop", number(i))
 		out.gauge("millrace_loop_busy_ratio", "Share of the last minutes that an event loop has worked.", 1-from.idle(now, i), "loop", number(i))
+	}
+}
+
+func diskWork(out *sink, path string, stats *iosched.Stats) {
+	for class := range iosched.Classes {
+		labels := []string{"directory", path, "class", class.String()}
+		out.counter("millrace_disk_io_requests_total", "I/O requests by class of work, one for each 256 KiB, without the file system's own. "+
+			"Log directories on one device have the same values.", float64(stats[class].Requests), labels...)
+		out.counter("millrace_disk_io_bytes_total", "Bytes of these requests.", float64(stats[class].Bytes), labels...)
+		out.counter("millrace_disk_io_queue_seconds_total", "Time that these requests have waited in the I/O scheduler; commits never wait there.",
+			float64(stats[class].QueuedNs)/1e9, labels...)
 	}
 }

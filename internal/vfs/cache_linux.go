@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"io"
+	"os"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -19,6 +20,22 @@ func DropPages(f File, m Mapping, off, n int64) {
 	if fd := f.Fd(); fd >= 0 {
 		_ = unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) // the kernel drops them later in any case
 	}
+}
+
+// WriteBack writes [off, off+n) from the page cache to the disk, and waits for that. The bytes are not
+// durable yet. An error is a *SyncError. The kernel reports it once for each open file, so a Sync that
+// runs at the same time or later may succeed although bytes are lost.
+func WriteBack(f File, off, n int64) error {
+	if f.Fd() < 0 {
+		f.StartWriteback(off, n)
+		return nil
+	}
+	_, err := retry(func() (int, error) { return 0, unix.SyncFileRange(f.Fd(), off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT) })
+	switch err {
+	case nil, unix.ENOSYS, unix.EPERM, unix.EINVAL, unix.EOPNOTSUPP: // without this call, the next Sync writes the bytes
+		return nil
+	}
+	return syncError(&os.PathError{Op: "sync_file_range", Path: f.Name(), Err: err})
 }
 
 // MixesDirect reports whether direct writes bypass the page cache on the file system of a file, and

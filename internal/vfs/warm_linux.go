@@ -15,6 +15,21 @@ func (s Slice) Warm() error {
 	return s.warmByCopy(s.sendTo(nullPath))
 }
 
+// Prefetch starts to read exactly the parts of this range that are not in buffers, in requests of a size.
+func (s Slice) Prefetch(request int64) {
+	fd, limit := s.Pin.file.Fd(), s.Position+int64(s.Length)
+	for at := s.Position; fd >= 0 && at < limit; {
+		end, buffered := min(at+request, limit), false
+		if s.Pin.buffers != nil {
+			end, buffered = s.Pin.buffers.Run(at, end)
+		}
+		if !buffered {
+			_ = unix.Fadvise(fd, at, end-at, unix.FADV_WILLNEED) // Warm reads what is missing
+		}
+		at = end
+	}
+}
+
 // sendTo sends the range to the null device, and returns the number of bytes that were sent. The
 // kernel waits for each page and copies none. Unlike readahead(2), sendfile reports failed reads,
 // and the kernel reads into large folios, which cost far less CPU.

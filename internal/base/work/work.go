@@ -17,9 +17,12 @@ type Pools struct {
 	// Rest does work that no request waits for: early writeback, flushes of topics with the
 	// durability `os`, and look-ups of host names. It has one goroutine for four processors, so that it
 	// never takes them all.
-	Rest  Pool
-	Check Pool // checks and recompression of batches, and long responses
-	Cold  Pool // reads of pages that are not in memory
+	Rest Pool
+	// Background does the write-back and the checkpoints of all log directories. Each directory limits its
+	// jobs, and these mostly wait for their disk.
+	Background Pool
+	Check      Pool // checks and recompression of batches, and long responses
+	Cold       Pool // reads of pages that are not in memory
 }
 
 // filesAtOnce is the number of goroutines that work with files at the same time.
@@ -29,8 +32,9 @@ const filesAtOnce = 8
 func NewPools() *Pools {
 	w := &Pools{}
 	w.Files.max = filesAtOnce
-	w.Flush.max = min(max(8, 2*sleep.Cores()), 64) // a flush writes one log, and a fast disk needs many at once
+	w.Flush.max = 128 // each log directory limits its own flushes
 	w.Rest.max = min(max(1, sleep.Cores()/4), 16)
+	w.Background.max = 1024
 	w.Check.max = sleep.Cores()
 	w.Cold.max = 16
 	return w
@@ -40,7 +44,7 @@ func NewPools() *Pools {
 // Jobs give jobs to other pools, and may hold locks that these jobs need. So no pool ends before
 // all of them are idle.
 func (w *Pools) Stop() {
-	pools := [...]*Pool{&w.Check, &w.Cold, &w.Flush, &w.Rest, &w.Files}
+	pools := [...]*Pool{&w.Check, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
 	for given := uint64(0); ; {
 		now := uint64(0)
 		for _, p := range pools {

@@ -112,6 +112,7 @@ func (r *Report) add(other *Report) {
 	r.Clients = append(r.Clients, other.Clients...)
 	r.Slow = append(r.Slow, other.Slow...)
 	r.Pauses = append(r.Pauses, other.Pauses...)
+	r.Saturated = append(r.Saturated, other.Saturated...)
 	r.Latency = append(r.Latency, other.Latency...)
 	r.Groups = append(r.Groups, other.Groups...)
 	r.Buckets = append(r.Buckets, other.Buckets...)
@@ -141,6 +142,7 @@ func (r *Report) sort() {
 	slices.SortFunc(r.Clients, func(a, b Client) int {
 		return cmp.Or(strings.Compare(a.ID, b.ID), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Connection, b.Connection))
 	})
+	slices.SortStableFunc(r.Saturated, func(a, b SaturatedDisk) int { return cmp.Compare(a.Node, b.Node) })
 	recorder.SortSlow(r.Slow)
 	slices.SortFunc(r.Pauses, func(a, b recorder.Pause) int { return cmp.Compare(b.Length, a.Length) })
 	slices.SortStableFunc(r.Latency, func(a, b recorder.Step) int { return cmp.Compare(a.At, b.At) })

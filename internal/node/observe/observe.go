@@ -88,6 +88,8 @@ type Report struct {
 	Groups  []Group          `json:"groups,omitempty"`  // groups, sorted by name
 	Records []Record         `json:"records,omitempty"` // the requested records that were found
 	Buckets []Bucket         `json:"buckets,omitempty"` // buckets, sorted by node
+	// Saturated has the disks that are at their limit, for Query.Slow, sorted by node.
+	Saturated []SaturatedDisk `json:"saturated,omitempty"`
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
 

@@ -27,6 +27,7 @@ func (r *Report) restrict(user Rights) {
 	if r.Restricted = !user.Cluster; r.Restricted {
 		r.Nodes = nil
 		r.Pauses = nil
+		r.Saturated = nil
 		r.Latency = nil
 		r.Buckets = nil
 	}

@@ -47,6 +47,7 @@ type Options struct {
 	Clients   func(ctx context.Context) []observe.Client
 	Groups    func(ctx context.Context, q *observe.Query, r *observe.Report)
 	Bucket    func(ctx context.Context, check bool) observe.Bucket
+	Saturated func() []observe.SaturatedDisk
 	Telemetry func() *diagnosis.Part // nil without a subscription
 }
 
@@ -211,6 +212,7 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 	}
 	if q.Slow {
 		r.Slow, r.Pauses = p.o.Recorder.Slow(q.Since), p.o.Recorder.Pauses(q.Since)
+		r.Saturated = p.o.Saturated()
 	}
 	if q.Latency {
 		r.Latency = p.o.Recorder.Steps(q.Since)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"sort"
 	"sync"
@@ -219,8 +220,35 @@ func (f *File) WriteOut() error {
 	}
 	f.writing.Lock()
 	defer f.writing.Unlock()
+	return f.writeLocked(target, math.MaxInt64)
+}
+
+// WriteSome is WriteOut for one write of at most so many bytes, or of one append if that is larger. It
+// returns the number of bytes that it has written.
+func (f *File) WriteSome(most int64) (int64, error) {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if !f.Waiting() {
+		return 0, nil
+	}
+	before := max(f.written.Load(), f.from.Load())
+	err := f.writeLocked(before+1, max(most, leastWrite))
+	return max(f.written.Load()-before, 0), err
+}
+
+// leastWrite keeps WriteSome from splitting what the disk would take as one request.
+const leastWrite = 256 << 10
+
+// Written returns the position up to which the appends from the ring are in the file.
+func (f *File) Written() int64 { return f.written.Load() }
+
+// TakeRequest ends the request for which later was called, so that the next one calls it again.
+func (f *File) TakeRequest() { f.requested.Store(false) }
+
+// writeLocked writes the waiting bytes below target, in writes of at most so many bytes.
+func (f *File) writeLocked(target, most int64) error {
 	for f.written.Load() < target {
-		from, to, err := f.collect()
+		from, to, err := f.collect(most)
 		if err != nil {
 			return err
 		}
@@ -248,7 +276,7 @@ func (f *File) WriteOut() error {
 }
 
 // collect fills vector with the blocks of the oldest waiting pieces, and returns their range.
-func (f *File) collect() (from, to int64, err error) {
+func (f *File) collect(most int64) (from, to int64, err error) {
 	f.ring.mu.Lock()
 	defer f.ring.mu.Unlock()
 	if f.err != nil {
@@ -256,6 +284,9 @@ func (f *File) collect() (from, to int64, err error) {
 	}
 	waiting := f.afterLocked(f.written.Load())
 	waiting = waiting[:min(len(waiting), threshold.Count(maxVector))]
+	for len(waiting) > 1 && BlockEnd(waiting[len(waiting)-1].to)-blockStart(waiting[0].from) > most {
+		waiting = waiting[:len(waiting)-1]
+	}
 	f.vector = f.vector[:0]
 	for i, p := range waiting {
 		blocks := f.ring.blocksOf(p)

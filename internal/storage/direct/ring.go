@@ -71,6 +71,9 @@ func NewRing(bytes int64, maxFiles int) *Ring {
 // Fits reports whether an append of n bytes is small enough for the ring.
 func (r *Ring) Fits(n int) bool { return n/block+2 <= r.blocks/4 }
 
+// Files returns the number of files that are open for direct writes.
+func (r *Ring) Files() int { return int(r.files.Load()) }
+
 // Reach estimates how many bytes of one file the ring holds while all files append equally.
 func (r *Ring) Reach() int64 { return r.Size() / int64(max(1, r.holders.Load())) }
 

@@ -2,38 +2,40 @@
 // engine report what is appended, and do what the rules say. ARCHITECTURE.md has them as a table.
 //
 // There are two independent choices. An append goes to the page cache or to buffers (Stream). A flush
-// is a write of the journal, which many logs share, or a sync of the log's own file (Budget, Commits).
+// is a write of the journal, which many logs share, or a sync of the log's own file (Bypasses).
 package writepath
 
 import "github.com/millrace/millrace/internal/storage/threshold"
 
-// OwnAfterLarge is the number of small commits of a single log that sync its files after a large one.
-// Under such a load the next large commit would soon write their bytes again.
-const OwnAfterLarge = 4
+const (
+	// MostJournaled is the largest number of new bytes of one log that a commit writes to the journal. The
+	// journal writes each byte twice, in full requests. From half a request on, an fsync of the log's own
+	// file therefore needs no more IOPS, and half the bandwidth.
+	MostJournaled = 128 << 10
+	// perSharingLog lowers that limit if few logs share the commit, because it then saves few fsyncs.
+	perSharingLog = 48 << 10
+	// ManyLogs is a number of logs for which MostJournaled applies.
+	ManyLogs = 3
+)
 
-// largestAlone is the most bytes that the journal takes of a single log. For a batch of 64 KiB its
-// write costs as much CPU time as a sync of the log's own file.
-const largestAlone = 48 << 10
-
-// Commits is the history of the commits of one log.
-type Commits struct {
-	own int8 // small commits that still sync the files of the log
+// Bypasses reports whether a log syncs its own file instead of using the journal, if it has so many new
+// bytes and the commit has so many logs.
+func Bypasses(bytes int64, logs int) bool {
+	return bytes > threshold.Bytes(min(int64(logs)*perSharingLog, MostJournaled))
 }
 
-// NoteLarge notes that the log has more new bytes than the journal takes.
-func (c *Commits) NoteLarge() { c.own = OwnAfterLarge }
+// LeastBypass is the size of a commit below which a log always returns to the journal.
+const LeastBypass = 32 << 10
 
-// Journal reports whether the journal takes new bytes that are within its budget. alone means that no
-// other log would share the write.
-func (c *Commits) Journal(bytes int64, alone bool) bool {
-	switch {
-	case alone && bytes > threshold.Bytes(largestAlone):
-		return false
-	case alone && c.own > 0:
-		c.own--
-		return false
-	}
-	return true
+// KeepsBypassing reports whether a log takes part in a further round of fsyncs while the disk is
+// behind. Its bandwidth is then worth more than on an idle disk. So the limit falls to what the
+// disk's IOPS allow, for which its latency in ns is the only sign: 64 KiB for each ms.
+//
+// The mean with the previous commit of the log counts, because producers with a full pipeline alternate
+// between large and small commits.
+func KeepsBypassing(bytes, previous, latency int64) bool {
+	limit := min(max(latency*(64<<10)/1e6, LeastBypass), MostJournaled)
+	return max(bytes, (bytes+previous)/2) > threshold.Bytes(limit)
 }
 
 // Buffered is the size in bytes from which a batch is worth a place in the buffers, where it takes
@@ -94,6 +96,14 @@ func (s *Stream) Append(l Limits, bytes int, mayWait bool, lagged int64) (spills
 // Starts reports whether direct writes should begin.
 func (s *Stream) Starts(l Limits) bool {
 	return s.credit == l.Credit || (!s.ended && s.credit >= l.First)
+}
+
+// MayJoin reports whether a stream may write directly beside so many others. batch is the size of its
+// current batch, and recent that of its appends in the last one or two seconds. The buffers hold a whole
+// disk request for only 16 streams. Further ones would make all writes small, so they use the page cache,
+// unless they are so heavy that new pages would be their largest cost.
+func MayJoin(others, batch int, recent int64) bool {
+	return others < 16 || batch >= 32<<10 || recent >= 3<<20
 }
 
 // Continues reports whether direct writes that have begun should go on.

@@ -2,26 +2,37 @@ package writepath
 
 import "testing"
 
-func TestALogAloneSyncsItsFilesAfterALargeCommit(t *testing.T) {
-	var c Commits
-	if !c.Journal(100, true) {
-		t.Fatal("the journal refuses a log that had no large commit")
-	}
-	c.NoteLarge()
-	for i := range OwnAfterLarge {
-		if !c.Journal(100, false) || c.Journal(100, true) {
-			t.Fatalf("small commit %d: the journal must take it only beside another log", i)
+func TestWhenALogBypassesTheJournal(t *testing.T) {
+	for logs, limit := range map[int]int64{1: 48 << 10, 2: 96 << 10, 3: 128 << 10, 2000: 128 << 10} {
+		if Bypasses(limit, logs) || !Bypasses(limit+1, logs) {
+			t.Errorf("the limit for %d logs is not %d", logs, limit)
 		}
 	}
-	if !c.Journal(100, true) {
-		t.Error("the log does not return to the journal")
+	for latency, limit := range map[int64]int64{100e3: 32 << 10, 1e6: 64 << 10, 10e6: 128 << 10} {
+		if KeepsBypassing(limit, 0, latency) || !KeepsBypassing(limit+1, 0, latency) || !KeepsBypassing(2, 2*limit, latency) {
+			t.Errorf("the limit for a latency of %d ns is not %d", latency, limit)
+		}
 	}
 }
 
-func TestTheJournalTakesLessOfALogAlone(t *testing.T) {
-	var c Commits
-	if !c.Journal(largestAlone, true) || c.Journal(largestAlone+1, true) || !c.Journal(FullBudget, false) {
-		t.Error("only a log beside others may have more than largestAlone")
+func TestTheJournalFollowsItsLogsAndItsLoad(t *testing.T) {
+	const mib = 1 << 20
+	for _, x := range []struct {
+		Journal
+		grows, checkpoint bool
+	}{
+		{Journal{Size: mib, Used: 4096, Logs: 2000}, false, false},
+		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 12}, false, true},
+		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 12, DuringCheckpoint: mib}, false, false},
+		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 100}, true, false},
+		{Journal{Size: 64 * mib, Used: 48 * mib, Logs: 100}, true, true},
+		{Journal{Size: 512 * mib, Used: 256 * mib, Logs: 20_000}, false, true},
+		{Journal{Size: 512 * mib, Used: 64 * mib, Logs: 2000, Entries: mostEntries}, false, true},
+	} {
+		grows := x.IsHalfFull() && x.MayGrow()
+		if grows != x.grows || x.CheckpointIsDue(grows) != x.checkpoint {
+			t.Errorf("want %+v", x)
+		}
 	}
 }
 

@@ -164,6 +164,7 @@ var packages = []rule{
 	{0, "internal/node/diagnosis", ""},
 	{0, "internal/base/invariant", ""},
 	{0, "internal/vfs", ""},
+	{0, "internal/storage/iosched", ""},
 	{0, "internal/solo", ""},
 	{0, "internal/storage/threshold", ""},
 	{0, "internal/base/cgroup", ""},

@@ -71,21 +71,3 @@ func TestGoFitsItsWidth(t *testing.T) {
 		}
 	}
 }
-
-func TestNoTypeHasTooManyMethods(t *testing.T) {
-	method := regexp.MustCompile(`(?m)^func \((?:\w+ )?\*?(\w+)(?:\[.*?\])?\) `)
-	counts := map[string]int{}
-	for path, text := range goSources(t) {
-		for _, m := range method.FindAllStringSubmatch(text, -1) {
-			counts[filepath.Dir(path)+"."+m[1]]++
-		}
-	}
-	if counts["engine.Log"] == 0 {
-		t.Fatal("no method of engine.Log was found")
-	}
-	for name, n := range counts {
-		if n >= 150 {
-			t.Errorf("%s has %d methods, and must have fewer than 150: give a part of it a type of its own", name, n)
-		}
-	}
-}

@@ -25,6 +25,8 @@ type slowDocument struct {
 	More       int        `json:"more"`           // requests and pauses beyond --limit
 	Silent     []int32    `json:"silent_brokers"` // nodes whose requests are missing
 	Restricted bool       `json:"restricted"`     // the list has only the requests of this user
+	// Saturated has the disks that were at their limit in the last seconds.
+	Saturated []observe.SaturatedDisk `json:"saturated_disks,omitempty"`
 }
 
 type slowRow struct {
@@ -50,7 +52,7 @@ func NewSlow() *cobra.Command {
 		Short: "List the slowest recent requests of all brokers, and why they were slow",
 		Long: `Each broker keeps its slowest requests of the last hour, from millrace.slow.request.ms on. The list begins with the request
 that has lost the most time. The wait of a fetch for new records does not count. One entry stands for all requests of a connection
-in one stall.
+in one stall. A disk that is saturated at the moment comes first, with the classes of work that use it.
 
 A user who may not describe the cluster sees only the own requests. docs/latency.md explains the phases and the causes.`,
 		Example: `  millrace cluster slow
@@ -106,7 +108,7 @@ const shownPauses = 5
 
 func (f *slowFilter) document(r *observe.Report) *slowDocument {
 	d := &slowDocument{Schema: "millrace.cluster.slow/v1", Requests: []slowRow{}, Pauses: []pauseRow{},
-		Silent: append([]int32{}, r.Silent...), Restricted: r.Restricted}
+		Silent: append([]int32{}, r.Silent...), Restricted: r.Restricted, Saturated: r.Saturated}
 	for _, s := range r.Slow {
 		switch {
 		case f.topic != "" && s.Topic != f.topic, f.cause != "" && s.Cause.String() != f.cause:
@@ -131,6 +133,9 @@ func (f *slowFilter) document(r *observe.Report) *slowDocument {
 func (d *slowDocument) text(since time.Duration) string {
 	var b strings.Builder
 	const indent = "          "
+	for _, disk := range d.Saturated {
+		fmt.Fprintf(&b, "%-10s%s\n", "now", cli.Printable(disk.Sentence()))
+	}
 	for _, s := range d.Requests {
 		fmt.Fprintf(&b, "%s  %s\n", s.At.Local().Format(time.TimeOnly), cli.Printable(s.Sentence))
 		fmt.Fprintf(&b, "%sbroker %d, client %s at %s", indent, s.Node, cli.Printable(cmp.Or(s.ClientID, "without an id")), s.Address)

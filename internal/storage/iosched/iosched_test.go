@@ -1,0 +1,107 @@
+package iosched
+
+import (
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// volume models a disk that serves its queue in order.
+type volume struct {
+	latency, perRequest time.Duration
+
+	mu     sync.Mutex
+	freeAt time.Time
+}
+
+func (v *volume) move(bytes int64) {
+	v.mu.Lock()
+	wait := max(time.Until(v.freeAt), 0)
+	v.freeAt = time.Now().Add(wait + time.Duration(requests(bytes))*v.perRequest)
+	end := v.freeAt.Add(v.latency - v.perRequest)
+	v.mu.Unlock()
+	time.Sleep(time.Until(end))
+}
+
+func newDisk() *Disk {
+	began := time.Now()
+	return New(func() int64 { return int64(time.Since(began)) })
+}
+
+// run makes small commits for six seconds, beside four busy workers of each class.
+func run(v *volume, classes ...Class) (longestCommit time.Duration, load Load) {
+	d, end := newDisk(), time.Now().Add(6*time.Second)
+	commit := func() {
+		began := time.Now()
+		v.move(4096)
+		d.Committed(4096, int64(time.Since(began)), true)
+		longestCommit = max(longestCommit, time.Since(began))
+	}
+	commit()
+	var workers sync.WaitGroup
+	for i := range 4 * len(classes) {
+		workers.Go(func() {
+			for time.Now().Before(end) {
+				turn := d.Begin(classes[i/4], 8<<20)
+				v.move(turn.Bytes)
+				turn.End(turn.Bytes)
+			}
+		})
+	}
+	for time.Now().Before(end) {
+		time.Sleep(5 * time.Millisecond)
+		commit()
+	}
+	workers.Wait()
+	_, load = d.Stats()
+	return longestCommit, load
+}
+
+func TestCommitsStayFastWhileOtherWorkFillsTheDisk(t *testing.T) {
+	for name, v := range map[string]*volume{
+		"cloud volume": {latency: 2 * time.Millisecond, perRequest: 2 * time.Millisecond},
+		"deep queue":   {latency: time.Millisecond, perRequest: 100 * time.Microsecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			longest, load := run(v, WriteBack, Read, Maintenance)
+			var iops int64
+			for _, work := range load.PerSecond {
+				iops += work.Requests
+			}
+			if longest > 7*v.latency || iops < int64(time.Second/v.perRequest)*9/10 || !load.Saturated {
+				t.Errorf("%s: the longest commit takes %v, with %d IOPS: %+v", name, longest, iops, load)
+			}
+			if w := load.PerSecond; w[Maintenance].Bytes < w[WriteBack].Bytes/5 || w[Read].Bytes > w[WriteBack].Bytes {
+				t.Errorf("%s: the classes get %+v", name, w)
+			}
+			if _, load := run(v); load.Saturated {
+				t.Errorf("%s: commits without a queue saturate the disk", name)
+			}
+		})
+	}
+}
+
+func TestGatheredWritesEndTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, began := newDisk(), time.Now()
+		writes := []struct{ at, takes, ends time.Duration }{{0, 2, 6}, {1, 5, 6}, {3, 10, 13}}
+		d.Together(len(writes), func(i int) {
+			time.Sleep(writes[i].at)
+			err := d.Gather(func() error {
+				time.Sleep(writes[i].takes)
+				return nil
+			})
+			if ended := time.Since(began); err != nil || ended != writes[i].ends {
+				t.Errorf("write %d ends at %v: %v", i, ended, err)
+			}
+		})
+	})
+}
+
+func TestDirectoriesOnOneDeviceShareItsScheduler(t *testing.T) {
+	var disks Disks
+	if first := disks.Of(1); first != disks.Of(1) || first == disks.Of(2) {
+		t.Error("the schedulers do not follow the devices")
+	}
+}

@@ -1,0 +1,61 @@
+package writepath
+
+import "github.com/millrace/millrace/internal/storage/threshold"
+
+// Journal describes the use of a journal. Its methods decide when it grows and when it is checkpointed.
+//
+// A checkpoint costs a few requests for each log, however little the log has got. So the journal grows
+// with the number of busy logs, until checkpoints are rare and write-back is large. It grows only while
+// the load fills it, because its files must be zeroed, and a start after a crash reads them.
+type Journal struct {
+	Size    int64 // bytes of all files
+	Used    int64 // bytes that only a checkpoint can free
+	Logs    int   // logs with entries in the used part, estimated
+	Entries int   // entries in the used part
+	// DuringCheckpoint is the number of bytes that were written during the last checkpoint. 0: unknown.
+	DuringCheckpoint int64
+}
+
+// Sizes in bytes.
+const (
+	journalPerLog = 5 << 20
+	leastJournal  = 64 << 20
+	mostJournal   = 512 << 20
+	leastFile     = 1 << 20
+	mostFile      = 32 << 20
+)
+
+// mostEntries bounds the memory of a recovery, which lists all entries.
+const mostEntries = 256 << 10
+
+// The journal is checkpointed at an age between these two in ms, also if it has room. The kernel writes
+// dirty pages after 30 s by default, all at once.
+const (
+	LeastAge  = 10_000
+	mostAge   = 25_000
+	agePerLog = 15
+)
+
+// MayGrow reports whether the journal is below the size for its logs.
+func (j Journal) MayGrow() bool {
+	return j.Size < min(max(int64(j.Logs)*journalPerLog, leastJournal), mostJournal)
+}
+
+// IsHalfFull reports whether the journal should grow, if it may.
+func (j Journal) IsHalfFull() bool { return 2*j.Used >= j.Size }
+
+// NextFile returns the size of the next file.
+func (j Journal) NextFile() int64 { return min(max(j.Size/2/leastFile*leastFile, leastFile), mostFile) }
+
+// CheckpointIsDue reports whether a checkpoint should begin. That is as late as the free space allows,
+// which has to take the commits meanwhile. grows tells whether another file is being made.
+func (j Journal) CheckpointIsDue(grows bool) bool {
+	reserve := j.Size / 2
+	if grows || (j.DuringCheckpoint > 0 && j.DuringCheckpoint < j.Size/5) {
+		reserve = j.Size / 3
+	}
+	return j.Size-j.Used <= reserve || j.Entries >= threshold.Count(mostEntries)
+}
+
+// MaxAge returns the age in ms of the oldest write at which a checkpoint begins in any case.
+func (j Journal) MaxAge() int64 { return min(max(int64(j.Logs)*agePerLog, LeastAge), mostAge) }
