@@ -186,18 +186,34 @@ type metadataBuilder struct {
 
 func (b *metadataBuilder) brokers() {
 	b.image.EachBroker(func(br *meta.Broker) bool {
-		host, port, ok := b.node.broker.advertiser.addressOf(br, b.conn)
-		if !ok || br.Fenced {
-			return true
+		if !br.Fenced && b.addBroker(br) {
+			b.alive, b.dirs = append(b.alive, br.ID), append(b.dirs, br.Directories)
 		}
-		a := b.resp.AddBroker()
-		a.NodeID = br.ID
-		a.Host = host
-		a.Port = port
-		a.Rack = wire.StrOrNull(br.Rack)
-		b.alive, b.dirs = append(b.alive, br.ID), append(b.dirs, br.Directories)
 		return true
 	})
+	if self := b.image.Broker(b.node.id); len(b.alive) > 0 || self == nil || self.ShutdownOffset == 0 {
+		return
+	}
+	// All brokers are fenced while the whole cluster stops. After an empty list librdkafka would
+	// forget every address, and would not reconnect when the cluster is back.
+	b.image.EachBroker(func(br *meta.Broker) bool {
+		b.addBroker(br)
+		return true
+	})
+}
+
+// addBroker lists a broker, unless it has no address for the listener of the client.
+func (b *metadataBuilder) addBroker(br *meta.Broker) bool {
+	host, port, ok := b.node.broker.advertiser.addressOf(br, b.conn)
+	if !ok {
+		return false
+	}
+	a := b.resp.AddBroker()
+	a.NodeID = br.ID
+	a.Host = host
+	a.Port = port
+	a.Rack = wire.StrOrNull(br.Rack)
+	return true
 }
 
 func (b *metadataBuilder) reachable(id int32) bool {

@@ -48,3 +48,17 @@ func TestALeaderHandsOverWhileItForwardsTheRequestForThat(t *testing.T) {
 	reassign(b, a.id)
 	expectLeader(b, a)
 }
+
+func TestMetadataListsBrokersWhileAllOfThemStop(t *testing.T) {
+	t.Parallel()
+	c := newThree(t)
+	c.start(0, 1, 2)
+	conn := dial(t, c.nodes[0])
+	for _, n := range c.nodes {
+		n.broker.registration.Leave(0)
+	}
+	untilImage(t, c.nodes[0], "only fenced brokers", func(im *meta.Image) bool { return unfenced(im) == 0 })
+	if r := ask[*kmsg.MetadataResponse](conn, &kmsg.MetadataRequest{Version: 12}); len(r.Brokers) != 3 {
+		t.Fatalf("the brokers are %+v, want all three", r.Brokers)
+	}
+}
