@@ -108,6 +108,12 @@ func (o *opened) checkEpochsOfHoles() {
 		return
 	}
 	for _, r := range o.lostRanges() {
+		// Only a batch tells the epoch behind the hole, and a gap or another hole may come first.
+		if h, err := o.list.headerAt(r.To); err == nil {
+			r.To = max(r.To, h.BaseOffset())
+		} else if errors.Is(err, errNoBatch) {
+			r.To = o.list.active().NextOffset()
+		}
 		before, after := e.At(max(r.From-1, o.list.segments[0].Base())), e.At(r.To)
 		isLast := r.To == o.list.active().NextOffset()
 		switch {

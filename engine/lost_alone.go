@@ -269,7 +269,7 @@ func (x logLosses) acceptHoles(o *opened) error {
 			isInside = true
 		}
 	}
-	if isInside {
+	if isInside || start == o.list.active().Base() { // a recovery also reads the segment before an empty one
 		if err := l.noteOffsetGaps(); err != nil {
 			return err
 		}

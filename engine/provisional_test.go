@@ -160,3 +160,13 @@ func TestTheNextCommitDoesNotDecideATransactionAtTheEndOfAnOlderCopy(t *testing.
 	w.succeed(AcceptLoss(l))
 	w.wantCommitted(l, "0 4")
 }
+
+func TestAnAcceptedLossOfAllRecordsSurvivesACrash(t *testing.T) {
+	w, config := memWorld(t).open(), Config{Alone: true}
+	l := w.writeLetters(config, "aa|")
+	w.close()
+	w.succeed(writeFile(w.fs, l.files.path(offsetName(0, logSuffix)), nil))
+	w.succeed(AcceptLoss(w.openLog(config)))
+	w.kill()
+	w.wantCommitted(w.openLog(config), "")
+}

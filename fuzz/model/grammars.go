@@ -32,11 +32,12 @@ var grammars = map[string]*swarm.Grammar{
 		Longest:  longestScript / 2,
 	},
 	"DamageTwin": {
-		Header:   randomOptions(0),
-		Required: []string{"a|a a|y|i|T|e a", "T A0|T C0|T U A C|a a16|a r|e y|r x c", "D|D|D V|D W|L|L V|L W|L S"},
-		Letters:  twinOperations,
-		Phrases:  "T A|T C|U A1|U C1|e a|a r|r c|r x c|a r x c|x R|t a|h W|S W",
-		Longest:  longestScript,
+		Header: randomOptions(0),
+		Required: []string{"a|a a|y|i|T|e a", "T A0|T C0|T r A0|T U A C|a r|e y|a16 r c|a a16 r x c|a R",
+			"D|D|D V|D W|L|L V|L W|L S|O|O W|M|M V"},
+		Letters: twinOperations,
+		Phrases: "T A|T C|U A1|U C1|e a|a r|r c|r x c|a r x c|x R|t a|h W|S W|c O W|a a16 y",
+		Longest: longestScript,
 	},
 }
 

@@ -16,10 +16,10 @@ import (
 )
 
 // twinOperations are the letters of DamageTwin, which FUZZING.md explains.
-const twinOperations = "aayiTUCAerrtdRcxukpqDLVSWh"
+const twinOperations = "aayiTUCAerrtdRcxukpqDLOMVSWh"
 
 // alone are the options with which the damaged log has no other replica. DamageTwin shares fsync,
-// compacted, tinySegments and denseIndex with the other targets.
+// compacted, tinySegments, shortTimes and denseIndex with the other targets.
 const alone = twoDirectories | probesAlways
 
 // DamageTwin applies a script to two replicas of a partition, and damages the files of one. Damage
@@ -40,6 +40,7 @@ type twins struct {
 	versions      map[string][][]byte // earlier contents of the subject's files, by path
 	crashAt       int                 // the next repair loses power after this many changes; 0: never
 	isOver        bool                // a loss was accepted, so the two logs differ for good
+	compactedAway map[int64]bool      // the offsets that both replicas have removed
 	abortedByLoss []engine.AbortedTxn
 }
 
@@ -65,11 +66,14 @@ func runTwins(t T, script []byte, reached map[string]int) {
 		return
 	}
 	w := &twins{history: &history{t: t, options: options, random: rand.New(rand.NewPCG(1, 1)), reached: reached},
-		now: firstStart, versions: map[string][][]byte{}}
+		now: firstStart, versions: map[string][][]byte{}, compactedAway: map[int64]bool{}}
 	c := engine.Config{SegmentBytes: 2000, SegmentIndexBytes: 1200, IndexInterval: 150, FileDeleteDelayMs: -1, Durable: w.has(fsync),
 		Compacted: w.has(compacted), KeepAll: w.has(compacted), RetentionMs: 5000, DeleteRetentionMs: 500, MinCleanableRatio: -1}
 	if w.has(tinySegments) {
 		c.SegmentBytes = 400
+	}
+	if w.has(shortTimes) {
+		c.RetentionMs, c.DeleteRetentionMs = 200, -1
 	}
 	if w.has(denseIndex) {
 		c.IndexInterval = 1
@@ -148,8 +152,8 @@ func (w *twins) do(op, argument byte) {
 		}
 		w.rememberFiles()
 		w.interrupt(op, func() {})
-	case 'D', 'L':
-		w.damage(argument, op == 'L')
+	case 'D', 'L', 'O', 'M':
+		w.damage(op, argument)
 	case 'V':
 		w.compare(argument)
 	case 'S':
@@ -239,11 +243,14 @@ func (w *twins) interrupt(how byte, meanwhile func()) {
 
 // flush makes the subject's records durable. WriterDurability covers the loss of other records.
 func (w *twins) flush() {
-	w.succeeds(w.subject.call(func(l *engine.Log) error { _, err := l.Flush(); return err }))
+	if !w.succeeds(w.subject.call(func(l *engine.Log) error { _, err := l.Flush(); return err })) {
+		w.must(w.subject.disk.SyncFS(twinDirectory))
+	}
 }
 
-// produce appends one or two records. The argument has the key in bits 0 and 1, the number of records
-// in bit 2, a tombstone in bit 4, and the timestamp in the bits above.
+// produce appends one or two records. The argument has the number of records in bit 2, a tombstone
+// in bit 4, and the timestamp in the bits above. A tombstone takes an earlier key, and so do other
+// records if the low two bits are 1. Most keys are new, so that a deleted one usually stays deleted.
 func (w *twins) produce(producer int64, argument byte) {
 	var builder record.Builder
 	builder.Reset(record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, Transactional: producer == 1 || producer == 2,
@@ -255,7 +262,11 @@ func (w *twins) produce(producer int64, argument byte) {
 		if argument&tombstone != 0 && i == 0 {
 			value = nil
 		}
-		builder.Add(w.now+[8]int64{3: -50, 5: 50}[argument>>5]+int64(i), []byte{'a' + (argument+i)%4}, value)
+		key := fmt.Append(nil, w.serial)
+		if list := w.appended.batches; len(list) > 0 && (value == nil || argument&3 == 1) {
+			key = list[(w.serial*7+int(argument))%len(list)].records[0].Key
+		}
+		builder.Add(w.now+[8]int64{3: -50, 5: 50}[argument>>5]+int64(i), key, value)
 	}
 	_, b, err := builder.Build(nil)
 	w.must(err)
@@ -287,7 +298,7 @@ func (w *twins) retain() {
 	start := w.subject.log.LogStart()
 	for _, b := range p.batches {
 		isYoung := w.now-b.newest(p.start) <= w.subject.config.RetentionMs
-		if base := b.bytes.BaseOffset(); base < start && isYoung && !w.faults.hidesTimestamp[base] && !w.isLost(base) {
+		if base := b.bytes.BaseOffset(); base >= p.cleanedTo && base < start && isYoung && !w.faults.hidesTimestamp[base] && !w.isLost(base) {
 			w.failf("retention has deleted offset %d before its time", base)
 		}
 	}
@@ -317,5 +328,12 @@ func (w *twins) compact(argument byte) {
 	}
 	if err := w.subject.call(clean); !engine.IsCleanerPaused(err) || !w.faults.allowErrors() {
 		w.succeeds(err)
+	}
+	if w.faults.allowErrors() {
+		return
+	}
+	own, other := w.read(w.subject, false, 1<<20), w.read(w.twin, false, 1<<20)
+	for offset := p.start; offset < p.end; offset++ {
+		w.compactedAway[offset] = w.compactedAway[offset] || (!own.has(offset) && !other.has(offset))
 	}
 }

@@ -155,6 +155,8 @@ func (w *twins) compareRecords(got, want *reading) {
 			isExcused := r.Offset < p.start || got.refused[r.Offset] || w.isLost(base)
 			switch {
 			case isExcused:
+			case got.has(r.Offset) && w.compactedAway[r.Offset] && !w.isOver:
+				w.failf("offset %d has returned after both replicas had removed it", r.Offset)
 			case got.has(r.Offset) && !sameRecord(got.records[r.Offset], r):
 				w.failf("the log has the record %+v, want %+v", got.records[r.Offset], r)
 			case isNeeded && (!got.has(r.Offset) || !want.has(r.Offset)):

@@ -83,27 +83,33 @@ func (w *twins) rememberFiles() {
 	}
 }
 
-// damage changes one file of the subject, a log file if ofLog is set. The low two bits of the
-// argument tell how the log is closed meanwhile, and with the next two set a log file changes while
-// it is open. The other choices are random.
-func (w *twins) damage(argument byte, ofLog bool) {
+// damage changes one file of the subject: any file ('D') or a log file in any way ('L'), or it puts
+// an older copy of a sealed log file back ('O'), or removes batches from one ('M'). The low two bits
+// of the argument tell how the log is closed meanwhile, and with the next two set 'L' leaves it open.
+// The other choices are random.
+func (w *twins) damage(op, argument byte) {
 	if w.appended.end == 0 {
 		return
 	}
 	w.settle()
 	r := rand.New(rand.NewPCG(uint64(argument), uint64(w.options)))
-	if ofLog && argument&12 == 12 {
+	if op == 'L' && argument&12 == 12 {
 		w.flipInOpenLog(r)
 		return
 	}
 	w.interrupt("kqpu"[argument&3], func() {
 		files, kind := w.files(), ".log"
-		if !ofLog {
+		if op == 'D' {
 			kinds := append(slices.Sorted(maps.Keys(files)), ".timeindex", ".txnindex", "leader-epoch-checkpoint")
 			kind = kinds[r.IntN(len(kinds))]
 		}
-		if names := files[kind]; len(names) > 0 && (argument&3 != 3 || path.Dir(names[0]) == twinPartition) {
-			w.damageFile(names[r.IntN(len(names))], r)
+		names, way := files[kind], r.IntN(waysToSpoil)
+		if op == 'O' || op == 'M' {
+			names = names[:max(len(names)-1, 0)]
+			way = map[byte]int{'O': olderCopy, 'M': removal + r.IntN(2)}[op]
+		}
+		if len(names) > 0 && (argument&3 != 3 || path.Dir(names[0]) == twinPartition) {
+			w.damageFile(names[r.IntN(len(names))], way, r)
 		}
 	})
 	// If only the last batch contradicts the checkpoint, either may be wrong, and the replica is copied.
@@ -150,9 +156,9 @@ func (w *twins) settle() {
 	w.must(w.subject.disk.SyncFS(twinDirectory))
 }
 
-func (w *twins) damageFile(name string, r *rand.Rand) {
+func (w *twins) damageFile(name string, way int, r *rand.Rand) {
 	before := w.readFile(name)
-	after, how := w.spoil(name, before, r)
+	after, how := w.spoil(name, before, way, r)
 	if (after != nil && bytes.Equal(before, after)) || !w.noteDamage(name, before, after) {
 		return
 	}
@@ -173,25 +179,35 @@ func (w *twins) damageFile(name string, r *rand.Rand) {
 	w.must(disk.SyncDir(path.Dir(name)))
 }
 
+// The ways to damage a file. All further ones up to waysToSpoil flip a bit.
+const (
+	olderCopy = iota
+	removal
+	truncationAtBatch
+	truncation
+	zeros
+	waysToSpoil = 11
+)
+
 // spoil returns the damaged content of a file, or nil for its removal.
-func (w *twins) spoil(name string, content []byte, r *rand.Rand) (after []byte, how string) {
+func (w *twins) spoil(name string, content []byte, way int, r *rand.Rand) (after []byte, how string) {
 	used := len(bytes.TrimRight(content, "\x00"))
-	kind := r.IntN(10)
-	if older := w.versions[name]; kind < 2 && len(older) > 0 {
-		return append([]byte{}, older[r.IntN(len(older))]...), "is an older copy"
+	if way == olderCopy {
+		older := append(slices.Clone(w.versions[name]), content)
+		return append([]byte{}, older[r.IntN(max(len(older)-1, 1))]...), "is an older copy"
 	}
-	if kind == 2 || used == 0 {
+	if way == removal || used == 0 {
 		return nil, "is removed"
 	}
 	after, at := bytes.Clone(content), r.IntN(used)
-	switch kind {
-	case 3:
-		if kindOf(name) == ".log" && r.IntN(2) == 0 {
+	switch way {
+	case truncationAtBatch, truncation:
+		if kindOf(name) == ".log" && way == truncationAtBatch {
 			batches, _ := secondreader.Split(content[:at], 0)
 			at = len(slices.Concat(batches...))
 		}
 		return after[:at], fmt.Sprint("is truncated to ", at)
-	case 4:
+	case zeros:
 		end := min(at+1+r.IntN(200), used)
 		clear(after[at:end])
 		return after, fmt.Sprint("has zeros from ", at, " to ", end)
@@ -245,6 +261,11 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 	own := all[first : first+count]
 	if f.segments[name] && (len(bytes.TrimRight(before, "\x00")) > len(slices.Concat(own...)) || slices.ContainsFunc(own, w.isMisplaced)) {
 		return false // the model could not tell which batches further damage hits
+	}
+	for _, older := range w.versions[name] {
+		if len(after) == len(before) && bytes.Equal(after, older) {
+			return false // the manifest knows only the size
+		}
 	}
 	var removed, hidden []int64
 	at := 0

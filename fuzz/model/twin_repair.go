@@ -69,15 +69,18 @@ func (w *twins) repair(argument byte) {
 	w.compare(argument)
 }
 
-// repairRanges returns false if a piece does not fit, because compaction has changed either log.
+// repairRanges returns false if a piece does not fit, because compaction has changed either log, or
+// because the subject has lost leader epochs with their batches.
 func (w *twins) repairRanges(pieceBytes int) bool {
 	damage := engine.DamageOf(w.subject.log)
+	firstEpoch, _ := w.subject.log.EpochAt(w.appended.start) // after an error it is unknown, too
+	mayNotFit := w.appended.cleanedTo > 0 || w.faults.hasChangedEpochs || firstEpoch < 0
 	for round := 0; len(damage.Ranges()) > 0; round++ {
 		if round > 4*longestScript {
 			w.failf("the repair of %v does not end", damage.Ranges())
 		}
 		err := w.repairSegment(damage.NewRepair(damage.Ranges()[0]), pieceBytes)
-		if errors.Is(err, batchcheck.ErrUnfit) && (w.appended.cleanedTo > 0 || w.faults.hasChangedEpochs) {
+		if errors.Is(err, batchcheck.ErrUnfit) && mayNotFit {
 			return false
 		}
 		if err != nil && w.subject.log.Failed() {
