@@ -64,6 +64,11 @@ func (x filesCheck) compareSegments(o *opened, gaps bool) error {
 		l.slot.startMoved.Store(true)
 	}
 	start, first := l.LogStart(), o.list.segments[0].Base()
+	// A sealed segment becomes the last one if the empty one behind it is removed.
+	last := o.list.active()
+	if want, ok := m.find(last.Base()); ok && gaps && want.size != last.Size() && want.end > start && m.pending.end == 0 {
+		return &segment.CorruptError{Path: pf.path(offsetName(last.Base(), logSuffix)), Err: errHole}
+	}
 	var holes holeList
 	if start < first && (listed || l.slot.hasExactStart(pf, start)) {
 		if holes, err = filesCheckOf(l).noteMissingStart(o, &m, start); err != nil {

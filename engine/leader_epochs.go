@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"math"
+	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/wire/record"
@@ -66,15 +67,15 @@ func (e *leaderEpochs) load(pf *partitionFiles, end int64) error {
 // power failure, and unless the checkpoint matches its checksum, the batches on both sides of each
 // epoch's start are compared, too. Epochs that differ are rebuilt.
 func (e *leaderEpochs) check(pf *partitionFiles, v *view, logStart, from int64, cached bool) error {
-	looks := []int64{from, v.active().NextOffset()}
+	first, end := max(v.segments[0].Base(), logStart), v.active().NextOffset()
+	looks := []int64{from, end}
 	for _, start := range e.Starts() {
 		if !cached || !e.matchedSum || start >= from {
-			looks = append(looks, start, start+1)
+			looks = append(looks, start, max(start, first)+1)
 		}
 	}
 	defer v.closeOpenedLater()()
-	first, end := max(v.segments[0].Base(), logStart), v.active().NextOffset()
-	for _, offset := range looks {
+	for _, offset := range slices.Compact(looks) {
 		if offset <= first || offset > end {
 			continue
 		}

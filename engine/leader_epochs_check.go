@@ -118,7 +118,7 @@ func (o *opened) checkEpochsOfHoles() {
 		isLast := r.To == o.list.active().NextOffset()
 		switch {
 		case before == after && !isLast:
-		case old.At(r.From) >= max(before, 0) && (isLast || old.At(r.To) == after):
+		case old.At(r.To-1) >= max(before, 0) && (isLast || old.At(r.To) == after):
 			e.takeRange(old, r)
 		case before >= 0 && !o.files.config.Load().Alone:
 			o.files.markDamaged(fmt.Errorf("the leader epochs of the missing %s are unknown", r))

@@ -56,7 +56,11 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 		case isReplaced(err) && l.files.hasManifest():
 			return vfs.Slice{}, l.request(jobCompare)
 		}
-		return vfs.Slice{}, l.files.readFailed(err)
+		err = l.files.readFailed(err)
+		if isCorrupt(err) && !l.Damaged() { // the damage lies among deleted records, but hides this one
+			l.files.suspectAt(offset, err)
+		}
+		return vfs.Slice{}, err
 	}
 }
 

@@ -202,9 +202,9 @@ func (r *Repair) admit(h batchcheck.Header, unconfirmed bool) error {
 	case unconfirmed && own != h.Epoch:
 		return unfit("the batch at offset %d may be of another history", h.Base)
 	case h.Epoch == record.NoLeaderEpoch:
+	case h.Next <= r.l.LogStart(): // the log keeps no epochs of deleted records
 	case own >= 0 && own != h.Epoch:
 		return unfit("the batch at offset %d has the leader epoch %d instead of %d", h.Base, h.Epoch, own)
-	case h.Next <= r.l.LogStart(): // the log keeps no epochs of deleted records
 	case own < 0 && (len(r.epochs) == 0 || r.epochs[len(r.epochs)-1].Epoch != h.Epoch):
 		r.epochs = append(r.epochs, h)
 	}
@@ -298,7 +298,13 @@ func (r *Repair) install(next int64) error {
 	_ = r.old.Close(false) // its errors belong to the damaged file
 	due := deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 	l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(base, logSuffix) + l.files.swapSuffix(), unlink: r.old.Delete})
-	if err := manifestOf(l).updateManifest(r.o, nil); err != nil {
+	err = manifestOf(l).updateManifest(r.o, func(m *manifest) {
+		// The pieces may have the size of the lost batches, and yet end earlier.
+		if listed := m.from(base); len(listed) > 0 && listed[0].base == base && r.changesFrom < next {
+			listed[0].checkEnd = false
+		}
+	})
+	if err != nil {
 		return err
 	}
 	return filesCheckOf(l).refreshProvisional()

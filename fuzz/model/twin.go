@@ -149,6 +149,7 @@ func (w *twins) do(op, argument byte) {
 	case 'u', 'k', 'p', 'q':
 		if op == 'p' {
 			w.flush()
+			w.faults.hasChangedEpochs = true
 		}
 		w.rememberFiles()
 		w.interrupt(op, func() {})

@@ -26,7 +26,7 @@ type faults struct {
 	// lacksWitness means that one of witnessKinds was damaged, without which other damage is unseen.
 	lacksWitness     bool
 	hasChangedBytes  bool               // a log file has more damage than missing batches
-	hasChangedEpochs bool               // leader-epoch-checkpoint was damaged
+	hasChangedEpochs bool               // leader-epoch-checkpoint was damaged, or a power cut may have lost it
 	hasMovedBatch    bool               // only its neighbours show that a batch has a wrong base offset or epoch
 	hasChangedLength bool               // a batch may seem to include the following ones
 	nearby           []batchcheck.Range // the offsets of the damaged segments and their predecessors

@@ -58,7 +58,7 @@ func (w *twins) repair(argument byte) {
 	switch {
 	case crashed != nil:
 		w.reach("a crash during a repair")
-		n.disk = crashed
+		n.disk, w.faults.hasChangedEpochs = crashed, true
 		n.boot++
 		w.start(n)
 	case !isRepaired:
