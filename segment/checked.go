@@ -157,6 +157,16 @@ func (c *checker) before(offset, position, base int64) (before batchcheck.Header
 	if err != nil {
 		return before, err
 	}
+	if base > offset && 0 < at && at < position {
+		// A lowered base offset looks like a gap, too, and only the batch before it shows the overlap.
+		h, next, err := c.place(at)
+		if err == nil && next == position {
+			at, err = c.seek(h.Base - 1)
+		}
+		if err != nil {
+			return before, err
+		}
+	}
 	if at >= position {
 		at = 0
 	}
