@@ -329,12 +329,20 @@ func (p *pass) learn() error {
 func (p *pass) read(s *segment.Segment, offset, next int64, fn func(b record.Batch, position int64) error) error {
 	opened := s.Opened()
 	p.at = s.Base()
+	epoch := int32(record.NoLeaderEpoch)
 	err := p.c.scan.Scan(s, offset, func(b record.Batch, position int64) error {
 		if err := p.pace(b.Size()); err != nil {
 			return err
 		}
 		if err := p.check(b, next); err != nil {
 			return p.corrupt(s, position, err)
+		}
+		// Only its neighbours show a damaged leader epoch, and the cleaning may remove them.
+		if b.LeaderEpoch() != epoch {
+			epoch = b.LeaderEpoch()
+			if err := s.CheckAt(b.BaseOffset(), true, (*openEpochs)(&p.l.mu)); err != nil {
+				return err
+			}
 		}
 		return fn(b, position)
 	})

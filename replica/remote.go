@@ -221,7 +221,7 @@ func (p *Partition) findTime(timestamp int64, block bool) (at Located, err error
 	if err != nil || remote == l.Len() || p.table.o.Remote == nil {
 		return at, err
 	}
-	if mayHave, err := p.mayHaveLostMatch(l, timestamp, at, block); !mayHave {
+	if mayHave, err := mayHaveLostMatch(p.Log(), l, timestamp, at, block); !mayHave {
 		return at, err
 	}
 	return p.findTimeIn(l, l.Len(), local, timestamp, block)

@@ -3,6 +3,7 @@ package replica
 import (
 	"runtime/debug"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -21,7 +22,7 @@ func isPlaceholder(h record.Batch) bool {
 
 // trimAtLostRecords ends a slice, which was read from an offset on, before the first records below
 // uploadedTo that the log has given up. It releases the slice and returns true if they come first.
-func (p *Partition) trimAtLostRecords(offset, uploadedTo int64, s *vfs.Slice) (isLost bool) {
+func trimAtLostRecords(log *engine.Log, offset, uploadedTo int64, s *vfs.Slice) (isLost bool) {
 	// A page that cannot be read any more ends the search, and fails the response later.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer recoverFault()
@@ -34,7 +35,7 @@ func (p *Partition) trimAtLostRecords(offset, uploadedTo int64, s *vfs.Slice) (i
 			h = make(record.Batch, record.HeaderSize)
 			_, _ = s.ReadAt(h, at) // zeros end the search
 		}
-		followsGap := at == 0 && h.BaseOffset() > offset && h.BaseOffset() >= p.Log().SegmentEnd(offset)
+		followsGap := at == 0 && h.BaseOffset() > offset && h.BaseOffset() >= log.SegmentEnd(offset)
 		if followsGap || (isPlaceholder(h) && h.BaseOffset() < uploadedTo) {
 			s.Length = at
 			isLost = at == 0
@@ -63,8 +64,8 @@ func recoverFault() {
 
 // mayHaveLostMatch reports whether a search of the disk for a timestamp, or for MaxTimestamp, may
 // have missed a record that only the bucket has. found is its result.
-func (p *Partition) mayHaveLostMatch(l *meta.RemoteList, timestamp int64, found Located, block bool) (bool, error) {
-	start := max(p.Log().LogStart(), l.Start)
+func mayHaveLostMatch(log *engine.Log, l *meta.RemoteList, timestamp int64, found Located, block bool) (bool, error) {
+	start := max(log.LogStart(), l.Start)
 	for i := l.Len() - 1; i >= 0 && l.At(i).Base >= start; i-- {
 		s := l.At(i)
 		hasMatch := s.MaxTimestamp >= timestamp && (found.Offset < 0 || s.End <= found.Offset)
@@ -79,11 +80,11 @@ func (p *Partition) mayHaveLostMatch(l *meta.RemoteList, timestamp int64, found 
 	if before < start || before >= l.End() {
 		return false, nil
 	}
-	s, err := p.Log().Read(before, p.Log().LogEnd(), 0, true, block)
+	s, err := log.Read(before, log.LogEnd(), 0, true, block)
 	if err == wire.OffsetOutOfRange {
 		return false, ErrWait // local retention has come in between
 	}
-	isLost := err == nil && p.trimAtLostRecords(before, l.End(), &s)
+	isLost := err == nil && trimAtLostRecords(log, before, l.End(), &s)
 	s.Release()
 	return isLost, err
 }

@@ -70,14 +70,14 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 	size := s.size.Load() // Loaded before next, so that all batches below size are below next.
 	next := s.next.Load()
 	x, err := s.extent(f, offset, bound, size, next, maxBytes, minOne, block)
-	start, end, warm := x.start, x.end, x.warm
+	start, end := x.start, x.end
 	if err != nil || start == end {
 		f.pin.Release()
 		return vfs.Slice{}, s.damage(err)
 	}
-	slice := vfs.Slice{Pin: f.pin, Position: start, Length: int(end - start), Asked: warm >= end}
+	slice := vfs.Slice{Pin: f.pin, Position: start, Length: int(end - start), Asked: x.warm >= end}
 	waited := false
-	if hot := s.trustedFrom(f, size); start < hot && warm < min(end, hot) {
+	if hot := s.trustedFrom(f, size); start < hot && x.warm < min(end, hot) {
 		cold := slice
 		cold.Length = int(min(end, hot) - start)
 		if waited = !cold.Resident(); waited {
