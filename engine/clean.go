@@ -340,7 +340,7 @@ func (p *pass) read(s *segment.Segment, offset, next int64, fn func(b record.Bat
 		// Only its neighbours show a damaged leader epoch, and the cleaning may remove them.
 		if b.LeaderEpoch() != epoch {
 			epoch = b.LeaderEpoch()
-			if err := s.CheckAt(b.BaseOffset(), true, (*openEpochs)(&p.l.mu)); err != nil {
+			if err := s.CheckAt(b.BaseOffset(), true, readableEpochs{p.l}); err != nil {
 				return err
 			}
 		}

@@ -277,6 +277,17 @@ func (e *openEpochs) At(offset int64) int32 {
 	return e.o.epochs.At(offset)
 }
 
+// readableEpochs are the leader epochs from LogStart on. No open verifies those of deleted records,
+// so they must not make a batch count as damaged.
+type readableEpochs struct{ l *Log }
+
+func (e readableEpochs) At(offset int64) int32 {
+	if offset < e.l.LogStart() {
+		return -1
+	}
+	return (*openEpochs)(&e.l.mu).At(offset)
+}
+
 // epochsForReads returns nil if reads are not verified. The quorum verifies the metadata log itself.
 func (l *Log) epochsForReads() batchcheck.Epochs {
 	if l.files.dir.o.UncheckedReads || l.files.topic == metadataTopic {
@@ -321,7 +332,7 @@ func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, e
 		end = v.segments[i+1].Base()
 	}
 	next = offset
-	err = s.Walk(offset, end, (*openEpochs)(&l.mu), func(step batchcheck.Step) bool {
+	err = s.Walk(offset, end, readableEpochs{l}, func(step batchcheck.Step) bool {
 		if now := l.view.Load(); now != v && (now == nil || !slices.Contains(now.segments, s)) {
 			return false // the file and the leader epochs may have changed
 		}

@@ -85,7 +85,7 @@ func (d Damage) Examine() error {
 		found := slices.ContainsFunc(l.files.damage(), func(x damagedRange) bool { return x.kind != suspected && x.From < end && x.To > s.Base() })
 		if !found {
 			// The batches are good. A segment that cannot be read all the same needs a whole copy.
-			if err := s.CheckAt(checked, true, (*openEpochs)(&l.mu)); isCorrupt(err) && l.view.Load() == v {
+			if err := s.CheckAt(checked, true, readableEpochs{l}); isCorrupt(err) && l.view.Load() == v {
 				l.files.markDamaged(err)
 			}
 		}

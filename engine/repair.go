@@ -125,7 +125,7 @@ func (r *Repair) begin() error {
 func (r *Repair) copyGood(from int64) (done bool, err error) {
 	l := r.l
 	var failed error
-	err = r.old.Walk(from, r.end, (*openEpochs)(&l.mu), func(s batchcheck.Step) bool {
+	err = r.old.Walk(from, r.end, readableEpochs{l}, func(s batchcheck.Step) bool {
 		l.files.noteUse()
 		s = l.files.withoutOutdated(s, r.end)
 		if s.Skipped.To > from && (l.isDamage(s, true) || l.files.isMissing(s.Skipped)) {
@@ -298,9 +298,10 @@ func (r *Repair) install(next int64) error {
 	_ = r.old.Close(false) // its errors belong to the damaged file
 	due := deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 	l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(base, logSuffix) + l.files.swapSuffix(), unlink: r.old.Delete})
+	reached, _ := endOfBatches(segments[0], next, nil) // after an error the end is not checked
 	err = manifestOf(l).updateManifest(r.o, func(m *manifest) {
 		// The pieces may have the size of the lost batches, and yet end earlier.
-		if listed := m.from(base); len(listed) > 0 && listed[0].base == base && r.changesFrom < next {
+		if listed := m.from(base); len(listed) > 0 && listed[0].base == base && reached < next {
 			listed[0].checkEnd = false
 		}
 	})

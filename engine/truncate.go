@@ -72,7 +72,7 @@ func (d Damage) checkBeforeCut(v *view, offset, asked int64) error {
 		if r := (batchcheck.Range{From: last, To: last + 1}); d.l.files.isMissing(r) {
 			return d.l.files.damageError(r)
 		}
-		if err := v.segments[i].CheckAt(last, true, (*openEpochs)(&d.l.mu)); err != nil {
+		if err := v.segments[i].CheckAt(last, true, readableEpochs(d)); err != nil {
 			return err
 		}
 	}
