@@ -232,7 +232,7 @@ func (w *twins) noteDamage(name string, before, after []byte) bool {
 		}
 		f.lacksWitness = true
 	case kind == "leader-epoch-checkpoint":
-		if after != nil && len(f.segments) > 0 {
+		if after != nil && (len(f.segments) > 0 || w.appended.start == w.appended.end) {
 			return false
 		}
 		f.hasChangedEpochs, f.lacksWitness = true, f.lacksWitness || after != nil
