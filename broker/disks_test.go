@@ -92,7 +92,10 @@ func TestOneOfTwoDirectoriesFails(t *testing.T) {
 		t.Fatalf("partitions %v in one, %v in the other", onA, onB)
 	}
 	d.fs.failSync.Store(true)
-	wantCode(t, c.produce(produceRequest(9, -1, "t", id, onB[0], batchOf(t, record.None, "lost"))).ErrorCode, wire.KafkaStorageError)
+	// The failed sync and the end of the leadership that it causes both respond to the waiting request.
+	if code := c.produce(produceRequest(9, -1, "t", id, onB[0], batchOf(t, record.None, "lost"))).ErrorCode; wire.Code(code) != wire.NotLeaderOrFollower {
+		wantCode(t, code, wire.KafkaStorageError)
+	}
 	wait.For(t, "the controller knows", func() bool { return n.image().TopicByName("t").Partitions[onB[1]].Leader == meta.NoLeader })
 	// The partitions get an image after it is visible, and before the next decision.
 	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) { return nil, nil }); err != nil {

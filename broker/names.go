@@ -32,39 +32,41 @@ type (
 // Names for the arguments and results of View.Observe, View.GroupsInTime, View.Phases and
 // View.SlowCounts.
 type (
-	ReportQuery        = observe.Query
-	Report             = observe.Report
-	ReportNode         = observe.Node
-	ReportDirectory    = observe.Directory
-	ReportRefusal      = observe.Refusal
-	ReportDemotion     = observe.Demotion
-	DemotionOrder      = observe.DemotionOrder
-	DemotionResult     = observe.DemotionResult
-	ReportScrub        = observe.Scrub
-	ReportScrubFinding = observe.ScrubFinding
-	ReportScrubOrder   = observe.ScrubOrder
-	ReportTopic        = observe.Topic
-	ReportClient       = observe.Client
-	ReportRecord       = observe.Record
-	ReportTraffic      = observe.Traffic
-	ReportGroup        = observe.Group
-	ReportGroupTopic   = observe.GroupTopic
-	ReportCommitted    = observe.Committed
-	ReportBucket       = observe.Bucket
-	ReportBacklog      = observe.Backlog
-	ReportLoss         = observe.Loss
-	ReportBackup       = observe.Backup
-	LagFlow            = observe.Flow
-	LagPoint           = observe.LagPoint
-	LagProgress        = observe.Progress
-	LagTrend           = observe.Trend
-	SlowRequest        = recorder.Slow
-	SlowTotals         = recorder.Totals
-	Pause              = recorder.Pause
-	Phase              = recorder.Phase
-	PhaseTimes         = recorder.Phases
-	PhaseCounts        = recorder.Counts
-	LatencyStep        = recorder.Step
+	ReportSaturatedDisk = observe.SaturatedDisk
+	ReportDiskWork      = observe.DiskWork
+	ReportQuery         = observe.Query
+	Report              = observe.Report
+	ReportNode          = observe.Node
+	ReportDirectory     = observe.Directory
+	ReportRefusal       = observe.Refusal
+	ReportDemotion      = observe.Demotion
+	DemotionOrder       = observe.DemotionOrder
+	DemotionResult      = observe.DemotionResult
+	ReportScrub         = observe.Scrub
+	ReportScrubFinding  = observe.ScrubFinding
+	ReportScrubOrder    = observe.ScrubOrder
+	ReportTopic         = observe.Topic
+	ReportClient        = observe.Client
+	ReportRecord        = observe.Record
+	ReportTraffic       = observe.Traffic
+	ReportGroup         = observe.Group
+	ReportGroupTopic    = observe.GroupTopic
+	ReportCommitted     = observe.Committed
+	ReportBucket        = observe.Bucket
+	ReportBacklog       = observe.Backlog
+	ReportLoss          = observe.Loss
+	ReportBackup        = observe.Backup
+	LagFlow             = observe.Flow
+	LagPoint            = observe.LagPoint
+	LagProgress         = observe.Progress
+	LagTrend            = observe.Trend
+	SlowRequest         = recorder.Slow
+	SlowTotals          = recorder.Totals
+	Pause               = recorder.Pause
+	Phase               = recorder.Phase
+	PhaseTimes          = recorder.Phases
+	PhaseCounts         = recorder.Counts
+	LatencyStep         = recorder.Step
 )
 
 // Names for Report.Telemetry and for the result of View.Telemetry.

@@ -105,7 +105,7 @@ func (p *Partition) applyHandoverLocked(was *meta.Partition, wake *woken) (commi
 	l.handover = nil
 	p.unsealLocked(wake)
 	replaced := m.Leader != meta.NoLeader && !slices.Contains(m.ISR, p.table.o.NodeID)
-	clean := m.LastUncleanEpoch == was.LastUncleanEpoch && m.Comparison == nil
+	clean := m.LastUncleanEpoch == was.LastUncleanEpoch && (m.Comparison == nil || len(m.Comparison.Pending) == 0)
 	return h.successorsHaveLog && replaced && clean && p.hasMinISRLocked(p.Topic.Config())
 }
 

@@ -6,6 +6,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -321,7 +322,7 @@ func (s *Segment) writeback(f *files) {
 	step := threshold.Bytes(writebackStep)
 	boundary := s.size.Load() / step * step
 	if s.o.Disk.Committing() {
-		s.WriteBackSoon()
+		s.WriteBack(iosched.WriteBack, false)
 	} else if boundary > f.wrote {
 		f.log.StartWriteback(f.wrote, boundary-f.wrote)
 		f.wrote = boundary

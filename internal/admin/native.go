@@ -163,8 +163,8 @@ func diskWork(out *sink, path string, stats *iosched.Stats) {
 		labels := []string{"directory", path, "class", class.String()}
 		out.counter("millrace_disk_io_requests_total", "I/O requests by class of work, one for each 256 KiB, without the file system's own. "+
 			"Log directories on one device have the same values.", float64(stats[class].Requests), labels...)
-		out.counter("millrace_disk_io_bytes_total", "Bytes of these requests.", float64(stats[class].Bytes), labels...)
-		out.counter("millrace_disk_io_queue_seconds_total", "Time that these requests have waited in the I/O scheduler; commits never wait there.",
+		out.counter("millrace_disk_io_bytes_total", "Bytes that each class of work has read or written.", float64(stats[class].Bytes), labels...)
+		out.counter("millrace_disk_io_queue_seconds_total", "Time that each class of work has waited in the I/O scheduler; commits never wait there.",
 			float64(stats[class].QueuedNs)/1e9, labels...)
 	}
 }

@@ -26,11 +26,11 @@ func DropPages(f File, m Mapping, off, n int64) {
 // durable yet. An error is a *SyncError. The kernel reports it once for each open file, so a Sync that
 // runs at the same time or later may succeed although bytes are lost.
 func WriteBack(f File, off, n int64) error {
+	f.StartWriteback(off, n)
 	if f.Fd() < 0 {
-		f.StartWriteback(off, n)
 		return nil
 	}
-	_, err := retry(func() (int, error) { return 0, unix.SyncFileRange(f.Fd(), off, n, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT) })
+	_, err := retry(func() (int, error) { return 0, unix.SyncFileRange(f.Fd(), off, n, unix.SYNC_FILE_RANGE_WAIT_AFTER) })
 	switch err {
 	case nil, unix.ENOSYS, unix.EPERM, unix.EINVAL, unix.EOPNOTSUPP: // without this call, the next Sync writes the bytes
 		return nil
