@@ -103,7 +103,9 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 		}
 	}()
 	// epochs that began above the mark are learnt from the batches again
-	o.epochs.TruncateEnd(max(mark, ls.bases[0]))
+	if o.epochs.TruncateEnd(max(mark, ls.bases[0])) {
+		o.epochs.dirty = true
+	}
 	rec, err := rc.recoverSegments(o, ls, i, mark, from, cached)
 	if err == nil && o.list.active().NextOffset() < least {
 		err = &segment.CorruptError{Path: rc.files.path(offsetName(o.list.active().Base(), logSuffix)), Position: rec.Position,

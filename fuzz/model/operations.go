@@ -345,9 +345,11 @@ func (w *world) commit(list []*partition, notesMarks bool) error {
 			}
 		}
 		if len(logs) > 0 && d.JournalStats().Groups == 0 { // a tick creates the first file
+			queued := len(w.rest)
 			if err := d.Tick(w.uptime()); err != nil {
 				return err
 			}
+			w.jobs, w.rest = append(w.jobs, w.rest[queued:]...), w.rest[:queued]
 			w.runUrgentJobs()
 		}
 	}

@@ -51,6 +51,9 @@ func durabilitySeeds() (s seeds) {
 	// A crash interrupts a truncation to the end of a listed segment that ends with a gap.
 	s.add(fsync, "g167 t85 A116 v t133", "")
 
+	// A power cut keeps the checkpoint with an epoch whose only batch it loses, and a clean stop follows.
+	s.add(fsync|largeJournalFiles|tinyThresholds|denseIndex|plainDisk, "B255 e186 a64 x110 p246 q171", "")
+
 	// A kill leaves a sealed segment that is not synced.
 	s.add(probesAlways|smallThresholds, "a f a a h* r a a t255 f", "0|8|24|32")
 	s.add(smallThresholds, "i H255 d128 g0 q h* q p", "60|72")
