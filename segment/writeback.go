@@ -85,12 +85,13 @@ func (s *Segment) writeSome(f *files, most int64) int64 {
 		return 0
 	}
 	defer s.flush.Unlock()
+	size := s.size.Load() // loaded before Waiting, because a later append may go to the buffers
 	var written int64
 	var err error
 	if f.direct != nil && f.direct.Waiting() {
 		written, err = f.direct.WriteSome(most)
 	} else {
-		written, err = s.writePages(f, most)
+		written, err = s.writePages(f, most, size)
 	}
 	if err != nil {
 		_ = s.fail(err)
@@ -100,9 +101,9 @@ func (s *Segment) writeSome(f *files, most int64) int64 {
 }
 
 // writePages is writeSome for the page cache. The caller holds s.flush.
-func (s *Segment) writePages(f *files, most int64) (int64, error) {
+func (s *Segment) writePages(f *files, most, size int64) (int64, error) {
 	from := s.writtenTo(f)
-	to := min(from+most, s.size.Load())
+	to := min(from+most, size)
 	if to-from >= iosched.Request { // the kernel writes whole pages, and one more would be another request
 		to -= to % iosched.Request
 	}
