@@ -147,3 +147,19 @@ func TestAFullJournalHoldsCommitsBack(t *testing.T) {
 		}
 	}
 }
+
+// After a power cut, the journal may have had the only copy of many seconds of such a log.
+func TestALostJournalIsALossOfLogsWithGroupCommit(t *testing.T) {
+	config := Config{GroupCommit: true, Alone: true}
+	w := journalWorld(t)
+	l := w.writeLetters(config, "a")
+	w.commitOne(l)
+	must(t, w.fs.Remove(w.d.path(journalName(1))))
+	must(t, w.fs.SyncDir(w.path))
+	w = w.cut()
+	l = w.d.Log("t", testID, 0, config)
+	must(t, w.ready(l))
+	if l.LogEnd() != 1 || len(Losses(l)) == 0 {
+		t.Errorf("the log ends at %d, with the losses %v", l.LogEnd(), Losses(l))
+	}
+}

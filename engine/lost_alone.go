@@ -116,7 +116,7 @@ func (x logLosses) keepEndOfRedo() {
 func (x logLosses) noteLostJournal() {
 	l := x.l
 	c, r := l.files.config.Load(), &l.slot.record
-	if !l.files.dir.journalDamaged || !c.Durable || l.mu.phase != phaseUnknown || l.files.dir.isExact(r) {
+	if !l.files.dir.journalDamaged || !c.usesJournal() || l.mu.phase != phaseUnknown || l.files.dir.isExact(r) {
 		return
 	}
 	if c.Alone {
