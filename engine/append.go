@@ -102,7 +102,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 			err = wire.InvalidRecord
 		// The table must know of missing offsets first. Otherwise a later start would take them for
 		// damage.
-		case base > end && !o.hasOffsetGaps:
+		case base > end && !o.mayAppendGaps:
 			want = jobOffsetGaps
 		case b.LeaderEpoch() < o.epochs.Latest():
 			err = wire.FencedLeaderEpoch

@@ -232,11 +232,31 @@ func (l *Log) noteOffsetGaps() error {
 		}
 	}
 	l.hasOffsetGaps.Store(true)
-	l.mu.Lock()
-	if l.mu.o != nil {
-		l.mu.o.hasOffsetGaps = true
+	return nil
+}
+
+// allowAppendedGaps is noteOffsetGaps for gaps at the end of the log. The caller holds work.
+func (l *Log) allowAppendedGaps() (err error) {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	r := &l.slot.record
+	hadGaps := r.hasOffsetGaps
+	r.hasOffsetGaps = true
+	r.dropTail()
+	if err := l.slot.write(l.files.dir.table); err != nil {
+		r.hasOffsetGaps = hadGaps
+		return l.files.dir.failUnlessFull(err)
 	}
-	l.mu.Unlock()
+	err = l.files.dir.syncTable() // a recovery with the previous record would truncate at the gap
+	if err != nil {
+		return err
+	}
+	l.hasOffsetGaps.Store(true)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.o != nil {
+		l.mu.o.mayAppendGaps = true
+	}
 	return nil
 }
 
@@ -245,10 +265,7 @@ func (l *Log) offsetGapsJob() {
 	l.work.Lock()
 	err := l.open(true)
 	if err == nil {
-		err = l.noteOffsetGaps()
-	}
-	if err == nil {
-		err = l.files.dir.syncTable() // a recovery may have set the flag, without a sync
+		err = l.allowAppendedGaps()
 	}
 	l.work.Unlock()
 	l.mu.endJob(jobOffsetGaps, err)

@@ -298,6 +298,7 @@ func (o *opened) writeDown(offsets *logOffsets, sync bool) error {
 	r.logStart, r.highWatermark = offsets.logStart.Load(), offsets.boundedHighWatermark()
 	r.durable, r.written = end, end
 	o.noteStateLocked()
+	r.dropTail()
 	r.activeSize, r.size = o.list.active().Size(), o.list.size()
 	r.unstable = o.producers.Unstable(math.MaxInt64)
 	r.clean = true

@@ -108,6 +108,7 @@ func dumpTable(dst, content []byte) ([]byte, error) {
 		if !used {
 			continue
 		}
+		r.dropTail()
 		dst = fmt.Appendf(dst, "slot %d: key %016x, topic %s, log start %d, high watermark %d, durable %d, written %d, producers %d through %d, "+
 			"active %d with %d of %d bytes, oldest %d, unstable %d, boot %08x, clean %v\n", slot, r.key, r.id, r.logStart, r.highWatermark,
 			r.durable, r.written, r.snapshot, r.through, r.activeBase, r.activeSize, r.size, r.oldest, r.unstable, r.boot, r.clean)

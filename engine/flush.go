@@ -193,6 +193,10 @@ func (l *Log) note(why noteReason) error {
 		l.mu.Unlock()
 		return nil
 	}
+	// A follower that catches up may get many gaps, and each one would cost a sync of the table.
+	if l.mayHaveGaps() && !l.catchingUp && !o.isCut {
+		o.renewTailLocked(written)
+	}
 	var epochsFile []byte
 	if o.epochs.dirty {
 		epochsFile = o.epochs.Append(nil)

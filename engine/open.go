@@ -307,6 +307,10 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.checkEpochsOfHoles()
 	r.logStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.durable, r.written = min(l.offsets.syncedTo.Load(), end), end
+	r.dropTail()
+	if gaps {
+		r.setTail(end)
+	}
 	o.noteStateLocked()
 	if err := l.slot.write(l.files.dir.table); isFull(err) && l.offsets.logStart.Load() <= end {
 		l.slot.notedEnd = -1 // Tick tries again; until then a start recovers more than necessary

@@ -216,6 +216,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 	} else if unmarked {
 		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.dirName])
 	}
+	tail := rc.slot.recordCopy().tail()
 	redo := redoReader{dir: rc.redo.journalDir(rc.files)}
 	defer redo.close()
 	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
@@ -233,6 +234,8 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			// was compacted once. Compaction leaves the last segment alone.
 			Holes:          gaps || (unmarked && i+1 < len(ls.bases)),
 			NoGapAtFrom:    !unmarked && i+1 == len(ls.bases) && mark > rc.offsets.logStart.Load(),
+			Contiguous:     tail.known && !unmarked,
+			ContiguousFrom: max(tail.from, verified),
 			Replay:         min(max(from, base), verified),
 			DistrustIndex:  !cached,
 			CutWithoutCopy: true,

@@ -36,6 +36,7 @@ func (ss Segments) Sealed(from int64) (end, bytes int64) {
 	v := ss.l.view.Load()
 	if v == nil {
 		r := ss.l.slot.recordCopy()
+		r.dropTail()
 		return r.activeBase, max(0, r.size-r.activeSize)
 	}
 	for _, s := range v.segments[v.findOrFirst(from) : len(v.segments)-1] {

@@ -78,6 +78,7 @@ type logRecord struct {
 	boot                 uint32
 	clean, hasOffsetGaps bool // see the flags
 	startMoved           bool
+	hasTail              bool // activeSize holds the offset of a contiguousTail
 }
 
 // keyOf returns the FNV-1a hash of a directory's name, which is never 0.
@@ -111,7 +112,7 @@ func (r *logRecord) encode(dst *[slotCopy]byte, sequence uint32) {
 	put(64, r.through)
 	put(72, r.snapshot)
 	put(80, r.activeBase)
-	put(88, r.activeSize)
+	put(88, r.encodeActiveSize(sequence))
 	put(96, r.size)
 	put(104, r.oldest)
 	var flags uint32
@@ -146,16 +147,17 @@ func (r *logRecord) decode(b []byte) (sequence uint32, ok bool) {
 	r.through = get(64)
 	r.snapshot = get(72)
 	r.activeBase = get(80)
-	r.activeSize = get(88)
 	r.size, r.oldest = get(96), get(104)
 	flags := binary.BigEndian.Uint32(b[112:])
 	r.clean = flags&slotClean != 0
 	r.hasOffsetGaps = flags&slotOffsetGaps != 0
 	r.startMoved = flags&slotStartMoved != 0
 	r.boot, r.unstable = binary.BigEndian.Uint32(b[116:]), get(120)
+	sequence = binary.BigEndian.Uint32(b[4:])
+	r.decodeActiveSize(get(88), sequence)
 	sane := flags&^(slotClean|slotOffsetGaps|slotStartMoved) == 0 && r.logStart >= 0 && r.durable >= 0 && r.written >= r.durable && r.through <= r.written &&
 		r.snapshot >= -1 && r.through >= -1 && r.unstable >= 0 && r.activeBase >= 0 && r.activeSize >= 0 && r.size >= 0
-	return binary.BigEndian.Uint32(b[4:]), sane
+	return sequence, sane
 }
 
 // tableHeader describes the last use of the directory and how it ended.

@@ -119,6 +119,9 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 		return err
 	}
 	r := &l.slot.record
+	if tail := r.tail(); tail.known { // compaction may have left gaps below the old mark
+		r.setTail(max(tail.from, r.durable))
+	}
 	r.durable, r.written = min(r.durable, mark), min(r.written, mark)
 	r.through, r.snapshot = -1, -1 // a start must look for the newest usable file
 	r.logStart, r.highWatermark = min(r.logStart, offset), min(r.highWatermark, offset)

@@ -28,6 +28,9 @@ type RecoverOptions struct {
 	Holes bool
 	// NoGapAtFrom means that a batch ended at From, so that a gap there shows a damaged base offset.
 	NoGapAtFrom bool
+	// Contiguous limits Holes to gaps that begin below the offset ContiguousFrom.
+	Contiguous     bool
+	ContiguousFrom int64
 	// Replay is the offset from which on the callback gets batches, if it is smaller than From.
 	// Batches that end at or below From are not verified. The callback gets only their headers
 	// (record.HeaderSize bytes), except for control batches.
@@ -310,6 +313,7 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 	if passage != nil {
 		defer func() { c.cachedFrom = passage.leave() }()
 	}
+	gap := int64(0) // number of offsets that are missing before the previous batch
 	for {
 		if err := passage.Advance(c.out.Position); err != nil {
 			return "", err
@@ -318,6 +322,7 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 			return "", err
 		} else if redone != nil {
 			epoch = max(epoch, redone.LeaderEpoch())
+			gap = 0
 			sc = scanner{log: c.log, position: c.out.Position, size: c.size, buf: sc.buf[:0]}
 			continue
 		}
@@ -331,8 +336,11 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 		case err != nil:
 			return "", err
 		}
-		if c.afterGap && c.out.Scanned == 0 && b.BaseOffset() < next && batchcheck.Sum(sc.raw) == nil {
-			return "", &CorruptError{c.s.name(), position, fmt.Errorf("offset %d follows a batch that ends at %d", b.BaseOffset(), next)}
+		// If an intact batch contradicts the gap before its predecessor, that gap is corruption.
+		next = c.out.NextOffset
+		contradicts := (c.afterGap && c.out.Scanned == 0) || b.BaseOffset() == next-gap
+		if contradicts && b.BaseOffset() < next && batchcheck.Sum(sc.raw) == nil {
+			return "", &CorruptError{c.s.name(), c.out.Position, fmt.Errorf("offset %d follows a batch that ends at %d", b.BaseOffset(), next)}
 		}
 		if reason := c.invalidReason(b, sc.raw, epoch); reason != "" {
 			return reason, nil
@@ -349,6 +357,10 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 			if _, err := c.log.WriteAt(sc.raw, c.out.Position); err != nil {
 				return "", err
 			}
+		}
+		gap = 0
+		if b.Magic() == 2 {
+			gap = b.BaseOffset() - next
 		}
 		epoch = max(epoch, b.LeaderEpoch()) // entries of format 0 and 1 have no epoch
 		c.out.Position += int64(len(sc.raw))
@@ -403,6 +415,9 @@ func (c *recovery) follows(b record.Batch, next int64) bool {
 	at := b.BaseOffset()
 	if b.Magic() < 2 {
 		return at >= max(next, c.s.base)
+	}
+	if c.ro.Contiguous && next >= c.ro.ContiguousFrom {
+		return at == next
 	}
 	return at == next || (at >= c.s.base && (next < 0 || (at > next && c.ro.Holes)))
 }

@@ -297,8 +297,12 @@ func (r *recovery) takeBatches(bases []int64) error {
 func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn bool, err error) {
 	rest, next := r.segments[base], base
 	allowsGaps := func() bool { return r.gaps || (!r.hasSlot && !isLast) }
+	contiguous := int64(infinite)
+	if s := r.slot; r.hasSlot && !s.clean && s.activeSize>>32 == 1<<30+int64(s.sequence%(1<<30)) {
+		contiguous = max(s.durable+s.activeSize%(1<<32), min(r.mark, limit))
+	}
 	follows := func(b Batch) bool {
-		return b.Base() == next || (b.Base() > next && (allowsGaps() || b.Magic() < 2))
+		return b.Base() == next || (b.Base() > next && ((allowsGaps() && next < contiguous) || b.Magic() < 2))
 	}
 	take := func(b Batch) {
 		r.gaps = r.gaps || (b.Magic() == 2 && b.Base() > next)
@@ -329,11 +333,18 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 	if next < trusted && len(rest) == 0 && !allowsGaps() {
 		return 0, false, damaged("the file of segment %d ends at %d, below %d", base, next, trusted)
 	}
-	for {
+	for gap := int64(0); ; {
 		if b := r.journalBatch(next, limit); b != nil && r.isAcceptable(b, base) {
+			gap = 0
 			take(b)
 		} else if b := WellFormed(rest, base); b != nil && follows(b) && r.isAcceptable(b, base) {
+			gap = 0
+			if b.Magic() == 2 {
+				gap = b.Base() - next
+			}
 			take(b)
+		} else if b != nil && gap > 0 && b.Base() == next-gap && b.ChecksumIsRight() {
+			return 0, false, damaged("offset %d contradicts the gap before the previous batch", b.Base())
 		} else {
 			break
 		}
