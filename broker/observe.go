@@ -183,7 +183,7 @@ func (v View) SlowCounts() recorder.Totals { return v.n.recorder.Totals() }
 func (h *brokerHalf) saturatedDisks() (disks []observe.SaturatedDisk) {
 	for _, dir := range h.disks.All {
 		if _, load := dir.Disk().Stats(); load.Saturated {
-			disks = append(disks, observe.NewSaturatedDisk(h.id, dir.Path(), &load.PerSecond))
+			disks = append(disks, reporter.NewSaturatedDisk(h.id, dir.Path(), &load.PerSecond))
 		}
 	}
 	return disks

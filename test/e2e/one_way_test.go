@@ -200,7 +200,8 @@ func TestNodesWorkWhenAControllerPortIsBlocked(t *testing.T) {
 	for name, block := range map[string]func(*portFilter){"drop": (*portFilter).drop, "reject": (*portFilter).reject} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, filter := filteredCluster(t, binary.Path(t), binary.Path(t))
+			// The broker lacks metadata for a second. If it were demoted for that, it would send the client away.
+			c, filter := filteredCluster(t, binary.Path(t), binary.Path(t), brokertest.NoDemotion)
 			brokertest.StartAll(c.Nodes...)
 			replicatesBothWays(t, c.Seeds(), "before")
 			block(filter)

@@ -1,12 +1,8 @@
 package observe
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/internal/storage/iosched"
 )
 
 // SaturatedDisk is the disk of a log directory that has had a queue for most of the last seconds.
@@ -21,18 +17,6 @@ type DiskWork struct {
 	Class          string `json:"class"`
 	IOPS           int64  `json:"iops"`
 	BytesPerSecond int64  `json:"bytes_per_second"`
-}
-
-// NewSaturatedDisk describes a disk that does this work in each second.
-func NewSaturatedDisk(node int32, directory string, work *iosched.Stats) SaturatedDisk {
-	d := SaturatedDisk{Node: node, Directory: directory}
-	for class := range iosched.Classes {
-		if w := work[class]; w.Requests > 0 {
-			d.Work = append(d.Work, DiskWork{class.String(), w.Requests, w.Bytes})
-		}
-	}
-	slices.SortStableFunc(d.Work, func(a, b DiskWork) int { return cmp.Compare(b.IOPS, a.IOPS) })
-	return d
 }
 
 // Sentence describes the disk for an operator.
