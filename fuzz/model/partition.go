@@ -197,7 +197,7 @@ type place struct{ batch, record int }
 
 // check compares a log with the model. Afterwards the model knows what a compaction has removed.
 func (w *world) check(p *partition, l *engine.Log) error {
-	w.plan.overlaps = 0 // the jobs that a check runs must not bring appends between its reads
+	w.plan.overlaps = 0                                                                   // the jobs that a check runs must not bring appends between its reads
 	if err := w.retry(func() error { _, err := l.Producers(); return err }); err != nil { // opens the log
 		return err
 	}

@@ -203,7 +203,7 @@ func (p *page) server(block, listeners string) *brokertest.Node {
 }
 
 var (
-	figure = regexp.MustCompile(`\S*\d\S*( (B|KiB|MiB)\b\S*)?`)
+	figure = regexp.MustCompile(`\S*\d\S*( (B|KiB|MiB)\b\S*)?|[\w-]{22}`) // a random id may have no digit
 	blanks = regexp.MustCompile(`[ \t]+`)
 )
 
