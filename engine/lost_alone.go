@@ -137,7 +137,7 @@ func (pf *partitionFiles) lacksLastSegments(last int64, r *logRecord) bool {
 }
 
 // skipTo makes a closed log that lacks its end go on at end, behind a gap. The next recovery accepts
-// the gap, and all others. The caller holds work.
+// the gap. The caller holds work.
 func (rc *recovery) skipTo(end int64) error {
 	pf := rc.files
 	if err := pf.dir.fs.MkdirAll(pf.path(""), 0o755); err != nil {
@@ -147,11 +147,11 @@ func (rc *recovery) skipTo(end int64) error {
 	if err != nil {
 		return err
 	}
-	if err := pf.removeManifest(); err != nil {
-		return err
-	}
 	rc.slot.mu.Lock()
 	defer rc.slot.mu.Unlock()
+	if err := pf.acceptGapBefore(end, ls.bases); err != nil {
+		return err
+	}
 	if rc.slot.index < 0 {
 		rc.slot.index = pf.dir.table.allocate()
 	}

@@ -294,6 +294,19 @@ func (pf *partitionFiles) lowerManifest(offset, mark int64, gaps bool) error {
 	return pf.writeManifest(&m)
 }
 
+// acceptGapBefore lets the last of the given segments end before end. The earlier ones stay listed, so
+// that their holes are not forgotten. The caller holds slot.mu.
+func (pf *partitionFiles) acceptGapBefore(end int64, bases []int64) error {
+	m, ok, err := pf.readManifest()
+	if err != nil || !ok || m.pending.end > 0 || len(bases) == 0 || bases[len(bases)-1] >= end {
+		return pf.removeManifest()
+	}
+	last := bases[len(bases)-1]
+	m.segments = m.segments[:len(m.segments)-len(m.from(last))]
+	m.pending = listedSegment{base: last, end: end, size: anySize}
+	return pf.writeManifest(&m)
+}
+
 // endPendingAt notes that a truncation has durably removed the segments behind offset.
 func (m *manifest) endPendingAt(offset int64) {
 	p := &m.pending
