@@ -80,6 +80,9 @@ type partition struct {
 	hasGaps bool
 	// wasSynced means that a sync has made records durable in the partition directory.
 	wasSynced bool
+	// unreplayable is the offset below which the batches were gone when the script removed producer
+	// files. The log may have forgotten the sequences of those batches, but of no others.
+	unreplayable int64
 }
 
 func (p *partition) dirName() string { return p.topic.Name + "-0" }
@@ -89,6 +92,19 @@ func (p *partition) forgetFrom(offset int64) {
 	maps.DeleteFunc(p.appended, func(at int64, _ secondreader.Record) bool { return at >= offset })
 	p.produced = slices.DeleteFunc(p.produced, func(b record.Batch) bool { return b.NextOffset() > offset })
 	p.durable, p.visible = min(p.durable, offset), min(p.visible, offset)
+	p.unreplayable = min(p.unreplayable, offset)
+}
+
+// nextSequence returns the sequence that follows the last batch of a producer. If the log was
+// allowed to forget that batch and has done so, the producer begins again at 0.
+func (p *partition) nextSequence(id int64, known []engine.Producer) int32 {
+	isRemembered := slices.ContainsFunc(known, func(k engine.Producer) bool { return k.ID == id && k.Last })
+	for _, b := range slices.Backward(p.produced) {
+		if b.ProducerID() == id && (isRemembered || b.NextOffset() > p.unreplayable) {
+			return b.LastSequence() + 1
+		}
+	}
+	return 0
 }
 
 func newWorld(t T, options byte) *world {
@@ -365,14 +381,11 @@ func (w *world) build(o record.BuildOptions, argument byte) record.Batch {
 }
 
 func (w *world) appendRecords(p *partition, o record.BuildOptions, argument byte) error {
-	if err := w.retry(func() error { _, err := p.log.Producers(); return err }); err != nil { // opens the log
+	var known []engine.Producer
+	if err := w.retry(func() (err error) { known, err = p.log.Producers(); return err }); err != nil {
 		return err
 	}
-	for _, b := range p.produced {
-		if b.ProducerID() == o.ProducerID {
-			o.BaseSequence = b.LastSequence() + 1
-		}
-	}
+	o.BaseSequence = p.nextSequence(o.ProducerID, known)
 	return w.append(p, w.build(o, argument), 0)
 }
 
@@ -447,17 +460,20 @@ func (w *world) stop(how, argument byte) (kept [2]int64) {
 // cacheSuffixes are the ends of the names of the files that recovery rebuilds.
 var cacheSuffixes = []string{".index", ".timeindex", ".txnindex", "leader-epoch-checkpoint", "millrace-aborts", ".snapshot", ".producers"}
 
-// removeCaches removes the caches whose bit is set in mask.
-func (w *world) removeCaches(mask byte) {
+// removeCaches removes the caches whose bit is set in mask. It returns the partition directories
+// that have lost a producer file.
+func (w *world) removeCaches(mask byte) (lostProducers []string) {
 	for _, name := range w.files.all(w.t) {
 		if i := cacheKind(name); i >= 0 && mask>>i&1 != 0 {
 			must(w.t, w.files.Remove(path.Join(dataPath, name)))
 			if ext := path.Ext(name); ext == ".snapshot" || ext == ".producers" {
 				// Only these files know the transactions of deleted segments, so a return would change the log.
 				must(w.t, w.files.SyncDir(path.Join(dataPath, path.Dir(name))))
+				lostProducers = append(lostProducers, path.Dir(name))
 			}
 		}
 	}
+	return lostProducers
 }
 
 // cacheKind returns an index of cacheSuffixes, or -1.
@@ -470,13 +486,14 @@ func cacheKind(name string) int {
 // are removed in between.
 func (w *world) restart(how, argument byte) {
 	var kept [2]int64
+	var lostProducers []string
 	if how == 'E' || how == 'F' {
 		kept = w.stop('p', argument%2*70)
 		w.interruptStart(how, argument)
 	} else {
 		kept = w.stop(how, argument)
 		if argument >= 128 {
-			w.removeCaches(argument)
+			lostProducers = w.removeCaches(argument)
 		}
 	}
 	want, errs := w.predict()
@@ -490,5 +507,11 @@ func (w *world) restart(how, argument byte) {
 		w.compareTransactions(p, want[i], batches)
 		w.compareLookups(p, want[i], batches)
 		p.forgetFrom(want[i].End)
+		if slices.Contains(lostProducers, p.dirName()) {
+			p.unreplayable = want[i].End
+			if len(want[i].Batches) > 0 {
+				p.unreplayable = want[i].Batches[0].Base()
+			}
+		}
 	}
 }
