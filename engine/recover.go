@@ -71,7 +71,13 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	}
 	if len(ls.bases) == 0 {
 		// If all records were deleted, the name of the last, empty segment need not be durable.
-		mark = least
+		// After a power cut the manifest may be newer than the slot. It must be checked before
+		// create, which removes the producer files and so would spoil a restore of the segments.
+		m, _, err := rc.files.readManifest()
+		if err != nil {
+			return nil, err
+		}
+		mark = max(least, m.end())
 		if mark > rc.offsets.logStart.Load() {
 			return nil, &segment.CorruptError{Path: rc.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}

@@ -14,6 +14,14 @@ type manifest struct {
 
 type listed struct{ base, end, size int64 }
 
+// end returns the end of the last listed segment, or 0.
+func (m *manifest) end() int64 {
+	if len(m.segments) == 0 {
+		return 0
+	}
+	return m.segments[len(m.segments)-1].end
+}
+
 // note returns the fields of the note that counts, behind the headers of the table.
 func note(table []byte) (starts uint64, oldStarts bool) {
 	for at := 128; at < 1024 && len(table) >= 1024; at += 512 {

@@ -80,6 +80,9 @@ func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 		if r.mark > r.log.Start {
 			return nil, damaged("it has no segment, but the mark is %d", r.mark)
 		}
+		if m := r.readManifest(); m != nil && m.end() > r.log.Start {
+			return nil, damaged("it has no segment, but a listed one ends at %d", m.end())
+		}
 		return &Log{Start: r.log.Start, End: r.log.Start}, nil
 	}
 	if r.takeShortcut(bases) {
