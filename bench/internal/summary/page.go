@@ -35,6 +35,8 @@ func (s *Summary) page() (page string, err error) {
 		switch name := strings.Trim(line, "{}\n"); name {
 		case "lead":
 			return s.lead()
+		case "marks":
+			return s.legend()
 		case "machine":
 			return wrap(s.Machine+".", "")
 		default:
@@ -77,7 +79,8 @@ func (s *Summary) quoted() (rows []Row) {
 
 // lead returns the paragraph that names the run.
 func (s *Summary) lead() string {
-	lead := wrap(fmt.Sprintf("Every figure is from one run of `make bench-kafka` with commit %s on %s.", s.Commit, s.Date), "")
+	lead := wrap(fmt.Sprintf("The tables with ratios are from one run of `make bench-kafka` with commit %s on %s. "+
+		"Those for a sick node name their own runs.", s.Commit, s.Date), "")
 	if s.Small {
 		lead += "\n**This run had SMALL=1. Its figures mean nothing.**\n"
 	}
@@ -101,12 +104,31 @@ func wrap(paragraph, indent string) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// Marks of figures. page.txt explains them.
+// Marks of figures. legend explains them.
 const (
 	disturbedMark = " \\*"
 	invalidMark   = " †"
 	behindMark    = " ‡"
 )
+
+// legend explains the marks that the tables have.
+func (s *Summary) legend() string {
+	tables := s.all().Markdown(Brokers)
+	var text string
+	for _, m := range []struct{ mark, meaning string }{
+		{disturbedMark, "Other work disturbed a row with%s. "},
+		{invalidMark, "At a figure with%s the load generator was the limit, so the broker may be faster. "},
+		{behindMark, "A broker with%s did not keep up with the load, so its row has no ratio. "},
+	} {
+		if strings.Contains(tables, m.mark) {
+			text += fmt.Sprintf(m.meaning, m.mark)
+		}
+	}
+	if text == "" {
+		return ""
+	}
+	return wrap(text, "")
+}
 
 // format returns a figure with its unit. Times and sizes get the unit that suits their magnitude.
 func format(v float64, unit string) string {

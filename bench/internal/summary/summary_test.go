@@ -31,7 +31,7 @@ func invented() *Summary {
 	pairs := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
 	s := &Summary{Schema: Schema, Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30), Tables: map[string]*Table{}}
 	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
-		if name[1] != "lead" && name[1] != "machine" {
+		if name[1] != "lead" && name[1] != "marks" && name[1] != "machine" {
 			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
 		}
 	}
@@ -96,6 +96,15 @@ func TestRowsNameOnlyAWinnerThatTheRunsShow(t *testing.T) {
 		if got := (&Table{Rows: []Row{r}}).Markdown(Brokers); !strings.HasSuffix(got, want+"\n") {
 			t.Errorf("got\n%swant %s", got, want)
 		}
+	}
+}
+
+func TestThePageExplainsOnlyTheMarksThatItHas(t *testing.T) {
+	s := invented()
+	s.Tables["java"].Rows[0].Behind[0] = true
+	page, err := s.page()
+	if err != nil || strings.Count(page, behindMark) != 2 || strings.Contains(page, invalidMark) {
+		t.Errorf("%v:\n%s", err, page)
 	}
 }
 
