@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -247,6 +248,10 @@ func TestReadersDuringCleaning(t *testing.T) {
 				t.Fatal(err)
 			}
 			want[key] = value
+			// An appender that outruns the cleaner would make each cleaning longer than the last.
+			for cleaning := now.Load(); i%500 == 499 && now.Load() == cleaning && !t.Failed(); {
+				runtime.Gosched()
+			}
 		}
 		stop.Store(true)
 		wg.Wait()

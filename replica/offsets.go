@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/wire"
 )
