@@ -265,8 +265,12 @@ func (j *journal) fill(f vfs.File, size int64, zeros []byte) error {
 	if err := f.Allocate(0, size); err != nil && !errors.Is(err, vfs.ErrNotSupported) {
 		return err
 	}
+	disk := j.d.disk
+	if size <= journalWriteLimit {
+		disk = nil // commits wait for the first files and for those of void entries, so these take no turns
+	}
 	for at := int64(0); at < size; {
-		turn := j.d.disk.Begin(iosched.Growth, min(int64(len(zeros)), size-at))
+		turn := disk.Begin(iosched.Growth, min(int64(len(zeros)), size-at))
 		_, err := f.WriteAt(zeros[:turn.Bytes], at)
 		turn.End(turn.Bytes)
 		if err != nil {

@@ -31,8 +31,8 @@ func (p *Partition) flushUnlocked(started bool) {
 }
 
 // queueFlush gives a flush to the flusher. Flushes of `os` topics and of followers outside the ISR run
-// few at a time, because no request waits for them. Partitions with the same load are due at the same moment, and four
-// flushes at once kept both processors busy for 15 to 30 ms.
+// few at a time, because no request waits for them. Partitions with the same load are due at the same
+// moment, and four flushes at once kept both processors busy for 15 to 30 ms.
 func (p *Partition) queueFlush() {
 	if p.flushJob == nil { // only one flush of the partition is started at a time
 		p.flushJob = p.flush
