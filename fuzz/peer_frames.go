@@ -29,7 +29,7 @@ func PeerFrame(t T, p []byte) {
 		t.Fatalf("%+v is written as %x, it was %x", h, again, p[:peer.HeaderSize])
 	}
 	body := p[peer.HeaderSize:]
-	if len(body) != h.Length || h.Kind == peer.Data || h.Length == 0 {
+	if len(body) != h.Length || h.Kind == peer.Data || h.Kind == peer.Piece || h.Length == 0 {
 		return
 	}
 	n := len(body) - 4
@@ -54,6 +54,14 @@ func PeerFrame(t T, p []byte) {
 			return
 		}
 		again = peer.AppendEntries(nil, h.Kind, entries)
+	case peer.Want:
+		topicID, partition, err := peer.ParseWant(body)
+		if err != nil {
+			return
+		}
+		again = peer.AppendWant(nil, h, topicID, partition)
+	default:
+		t.Fatalf("the target does not know the body of %s", h.Kind)
 	}
 	if !bytes.Equal(again[peer.HeaderSize:], body) {
 		t.Fatalf("%s decodes to what is written as %x, it was %x", h.Kind, again[peer.HeaderSize:], body)
