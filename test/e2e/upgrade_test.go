@@ -114,7 +114,11 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		}
 		return at != stays
 	})
-	c.AwaitPartitions(admin, "t", "its preferred leaders", func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] })
+	hasPreferredLeader := func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] }
+	c.AwaitPartitions(admin, "t", "its preferred leaders", hasPreferredLeader)
+	if release >= "0.3.0" { // a new leader delivers the acquired records of a share group again
+		c.AwaitPartitions(admin, "jobs", "its preferred leaders", hasPreferredLeader)
+	}
 
 	work("two nodes upgraded")
 	if six != nil {
