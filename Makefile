@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
@@ -86,9 +86,21 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
 	$(GO) test ./broker -vet=off -count=1 -v -run TestTheRecorderCostsLittleCPU -alone
 
-bench-kafka: build ## measure every table of BENCHMARKS.md beside Apache Kafka and write the page; 20 minutes, resumable; SMALL=1 DIR=folder: only try it there
+bench-kafka: build ## measure the main tables of BENCHMARKS.md beside Apache Kafka and write the page; 20 minutes, resumable; STEPS="everyday java": only these, for bench-page; SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
 	@$(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit '$(COMMIT)' -dir $(or $(DIR),dist/bench-kafka$(if $(SMALL),-small)) $(if $(SMALL),-small) -steps '$(STEPS)'
+
+# $(call suite,NAME) runs a further suite of kafkabench. Its steps are kept by commit, so a second call continues an interrupted run.
+suite = $(GO) run ./bench/internal/kafkabench -suite $(1) -millrace $(BIN) -commit '$(COMMIT)' -pairs $(or $(PAIRS),0) $(if $(SMALL),-small) \
+  -dir dist/bench-$(1)/$(COMMIT)$(if $(PAIRS),-$(PAIRS))$(if $(SMALL),-small)
+
+bench-volume: build ## a modelled cloud volume beside Apache Kafka, for BENCHMARKS.md; 8 minutes; needs root and 12 GiB of memory; PAIRS=N; PROFILE=small, laptop or free, and CASES="cold wide" only print
+	@test/compat/setup.sh kafka
+	@$(call suite,volume) -profile '$(or $(PROFILE),cloud)' -steps '$(addprefix volume-,$(CASES))'
+
+bench-vanish: build ## the failover from a host that vanishes without a reset, beside Apache Kafka, for BENCHMARKS.md; 6 minutes; needs nft; PAIRS=N
+	@test/compat/setup.sh kafka
+	@$(call suite,vanish)
 
 bench-against: build ## compare this build with OLD=binary in the main workloads of bench-kafka; 9 minutes; STEPS="everyday java-keys" PAIRS=N
 	@test/compat/setup.sh kafka
@@ -102,7 +114,7 @@ bench-sick: build ## one sick node of three, for BENCHMARKS.md; needs root; 2 mi
 	$(if $(filter kafka,$(or $(SYSTEMS),kafka)),@test/compat/setup.sh kafka)
 	@$(GO) run ./bench/internal/sickbench -millrace $(BIN) -commit '$(COMMIT)' -systems '$(SYSTEMS)' -faults '$(FAULTS)' -runs '$(or $(RUNS),1)' -sick '$(SICK)'
 
-bench-page: ## write BENCHMARKS.md, its chart and the figures of the README and the manual from the stored summary, or from the finished steps in DIR=folder
+bench-page: ## write BENCHMARKS.md, its chart and the figures of the README and the manual from the stored summary; DIR=folder: first store the tables that are finished there
 	@$(GO) run ./bench/internal/kafkabench $(if $(DIR),-partial -dir $(DIR),-page)
 
 bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk
@@ -110,8 +122,8 @@ bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memor
 	@env -u MILLRACE_BROKERS $(BIN) bench suite sustained --again -1 --allow-disturbed --dir dist/sustained || [ $$? = 4 ]
 	@$(BIN) bench gate bench/goals-sustained.yaml dist/sustained
 
-bench-soak: build ## three nodes for MINUTES (60) at RATE MB/s (50), with retention, compaction and changing groups; nothing may drift; needs 9 GB in DIR (dist/soak)
-	@$(GO) run ./bench/internal/soak -millrace $(BIN) -commit '$(COMMIT)' -length '$(or $(MINUTES),60)m' -rate '$(or $(RATE),50)' -dir '$(or $(DIR),dist/soak)'
+bench-soak: build ## three nodes for MINUTES (60) at RATE MB/s (10), with retention, compaction and changing groups; nothing may drift; needs 4 GB in DIR (dist/soak)
+	@$(GO) run ./bench/internal/soak -millrace $(BIN) -commit '$(COMMIT)' -length '$(or $(MINUTES),60)m' -rate '$(or $(RATE),10)' -dir '$(or $(DIR),dist/soak)'
 
 bench-soak-page: ## write docs/soak.md and its chart from the stored result; FROM=dist/soak/soak.json stores that result first
 	@$(GO) run ./bench/internal/soak -page '$(or $(FROM),bench/results/soak.json)'

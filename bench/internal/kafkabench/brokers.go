@@ -59,6 +59,8 @@ type cluster struct {
 	// the listener with TLS of a single broker, and the configuration that trusts it
 	secureAddress string
 	trust         *tls.Config
+
+	defaultRetention bool // retentionInterval does not apply
 }
 
 func (c *cluster) isKafka() bool { return c.binary == "" }
@@ -121,6 +123,7 @@ func (s *session) stopAll() {
 		s.java.stop()
 		s.java = nil
 	}
+	s.removeVolume()
 	s.stopBrokers(1)
 	s.stopBrokers(3)
 }
@@ -148,8 +151,10 @@ func (c *cluster) start(ctx context.Context, nodes int) (err error) {
 			listeners += ",SSL://" + c.secureAddress
 			settings = append(settings[:1], "ssl.keystore.type=PEM", "ssl.keystore.location="+filepath.Join(dir, "node.pem"))
 		}
-		settings = append(settings, fmt.Sprint("log.segment.delete.delay.ms=", deleteDelay.Milliseconds()),
-			fmt.Sprint("log.retention.check.interval.ms=", retentionInterval.Milliseconds()))
+		settings = append(settings, fmt.Sprint("log.segment.delete.delay.ms=", deleteDelay.Milliseconds()))
+		if !c.defaultRetention {
+			settings = append(settings, fmt.Sprint("log.retention.check.interval.ms=", retentionInterval.Milliseconds()))
+		}
 		if !c.isKafka() {
 			if nodes == 1 {
 				settings = append(settings, "listeners="+listeners)

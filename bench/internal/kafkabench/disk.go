@@ -17,23 +17,23 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 )
 
-// freeBytes returns the free space of the file system that has the data of the brokers.
-func freeBytes() int64 {
+// freeBytes returns the free space of the file system of a directory.
+func freeBytes(dir string) int64 {
 	var fs syscall.Statfs_t
-	_ = syscall.Statfs(os.TempDir(), &fs) // without the figure, awaitDeletion does not wait
+	_ = syscall.Statfs(dir, &fs) // without the figure, awaitDeletion does not wait
 	return int64(fs.Bavail) * int64(fs.Frsize)
 }
 
 // awaitDeletion waits until the file system has about the given free space again, or until the
 // free space stops growing.
-func awaitDeletion(ctx context.Context, free int64) error {
+func awaitDeletion(ctx context.Context, dir string, free int64) error {
 	const slack, patience = 64 << 20, 2 * time.Second
-	most, since := freeBytes(), time.Now()
+	most, since := freeBytes(dir), time.Now()
 	for most < free-slack && time.Since(since) < patience {
 		if err := clock.Sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
-		if now := freeBytes(); now > most {
+		if now := freeBytes(dir); now > most {
 			most, since = now, time.Now()
 		}
 	}
@@ -43,7 +43,7 @@ func awaitDeletion(ctx context.Context, free int64) error {
 // diskRate returns the MB/s that the disk takes from four threads. Each fills its own file with
 // direct writes of 4 MiB, and flushes at the end.
 func diskRate(ctx context.Context, d time.Duration) (float64, error) {
-	free := freeBytes()
+	free := freeBytes(os.TempDir())
 	dir, err := os.MkdirTemp("", "millrace-bench-disk-")
 	if err != nil {
 		return 0, err
@@ -74,5 +74,5 @@ func diskRate(ctx context.Context, d time.Duration) (float64, error) {
 	}
 	writers.Wait()
 	rate := float64(written.Load()) / 1e6 / time.Since(began).Seconds()
-	return rate, errors.Join(errors.Join(errs...), syscall.Munmap(block), os.RemoveAll(dir), awaitDeletion(ctx, free))
+	return rate, errors.Join(errors.Join(errs...), syscall.Munmap(block), os.RemoveAll(dir), awaitDeletion(ctx, os.TempDir(), free))
 }

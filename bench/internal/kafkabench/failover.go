@@ -52,37 +52,52 @@ func (c *cluster) killLeader(ctx context.Context) (longest time.Duration, err er
 	if _, err := admin.CreateTopic(ctx, 1, 3, map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}, topic); err != nil {
 		return 0, err
 	}
-	send := func() error {
-		record := kgo.SliceRecord(make([]byte, 100))
-		began, done := time.Now(), make(chan error, 1)
-		client.Produce(ctx, record, func(_ *kgo.Record, err error) { done <- err }) // ProduceSync would skip the linger
-		select {
-		case err := <-done:
-			longest = max(longest, time.Since(began))
-			return err
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 	for began := time.Now(); time.Since(began) < settleTime; {
-		if err := send(); err != nil {
+		if err := sendRecord(ctx, client); err != nil {
 			return 0, err
 		}
 	}
-	topics, err := admin.ListTopics(ctx, topic)
-	partition := topics[topic].Partitions[0]
-	if err != nil || partition.Leader < 1 || len(partition.ISR) != len(c.nodes) {
-		return 0, errors.Join(fmt.Errorf("before the failover the leader is %d, and %v are in sync", partition.Leader, partition.ISR), err)
-	}
-	leader := c.nodes[partition.Leader-1]
-	leader.Kill()
-	longest = 0
-	if err := send(); err != nil {
+	id, err := c.leaderWithFullISR(ctx, admin, topic)
+	if err != nil {
 		return 0, err
 	}
+	leader := c.nodes[id-1]
+	leader.Kill()
+	killed := time.Now()
+	if err := sendRecord(ctx, client); err != nil {
+		return 0, err
+	}
+	longest = time.Since(killed)
 	if err := c.startNodes(ctx, leader); err != nil {
 		return 0, err
 	}
 	_, err = admin.DeleteTopic(ctx, topic)
 	return longest, err
+}
+
+// leaderWithFullISR returns the leader of a topic's only partition, if all nodes are in sync.
+func (c *cluster) leaderWithFullISR(ctx context.Context, admin *kadm.Client, topic string) (int32, error) {
+	topics, err := admin.ListTopics(ctx, topic)
+	partition := topics[topic].Partitions[0]
+	if err != nil || partition.Leader < 1 || len(partition.ISR) != len(c.nodes) {
+		return 0, errors.Join(fmt.Errorf("before the failover the leader is %d, and %v are in sync", partition.Leader, partition.ISR), err)
+	}
+	return partition.Leader, nil
+}
+
+// sendRecord produces one record and waits for its acknowledgement. ProduceSync would skip the
+// linger, and would outlast the context.
+func sendRecord(ctx context.Context, client *kgo.Client) error {
+	done := make(chan error, 1)
+	client.Produce(ctx, kgo.SliceRecord(make([]byte, 100)), func(_ *kgo.Record, err error) { done <- err })
+	return awaitResult(ctx, done)
+}
+
+func awaitResult(ctx context.Context, done <-chan error) error {
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

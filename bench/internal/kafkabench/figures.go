@@ -99,7 +99,7 @@ func gigabytes(l *bench.Load) float64 { return float64(l.Bytes) / 1e9 }
 var (
 	median       = latency("median", func(d *bench.Distribution) float64 { return d.P50 })
 	p99          = latency("p99", func(d *bench.Distribution) float64 { return d.P99 })
-	rate         = metric("throughput", "rate")
+	rate         = metric("throughput", "throughput")
 	catchUp      = metric("caught_up", "time to catch up")
 	cpuPerGB     = cpuPer("CPU per GB", "s", brokerCPU, gigabytes)
 	machinePerGB = cpuPer("machine's CPU per GB", "s", machineCPU, gigabytes)

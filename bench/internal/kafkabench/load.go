@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"log"
+	"os"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -54,12 +55,12 @@ func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t 
 		pairs = manyPairs
 	}
 	if l.steady() {
-		free := freeBytes()
+		free := freeBytes(os.TempDir())
 		var remove func() error
 		if l.spec.Topic, remove, err = createTopic(ctx, l, s.brokers[:]...); err != nil {
 			return t, err
 		}
-		defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, free)) }()
+		defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, os.TempDir(), free)) }()
 	}
 	if l.java {
 		if s.java == nil {
@@ -83,10 +84,10 @@ func (s *session) runLoad(ctx context.Context, c *cluster, l load) (*bench.Resul
 	if l.java {
 		return s.java.run(c, l.spec, l.keys)
 	}
-	free := freeBytes()
+	free := freeBytes(os.TempDir())
 	r, err := c.run(ctx, l, bench.Setup{Append: l.spec.Topic != ""})
 	if err == nil && l.spec.Topic == "" {
-		err = awaitDeletion(ctx, free)
+		err = awaitDeletion(ctx, os.TempDir(), free)
 	}
 	return r, err
 }

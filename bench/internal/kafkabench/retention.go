@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -83,21 +84,21 @@ func (s *session) costOfRetention(ctx context.Context) (summary.Table, error) {
 			if kind == millrace {
 				return c.runOnFullTopic(ctx, l)
 			}
-			free := freeBytes()
+			free := freeBytes(os.TempDir())
 			r, err := c.run(ctx, keeping, bench.Setup{Unread: true})
-			return r, errors.Join(err, awaitDeletion(ctx, free))
+			return r, errors.Join(err, awaitDeletion(ctx, os.TempDir(), free))
 		})
 	})
 }
 
 // withFullTopic calls measure with the workload of the peak, on a topic in which retention deletes.
 func (s *session) withFullTopic(ctx context.Context, brokers []*cluster, measure func(load) (summary.Table, error)) (t summary.Table, err error) {
-	l, free := s.peakLoad(), freeBytes()
+	l, free := s.peakLoad(), freeBytes(os.TempDir())
 	var remove func() error
 	if l.spec.Topic, remove, err = createTopic(ctx, l, brokers...); err != nil {
 		return t, err
 	}
-	defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, free)) }()
+	defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, os.TempDir(), free)) }()
 	for _, c := range brokers {
 		if err := c.fillUntilDeleted(ctx, l); err != nil {
 			return t, err

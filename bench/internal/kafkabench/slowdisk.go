@@ -41,8 +41,8 @@ func (s *session) slowDisk(ctx context.Context) (t summary.Table, err error) {
 	}
 	steady := bench.Spec{Rate: 1000, Producers: 4, Partitions: 4, InFlight: 50}
 	for _, st := range []step{
-		s.load("slow", "steady", load{label: "1,000 single records/s, slow disk", spec: steady}, median.quoted("slow-median"), p99),
-		s.load("slow", "burst", load{label: "burst, slow disk", spec: fullSpeed(64)}, rate.quoted("slow-burst")),
+		s.load("slow", "steady", load{label: "1,000 single records/s, slow disk", spec: steady}, median, p99),
+		s.load("slow", "burst", load{label: "burst, slow disk", spec: fullSpeed(64)}, rate),
 		s.load("slow", "backlog", load{label: "backlog, slow disk", spec: backlog(100e6)}, catchUp),
 	} {
 		part, err := st.measure(ctx)

@@ -35,9 +35,27 @@ func backlog(bytes int64) bench.Spec {
 	return bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: bytes, Duration: time.Second}
 }
 
-// steps returns all steps, in the order of the rows of each table. The most important ones come
-// first, because the page can be written from a part of them. Only these compare two builds.
+// Each suite has a make target, bench-NAME. Only the first one runs on any machine.
+const (
+	kafkaSuite  = "kafka"
+	volumeSuite = "volume"
+	vanishSuite = "vanish"
+)
+
+// steps returns the steps of the session's suite, in the order of the rows of each table.
 func (s *session) steps() []step {
+	switch s.suite {
+	case volumeSuite:
+		return s.volumeSteps()
+	case vanishSuite:
+		return []step{{"vanish", "leader", 3, s.vanish}}
+	}
+	return s.kafkaSteps()
+}
+
+// kafkaSteps returns the most important steps first, because the page can be written from a part of
+// them. Only these compare two builds.
+func (s *session) kafkaSteps() []step {
 	wide, slower := everyday, everyday
 	flushed := everyday
 	wide.Partitions = pick(s, 100, 8)
@@ -76,8 +94,10 @@ func (s *session) steps() []step {
 	if s.old != "" {
 		return append(first, step{"peak", "cost", 1, s.costOfRetention})
 	}
+	if len(s.only) > 0 { // the page has no table for this step, so it runs only on request
+		first = append(first, step{"slow", "disk", 0, s.slowDisk})
+	}
 	return slices.Concat(first, []step{
-		{"slow", "disk", 0, s.slowDisk},
 		s.load("durability", "os", load{label: "50 MB/s, page cache", spec: everyday, durability: "os"}, median, p99, cpuPerGB),
 		s.load("durability", "fsync", load{label: "5 MB/s, disk", spec: flushed, durability: "fsync"}, median, p99, cpuPerGB),
 		s.transactions("1", "transactions of one record", 1),
@@ -95,7 +115,7 @@ func (s *session) load(table, name string, l load, figures ...figure) step {
 
 func (s *session) transactions(name, label string, records int) step {
 	spec := bench.Spec{Mode: "kgo", Transactions: records, Partitions: 10, Producers: 8, BatchRecords: max(1, records/10), Consume: "after"}
-	commits := metric("transactions", "rate")
+	commits := metric("transactions", "throughput")
 	commits.Unit = "commits/s"
 	return s.load("transactions", name, load{label: label, spec: spec}, commits, metric("commit.p99", "p99 of a commit"))
 }

@@ -36,7 +36,7 @@ func main() {
 	flag.StringVar(&o.binary, "millrace", "bin/millrace", "the binary to run")
 	flag.StringVar(&o.commit, "commit", "", "the commit of the binary")
 	flag.StringVar(&o.dir, "dir", "dist/soak", "directory for the result, the logs and the data of the nodes")
-	flag.Float64Var(&o.rate, "rate", 50, "MB/s of the stream")
+	flag.Float64Var(&o.rate, "rate", 10, "MB/s of the stream")
 	flag.DurationVar(&o.length, "length", time.Hour, "length of the run")
 	flag.DurationVar(&o.interval, "interval", time.Minute, "length of one sample; a shorter one serves to try the program")
 	from := flag.String("page", "", "run nothing, but store this result in the repository and write docs/soak.md from it")

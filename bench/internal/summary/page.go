@@ -24,10 +24,18 @@ var placeholder = regexp.MustCompile(`(?m)^\{\{([a-z]+)\}\}\n`)
 var Brokers = [2]string{"Kafka", "Millrace"}
 
 // Quoted lists the rows that the README repeats, by their ids.
-var Quoted = []string{"start", "memory", "cpu", "failover", "median", "slow-median", "slow-burst"}
+var Quoted = []string{"start", "memory", "cpu", "failover", "vanish", "median"}
+
+// quotedOfVolume lists the rows of the modelled volume that the README repeats, with their labels
+// there. They need no interval, because their runs are too long to repeat by default.
+var quotedOfVolume = []struct{ id, label string }{
+	{"keys-p99", "cloud volume, 40 MB/s, p99 of produce"},
+	{"peak-throughput", "cloud volume, peak throughput"},
+	{"replay-lagging", "cloud volume, throughput of lagging consumers"},
+}
 
 // notMeasured takes the place of a table whose steps have not run.
-const notMeasured = "This run did not measure the table.\n"
+const notMeasured = "This table has not been measured yet.\n"
 
 func (s *Summary) page() (page string, err error) {
 	unused := maps.Clone(s.Tables)
@@ -38,13 +46,14 @@ func (s *Summary) page() (page string, err error) {
 		case "marks":
 			return s.legend()
 		case "machine":
-			return wrap(s.Machine+".", "")
+			return s.machines()
 		default:
 			if s.Tables[name] == nil {
 				return notMeasured
 			}
 			delete(unused, name)
-			return s.Tables[name].Markdown(Brokers)
+			run := s.Tables[name].Run
+			return s.Tables[name].Markdown(Brokers) + fmt.Sprintf("\nMeasured by `%s` with commit %s on %s.\n", run.Command, run.Commit, run.Date)
 		}
 	})
 	for name := range unused {
@@ -64,7 +73,8 @@ func (s *Summary) all() *Table {
 	return all
 }
 
-// quoted returns the rows of Quoted that have an interval and describe the brokers.
+// quoted returns the rows of Quoted that have an interval and describe the brokers, and then
+// those of the volume.
 func (s *Summary) quoted() (rows []Row) {
 	all := s.all().Rows
 	for _, id := range Quoted {
@@ -74,13 +84,29 @@ func (s *Summary) quoted() (rows []Row) {
 			}
 		}
 	}
+	for _, q := range quotedOfVolume {
+		if at := slices.IndexFunc(all, func(r Row) bool { return r.ID == q.id }); at >= 0 {
+			row := all[at]
+			row.Label = q.label
+			rows = append(rows, row)
+		}
+	}
 	return rows
 }
 
-// lead returns the paragraph that names the run.
+// machines returns a list with the machine of each run.
+func (s *Summary) machines() string {
+	var items []string
+	for _, t := range s.Tables {
+		items = append(items, wrap(fmt.Sprintf("- `%s`, commit %s: %s.", t.Run.Command, t.Run.Commit, t.Run.Machine), "  "))
+	}
+	slices.Sort(items)
+	return strings.Join(slices.Compact(items), "")
+}
+
+// lead returns the paragraph about the runs.
 func (s *Summary) lead() string {
-	lead := wrap(fmt.Sprintf("The tables with ratios are from one run of `make bench-kafka` with commit %s on %s. "+
-		"Those for a sick node name their own runs.", s.Commit, s.Date), "")
+	lead := "Each table names the command and the commit that it was measured with.\n"
 	if s.Small {
 		lead += "\n**This run had SMALL=1. Its figures mean nothing.**\n"
 	}
@@ -241,8 +267,9 @@ func (s *Summary) inReadme(readme string) (string, error) {
 	}
 	table := markdown(rows)
 	below := "The load of 50 MB/s has batches of 16 KiB, and medians are latencies from produce to consume. " +
-		"The row with the kill shows how long a producer waits for the failover among three nodes. The slow disk allows 500 write IOPS. " +
-		"The last two columns are the 95 % interval of the ratio. " +
+		"The rows for a kill and a vanished host show how long a producer waits for the failover among three nodes. " +
+		"The cloud volume is a model with 3,000 IOPS and 125 MiB/s. " +
+		"The last two columns are the 95 % interval of the ratio, which a single run lacks. " +
 		"Millrace acknowledges a record when it is on disk, and Kafka when it is in the page cache."
 	if strings.Contains(table, disturbedMark) {
 		below += " Other work disturbed a row with" + disturbedMark + "."

@@ -1,4 +1,4 @@
-// Package summary holds the figures of one run beside Apache Kafka, and makes the documents from
+// Package summary holds the figures of the runs beside Apache Kafka, and makes the documents from
 // them: BENCHMARKS.md, the figures in the README, the chart, and two tables of the manual. page.txt
 // has the text of BENCHMARKS.md.
 package summary
@@ -17,24 +17,30 @@ import (
 )
 
 // Schema is the version of the file.
-const Schema = "millrace.bench.summary/v2"
+const Schema = "millrace.bench.summary/v3"
 
 // Path is the place of the summary in the repository.
 const Path = "bench/results/summary.json"
 
 // Summary has everything that the documents show.
 type Summary struct {
-	Schema  string `json:"schema"`
-	Commit  string `json:"commit"`
-	Date    string `json:"date"`
-	Machine string `json:"machine"`
+	Schema string `json:"schema"`
 	// Small is set for a run that only tries the machinery. Its figures mean nothing.
 	Small  bool              `json:"small,omitempty"`
 	Tables map[string]*Table `json:"tables"` // tables by their name in page.txt
 }
 
+// Run says where the figures of a table come from.
+type Run struct {
+	Command string `json:"command"`
+	Commit  string `json:"commit"`
+	Date    string `json:"date"`
+	Machine string `json:"machine"`
+}
+
 // Table has the rows of one table, and remarks below it.
 type Table struct {
+	Run   Run      `json:"run,omitzero"`
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`
 	Usage []Usage  `json:"usage,omitempty"` // usage of each workload; the manual has one table for all

@@ -29,10 +29,11 @@ func TestTablesAreThoseOfTheSummary(t *testing.T) {
 // invented returns a summary with every table of the page.
 func invented() *Summary {
 	pairs := [][2]float64{{100, 50}, {110, 54}, {90, 46}, {101, 50}}
-	s := &Summary{Schema: Schema, Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30), Tables: map[string]*Table{}}
+	run := Run{Command: "make bench-kafka", Commit: "abc1234", Date: "2026-01-31", Machine: strings.Repeat("a machine ", 30)}
+	s := &Summary{Schema: Schema, Tables: map[string]*Table{}}
 	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
 		if name[1] != "lead" && name[1] != "marks" && name[1] != "machine" {
-			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
+			s.Tables[name[1]] = &Table{Run: run, Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
 		}
 	}
 	for _, id := range Quoted {
@@ -105,6 +106,28 @@ func TestThePageExplainsOnlyTheMarksThatItHas(t *testing.T) {
 	page, err := s.page()
 	if err != nil || strings.Count(page, behindMark) != 2 || strings.Contains(page, invalidMark) {
 		t.Errorf("%v:\n%s", err, page)
+	}
+}
+
+func TestTheVolumeNamesItsOwnRunAndIsQuoted(t *testing.T) {
+	s := invented()
+	s.Tables["volume"] = &Table{
+		Run:  Run{Command: "make bench-volume", Commit: "def5678", Date: "2026-02-01", Machine: "another machine"},
+		Rows: []Row{{ID: "peak-throughput", Label: "peak", Unit: "MB/s", Pairs: [][2]float64{{200, 100}}}},
+	}
+	files, err := s.files(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, path := range map[string]string{
+		"| - |\n\nMeasured by `make bench-volume` with commit def5678 on 2026-02-01.": "BENCHMARKS.md",
+		"commit def5678: another machine.":                                            "BENCHMARKS.md",
+		"| cloud volume, peak throughput | 200 MB/s | 100 MB/s | 0.500 | - | - |":     "README.md",
+		"Cloud volume, peak throughput":                                               defaultsChart,
+	} {
+		if !strings.Contains(files[path], want) {
+			t.Errorf("%s lacks %q", path, want)
+		}
 	}
 }
 

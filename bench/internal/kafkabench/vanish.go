@@ -1,0 +1,131 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/internal/summary"
+	"github.com/millrace/millrace/internal/base/clock"
+)
+
+// shortTimeouts has the options that docs/cluster.md recommends for franz-go.
+var shortTimeouts = []kgo.Opt{
+	kgo.ProduceRequestTimeout(2 * time.Second), kgo.RequestTimeoutOverhead(time.Second),
+	kgo.DialTimeout(time.Second), kgo.MetadataMinAge(250 * time.Millisecond),
+}
+
+// vanish measures the failover from a host that goes silent without resetting its connections.
+func (s *session) vanish(ctx context.Context) (t summary.Table, err error) {
+	rows := []summary.Row{
+		{Label: "a host vanishes, new leader", Unit: "ms"},
+		{ID: "vanish", Label: "a host vanishes, default producer", Unit: "ms"},
+		{Label: "a host vanishes, producer with short timeouts", Unit: "ms"},
+	}
+	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (sample, error) {
+		ctx, cancel := context.WithTimeout(ctx, startLimit)
+		defer cancel()
+		ms, err := s.brokers[kind].silenceLeader(ctx)
+		if err != nil {
+			return sample{}, fmt.Errorf("%s: %w", s.names()[kind], err)
+		}
+		return sample{values: ms}, nil
+	})
+	return t, err
+}
+
+// silenceLeader silences the leader of a new partition, and returns the figures of vanish. The node
+// rejoins the cluster afterwards.
+func (c *cluster) silenceLeader(ctx context.Context) ([]float64, error) {
+	topic, remove, err := createTopic(ctx, load{spec: bench.Spec{Partitions: 1, TopicConfigs: map[string]string{"min.insync.replicas": "2"}}}, c)
+	if err != nil {
+		return nil, err
+	}
+	var sends []func() error
+	for _, options := range [][]kgo.Opt{nil, shortTimeouts} {
+		client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(c.addresses...), kgo.DefaultProduceTopic(topic)}, options...)...)
+		if err != nil {
+			return nil, err
+		}
+		defer client.Close()
+		sends = append(sends, func() error { return sendRecord(ctx, client) })
+	}
+	const pause = 100 * time.Millisecond
+	for range settleTime / pause {
+		if _, err := timeConcurrently(sends); err != nil {
+			return nil, err
+		}
+		time.Sleep(pause)
+	}
+	var leader int32
+	err = c.administer(func(admin *kadm.Client) (err error) {
+		leader, err = c.leaderWithFullISR(ctx, admin, topic)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	// The process stops, too, because the connections that it has opened come from another address.
+	process := c.nodes[leader-1].Cmd.Process
+	host, _, _ := net.SplitHostPort(c.addresses[leader-1]) // the node listens there, so it is valid
+	if err := errors.Join(dropPackets(ctx, host), process.Signal(syscall.SIGSTOP)); err != nil {
+		return nil, err
+	}
+	ms, err := timeConcurrently(slices.Insert(sends, 0, func() error { return c.awaitNewLeader(ctx, topic, leader) }))
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(passPackets(ctx), process.Signal(syscall.SIGCONT)); err != nil {
+		return nil, err
+	}
+	return ms, errors.Join(c.startNodes(ctx), remove())
+}
+
+// timeConcurrently starts all calls at once, and returns the ms that each has taken.
+func timeConcurrently(calls []func() error) ([]float64, error) {
+	ms := make([]float64, len(calls))
+	errs := make([]error, len(calls))
+	began := time.Now()
+	var running sync.WaitGroup
+	for i, call := range calls {
+		running.Go(func() {
+			errs[i] = call()
+			ms[i] = time.Since(began).Seconds() * 1000
+		})
+	}
+	running.Wait()
+	return ms, errors.Join(errs...)
+}
+
+// awaitNewLeader asks one surviving node for the metadata until it names another leader.
+func (c *cluster) awaitNewLeader(ctx context.Context, topic string, old int32) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses[int(old)%len(c.addresses)]))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	hasNewLeader := func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader > 0 && p.Leader != old }
+	for {
+		response, err := request.RequestWith(ctx, client.SeedBrokers()[0])
+		if err == nil && len(response.Topics) == 1 && slices.ContainsFunc(response.Topics[0].Partitions, hasNewLeader) {
+			return nil
+		}
+		if clock.Sleep(ctx, 20*time.Millisecond) != nil {
+			return errors.Join(ctx.Err(), err)
+		}
+	}
+}
