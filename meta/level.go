@@ -16,7 +16,7 @@ import "github.com/millrace/millrace/wire"
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
 //	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
 //	   the comparison of logs after restarts
-//	8  handovers of leaderships, the comparison of logs in unclean elections
+//	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
@@ -46,6 +46,9 @@ const (
 	LocalStartLevel int16 = 7
 	// PieceLevel is the level from which replicas ask each other for ranges that are damaged.
 	PieceLevel int16 = 7
+	// StreamLevel is the level from which idle connections between nodes are nearly silent, leaders pace
+	// the copies of replicas, and a broker's greeting names the broker that it expects.
+	StreamLevel int16 = 8
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

@@ -18,6 +18,8 @@ import (
 const (
 	defaultHeartbeat = 75 // ms
 	electionBeats    = 6  // heartbeats
+	// Observers get one heartbeat in observerBeats. They call no election, and a large cluster has many.
+	observerBeats = 2
 	// snapshotBeats is the number of heartbeats until a snapshot without a response counts as lost.
 	snapshotBeats = 20
 	// successionDelay is the time in ms between the candidates that may follow a dead leader.
@@ -36,6 +38,8 @@ type timers struct {
 	heard     int64            // time of the leader's last message
 	due       int64            // time at which this voter calls an election
 	sentAt    map[uint64]int64 // time at which a snapshot was sent to each voter, by Raft id
+
+	observersTicked int64 // value of ticked at the last heartbeat for the observers
 }
 
 func (t *timers) election() int64 { return t.heartbeat * electionBeats }
@@ -96,11 +100,23 @@ func (v *voter) tickLeader() {
 		v.ticked += v.heartbeat
 		v.raft.Tick()
 	}
+	if v.ticked-v.observersTicked >= observerBeats*v.heartbeat {
+		v.observersTicked = v.ticked
+	}
 	if v.raft.BasicStatus().RaftState != raft.StateLeader {
 		v.resetElectionTimer()
 		return
 	}
 	v.checkSnapshots()
+}
+
+// skipsHeartbeat reports whether a message is a heartbeat that an observer does not need.
+func (v *voter) skipsHeartbeat(m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgHeartbeat || v.observersTicked == v.ticked {
+		return false
+	}
+	to, known := v.members[m.GetTo()]
+	return known && !to.Votes
 }
 
 // checkSnapshots reports old snapshots to Raft as failed. A lost snapshot causes no error message,

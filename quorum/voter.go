@@ -160,7 +160,7 @@ func (v *voter) takeReady() {
 		v.changeRole(&rd)
 	}
 	for _, m := range rd.Messages {
-		if v.leads && early(m) {
+		if v.leads && early(m) && !v.skipsHeartbeat(m) {
 			v.sendMessage(m)
 		}
 	}

@@ -525,6 +525,13 @@ func (s *Sender) failedLocked(sub *subscription, err error) {
 	s.dropLocked(sub)
 }
 
+// AwaitsAck reports whether records were sent that the follower has not acknowledged.
+func (s *Sender) AwaitsAck() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.inFlight > 0
+}
+
 // Close ends the stream.
 func (s *Sender) Close() {
 	s.table.repairs.removeSender(s)

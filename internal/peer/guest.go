@@ -66,6 +66,7 @@ func (g *Guest) serve() (stay bool) {
 		if g.header, err = ParseHeader(head); err != nil {
 			break
 		}
+		s.liveness.noteReceived(&g.header)
 		if g.header.Length > g.largest {
 			return false
 		}

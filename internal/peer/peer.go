@@ -39,7 +39,7 @@ const (
 	// Follower: it rejects the data at BaseOffset. Code says whether the data is wrong or the disk
 	// is full.
 	Nack
-	Heartbeat // both: nothing else was sent for a while
+	Heartbeat // both: nothing else was sent for a while; see liveness
 	// Leader, only to a follower that has reported its Compaction. Without a Code, the follower
 	// stores LogStart as its RemovedTo and HighWatermark as its CompactedTo. With a Code it may have
 	// missed a tombstone or a marker: after OffsetOutOfRange it is copied again from BaseOffset,

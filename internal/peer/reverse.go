@@ -15,6 +15,7 @@ import (
 //
 //	pingByte  each second; it shows both nodes that this direction works
 //	takeByte  the holder needs a connection, and cannot open one
+//	2 to 10   a ping after which the next one follows in that many seconds; for large clusters
 //
 // After takeByte both nodes drop the TLS session of the offer, if any, and swap their roles. The holder
 // uses the socket as if it had opened it, with its own TLS handshake and login. The other node treats it
@@ -27,9 +28,10 @@ const (
 
 const (
 	pingEvery = time.Second
-	// echoWithin limits the wait for an echo, and offerSilence that for the next byte of the holder.
-	echoWithin   = 2 * time.Second
-	offerSilence = 3 * pingEvery
+	// maxPingPause is the longest pause between two pings, in units of pingEvery.
+	maxPingPause = 10
+	// echoWithin limits the wait for an echo, and for a ping that is due.
+	echoWithin = 2 * time.Second
 	// missedPings is the number of pings that the other node echoes, without sending any, before its
 	// address counts as blocked. A pause of either node stops both kinds, so it does not count.
 	missedPings = 3
@@ -46,8 +48,11 @@ type Reverse struct {
 	turn      chan struct{} // the channel has an element while a goroutine talks over the offer
 	takenAt   time.Time     // time of the last successful take; guarded by turn
 
+	fresh   atomic.Bool // the offer has had no ping yet, so the other node expects one soon
 	blocked atomic.Bool // offers are preferred to direct connections
-	reached atomic.Bool // the other node has responded on a direct connection since the last ping
+	// reachedFor is the number of further ticks of Watch for which the last response of the other node
+	// on a direct connection counts.
+	reachedFor atomic.Int64
 }
 
 // NewReverse returns a Reverse without offers. onBlocked is called when this node begins to use the
@@ -62,6 +67,7 @@ func (r *Reverse) Hold(conn net.Conn) {
 	for {
 		select {
 		case r.offer <- conn:
+			r.fresh.Store(true)
 			return
 		case old := <-r.offer:
 			_ = closeNow(old)
@@ -69,11 +75,12 @@ func (r *Reverse) Hold(conn net.Conn) {
 	}
 }
 
-// Watch pings the offer of the other node until ctx ends, and then closes it.
-func (r *Reverse) Watch(ctx context.Context) {
+// Watch pings the offer of the other node until ctx ends, and then closes it. pause returns the seconds
+// between two pings while the direct connections work. Release 0.5.0 needs 1.
+func (r *Reverse) Watch(ctx context.Context, pause func() int) {
 	tick := time.NewTicker(pingEvery)
 	defer tick.Stop()
-	for missed := 0; ; {
+	for missed, untilPing := 0, 0; ; {
 		select {
 		case <-ctx.Done():
 			select {
@@ -84,9 +91,18 @@ func (r *Reverse) Watch(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		reached := r.reachedFor.Add(-1) >= 0
+		untilPing--
+		if fresh := r.fresh.Swap(false); reached && !fresh && untilPing > 0 {
+			missed = 0
+			continue
+		}
+		ping := byte(pingByte)
+		if untilPing = min(pause(), maxPingPause); untilPing > 1 {
+			ping = byte(untilPing)
+		}
 		missed++
-		echoed := r.ping(ctx)
-		if reached := r.reached.Swap(false); reached || !echoed {
+		if echoed := r.ping(ctx, ping); reached || !echoed {
 			missed = 0
 		}
 		if missed == missedPings {
@@ -102,7 +118,7 @@ func (r *Reverse) block(silent bool) {
 }
 
 // ping reports whether the other node has an offer here, and echoes.
-func (r *Reverse) ping(ctx context.Context) bool {
+func (r *Reverse) ping(ctx context.Context, b byte) bool {
 	select {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()
@@ -111,7 +127,7 @@ func (r *Reverse) ping(ctx context.Context) bool {
 	}
 	select {
 	case conn := <-r.offer:
-		if !echoes(ctx, conn, pingByte) {
+		if !echoes(ctx, conn, b) {
 			return false
 		}
 		select {
@@ -234,16 +250,17 @@ func (r *Reverse) cancelForOffer(attempt context.Context, cancel func()) {
 }
 
 // Reached notes that the other node has responded on a direct connection.
-func (r *Reverse) Reached() { r.reached.Store(true) }
+func (r *Reverse) Reached() { r.reachedFor.Store(1) }
 
 // Offer serves a direct connection that the other node holds as an offer. It returns the socket when that
 // node takes it. The caller closes conn to end the call, and after an error.
 func (r *Reverse) Offer(conn net.Conn) (*net.TCPConn, error) {
 	buffer := make([]byte, 1)
 	for {
-		r.Reached()
+		pause := min(max(buffer[0], 1), maxPingPause)
+		r.reachedFor.Store(int64(pause))
 		r.blocked.Store(false)
-		if err := conn.SetDeadline(time.Now().Add(offerSilence)); err != nil {
+		if err := conn.SetDeadline(time.Now().Add(time.Duration(pause)*pingEvery + echoWithin)); err != nil {
 			return nil, err
 		}
 		if _, err := io.ReadFull(conn, buffer); err != nil {

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -91,4 +93,43 @@ func TestTheOfferOfAnEndedProcessHidesNoRefusal(t *testing.T) {
 	if _, err := d.Dial(t.Context(), address, wait.Limit, nil); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("got %v", err)
 	}
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+func TestRarePingsKeepOffersAndFindABlockedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pings, blocked, ended atomic.Int64
+		onBlocked := func(bool) { blocked.Add(1) }
+		nodes := []*Reverse{NewReverse(onBlocked), NewReverse(onBlocked)}
+		var last net.Conn
+		for i, r := range nodes {
+			near, far := net.Pipe()
+			last = far
+			r.Hold(countingConn{near, &pings})
+			go r.Watch(t.Context(), func() int { return 30 })
+			go func() {
+				_, _ = nodes[1-i].Offer(far)
+				ended.Add(1)
+			}()
+			time.Sleep(pingEvery / 3)
+		}
+		time.Sleep(100 * time.Second)
+		if pings.Load() > 22 || blocked.Load() > 0 || ended.Load() > 0 {
+			t.Errorf("%d pings, %d blocked addresses, %d ended offers", pings.Load(), blocked.Load(), ended.Load())
+		}
+		_ = last.Close()
+		time.Sleep((maxPingPause + missedPings) * pingEvery)
+		if blocked.Load() != 1 {
+			t.Errorf("%d blocked addresses after the loss of one direction", blocked.Load())
+		}
+	})
 }

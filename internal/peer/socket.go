@@ -26,6 +26,8 @@ type socket struct {
 	waited time.Duration
 	// in and out are kept here to avoid a closure for each call.
 	in, out call
+
+	liveness *liveness
 }
 
 // call has the arguments and results of a system call.
@@ -38,7 +40,7 @@ type call struct {
 }
 
 // takeSocket continues a connection with another descriptor, and closes conn.
-func takeSocket(conn *net.TCPConn) (*socket, error) {
+func takeSocket(conn *net.TCPConn, l *liveness) (*socket, error) {
 	defer conn.Close()
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -51,7 +53,7 @@ func takeSocket(conn *net.TCPConn) (*socket, error) {
 	}
 	// os.NewFile adds a descriptor to Go's poller unless it blocks at that moment.
 	err = unix.SetNonblock(fd, false)
-	s := &socket{file: os.NewFile(uintptr(fd), "stream")}
+	s := &socket{file: os.NewFile(uintptr(fd), "stream"), liveness: l}
 	s.in.do, s.out.do = s.receive, s.send
 	if err = cmp.Or(err, unix.SetNonblock(fd, true)); err == nil {
 		s.raw, err = s.file.SyscallConn()
@@ -83,14 +85,14 @@ func (s *socket) run(c *call, bytes []byte, flags int) (int, error) {
 	return max(c.n, 0), c.err
 }
 
-// Read waits at most Silence for bytes.
+// Read waits for bytes as long as liveness allows.
 func (s *socket) Read(p []byte) (int, error) { return s.run(&s.in, p, 0) }
 
 func (s *socket) receive(fd uintptr) {
 	c := &s.in
 	for c.n, c.err = 0, unix.EAGAIN; c.err == unix.EAGAIN || c.err == unix.EINTR; {
 		if !s.full && !s.noWait {
-			if c.err = s.input.Wait(max(Silence-s.waited, HeartbeatEvery)); c.err != nil {
+			if c.err = s.liveness.await(s.waited, s.input.Wait); c.err != nil {
 				return
 			}
 		}

@@ -15,13 +15,6 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// Silence is how long a stream may receive or send nothing before it counts as broken. An end
-// without other frames sends a heartbeat every HeartbeatEvery.
-const (
-	Silence        = time.Second
-	HeartbeatEvery = 100 * time.Millisecond
-)
-
 const (
 	readBuffer = 256 << 10
 	bodyStep   = 1 << 20  // memory for a body is allocated in such steps, as its bytes arrive
@@ -36,38 +29,52 @@ type Stream struct {
 	r      *bufio.Reader
 	body   []byte
 
+	liveness liveness
+
 	turn  sync.Mutex // held while sending; guards the fields below
 	out   []byte     // buffer for outgoing frames
 	piece []byte     // see scratch; nil before its first use
 	rest  []byte     // the part of out that a visit could not send
-	// spoke is set when something was sent since the last tick, and while rest is not empty.
-	spoke bool
-	over  bool // Close was called
+	over  bool       // Close was called
 }
 
 // NewStream returns a stream that owns the connection.
 func NewStream(conn net.Conn) (*Stream, error) {
+	s := &Stream{liveness: liveness{created: time.Now()}}
 	switch c := conn.(type) {
 	case *tls.Conn:
-		return &Stream{conn: c, r: bufio.NewReaderSize(timedReader{c}, readBuffer)}, nil
+		s.conn = c
+		s.r = bufio.NewReaderSize(timedReader{c, &s.liveness}, readBuffer)
 	case *net.TCPConn:
-		s, err := takeSocket(c)
-		if err != nil {
+		var err error
+		if s.socket, err = takeSocket(c, &s.liveness); err != nil {
 			return nil, err
 		}
-		return &Stream{socket: s, r: bufio.NewReaderSize(s, readBuffer)}, nil
+		s.r = bufio.NewReaderSize(s.socket, readBuffer)
+	default:
+		return nil, fmt.Errorf("peer: %T is not a TCP connection", conn)
 	}
-	return nil, fmt.Errorf("peer: %T is not a TCP connection", conn)
+	return s, nil
 }
 
-// timedReader waits at most Silence for bytes.
-type timedReader struct{ conn net.Conn }
+// timedReader waits for bytes as long as liveness allows.
+type timedReader struct {
+	conn     net.Conn
+	liveness *liveness
+}
 
-func (r timedReader) Read(p []byte) (int, error) {
-	if err := r.conn.SetReadDeadline(time.Now().Add(Silence)); err != nil {
-		return 0, err
-	}
-	return r.conn.Read(p)
+func (r timedReader) Read(p []byte) (n int, err error) {
+	err = r.liveness.await(0, func(timeout time.Duration) error {
+		err := r.conn.SetReadDeadline(time.Now().Add(timeout))
+		if err == nil {
+			n, err = r.conn.Read(p)
+		}
+		if n > 0 {
+			return nil // A lasting error comes again with the next read.
+		}
+		return err
+	})
+	return n, err
 }
 
 // Close ends the stream, so Read and Write return. A later visit takes no frames, which belong to
@@ -93,6 +100,7 @@ func (s *Stream) Read() (h Header, body []byte, err error) {
 	if h, err = ParseHeader(head); err != nil {
 		return h, nil, err
 	}
+	s.liveness.noteReceived(&h)
 	if _, err = s.r.Discard(HeaderSize); err != nil {
 		return h, nil, err
 	}

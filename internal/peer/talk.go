@@ -17,7 +17,6 @@ type Next func(dst []byte, wait bool) (frames []byte, file vfs.Slice, more bool)
 func (s *Stream) Talk(next Next, wake, stop <-chan struct{}, tick func()) error {
 	timer := time.NewTicker(HeartbeatEvery)
 	defer timer.Stop()
-	heartbeat := Header{Kind: Heartbeat}
 	for {
 		if err := s.sendAll(next); err != nil {
 			return err
@@ -30,18 +29,23 @@ func (s *Stream) Talk(next Next, wake, stop <-chan struct{}, tick func()) error 
 			if tick != nil {
 				tick()
 			}
-			s.turn.Lock()
-			var err error
-			if !s.spoke {
-				err = s.Write(heartbeat.Append(nil), vfs.Slice{})
-			}
-			s.spoke = false
-			s.turn.Unlock()
-			if err != nil {
+			if err := s.sendHeartbeat(); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// sendHeartbeat sends a heartbeat if one is due. None is due after a visit, which may have sent only a
+// part of a frame.
+func (s *Stream) sendHeartbeat() error {
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	heartbeat, due := s.liveness.tick()
+	if !due {
+		return nil
+	}
+	return s.Write(heartbeat.Append(nil), vfs.Slice{})
 }
 
 func (s *Stream) sendAll(next Next) error {
@@ -50,7 +54,6 @@ func (s *Stream) sendAll(next Next) error {
 	for {
 		frames := s.rest
 		file := vfs.Slice{}
-		_ = false
 		s.rest = nil
 		if len(frames) == 0 {
 			frames, file, _ = next(s.out[:0], true)
@@ -59,12 +62,12 @@ func (s *Stream) sendAll(next Next) error {
 		if len(frames) == 0 {
 			return nil
 		}
+		s.liveness.noteSending()
 		err := s.Write(frames, file)
 		file.Release()
 		if err != nil {
 			return err
 		}
-		s.spoke = true
 	}
 }
 
@@ -82,7 +85,7 @@ func (s *Stream) Visit(next Next) bool {
 		frames, _, more := next(s.out[:0], false)
 		s.keep(frames)
 		if len(frames) > 0 {
-			s.spoke = true
+			s.liveness.noteSending()
 			if n, err := s.socket.try(frames, 0); err != nil || n < len(frames) {
 				s.rest = frames[n:] // Talk gets the same error
 				return false

@@ -100,7 +100,8 @@ func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 		Solo:    o.Solo,
 		Log:     br.o.Log,
 
-		FollowerReads: br.o.Config.String("replica.selector.class") != "",
+		HasStreamLevel: m.Links.hasStreamLevel,
+		FollowerReads:  br.o.Config.String("replica.selector.class") != "",
 	})
 	if !br.controllerOnly {
 		m.role = br

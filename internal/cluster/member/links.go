@@ -12,11 +12,13 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
+	"github.com/millrace/millrace/meta"
 )
 
 // Links has the connections of this node to the other members of the quorum. Its exported methods
 // may be called on any goroutine.
 type Links struct {
+	image   func() *meta.Image
 	dialer  *peer.Dialer
 	died    func(id int32) // called when the address of a node refuses connections
 	log     *slog.Logger
@@ -26,6 +28,8 @@ type Links struct {
 	brokers atomic.Pointer[map[int32]*nodeLinks]
 	closing sync.WaitGroup // goroutines that close replaced elements of brokers
 }
+
+func (ls *Links) hasStreamLevel() bool { return ls.image().Level() >= meta.StreamLevel }
 
 // nodeLinks are the connections to one other node, one for each lane.
 type nodeLinks struct {

@@ -192,7 +192,7 @@ func New(o Options) *Member {
 			o.Dialer.Failed(err)
 		}
 	}
-	m := &Member{local: n, Links: &Links{dialer: &n.o.Dialer, log: o.Log}, stop: make(chan struct{})}
+	m := &Member{local: n, Links: &Links{image: n.image, dialer: &n.o.Dialer, log: o.Log}, stop: make(chan struct{})}
 	m.images.applied.Store(meta.Empty())
 	m.start = &start{local: n, images: &m.images, previousEpoch: -1}
 	m.start.epoch.Store(-1)

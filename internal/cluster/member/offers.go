@@ -35,7 +35,8 @@ const (
 	offerPause     = 20 * time.Millisecond
 	offerPauseMost = time.Second
 	// takenLogEvery is the shortest time between two messages about the offers that one node has taken.
-	takenLogEvery = 10 * time.Minute
+	takenLogEvery  = 10 * time.Minute
+	pingsPerSecond = 3
 )
 
 // offerTo keeps an offer at another node until ctx ends.
@@ -162,8 +163,17 @@ func (ls *Links) newReverse(id int32, l *nodeLinks) *peer.Reverse {
 func (ls *Links) beginOffers(id int32, l *nodeLinks) {
 	ctx, cancel := context.WithCancel(context.Background())
 	l.stopOffers = cancel
-	l.offers.Go(func() { l.reverse.Watch(ctx) })
+	l.offers.Go(func() { l.reverse.Watch(ctx, ls.pingPause) })
 	l.offers.Go(func() { ls.offerTo(ctx, id, l) })
+}
+
+// pingPause returns the seconds between two pings of an offer. It grows with the cluster, so that a node
+// sends about pingsPerSecond in all.
+func (ls *Links) pingPause() int {
+	if !ls.hasStreamLevel() {
+		return 1
+	}
+	return (len(*ls.all.Load()) + pingsPerSecond - 1) / pingsPerSecond
 }
 
 // endOffers closes the offers in both directions. It may be called more than once.

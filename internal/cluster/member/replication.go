@@ -41,6 +41,8 @@ type replicationOptions struct {
 	BrokerEpoch func() int64
 	Stale       func(id *peer.Identity) bool // a newer start of that broker is registered
 	Now         func() int64                 // ms
+	// HasStreamLevel reports whether the cluster has meta.StreamLevel. nil: it has.
+	HasStreamLevel func() bool
 	// Dial opens a connection that the other broker treats as a stream.
 	Dial func(broker int32) (net.Conn, error)
 	// Soon runs f at the end of the current pass of an event loop. It returns false if none is
@@ -69,6 +71,9 @@ const (
 func newReplication(o replicationOptions) *replication {
 	if o.Soon == nil {
 		o.Soon = func(func()) bool { return false }
+	}
+	if o.HasStreamLevel == nil {
+		o.HasStreamLevel = func() bool { return true }
 	}
 	r := &replication{o: o, stop: make(chan struct{})}
 	r.mu.streams = map[*peer.Stream]bool{}
@@ -130,6 +135,7 @@ func (r *replication) followOnce(rc *replica.Receiver) error {
 	wake, notify := r.waker(s, next)
 	rc.Connected(&peer.Identity{ClusterID: r.o.ClusterID(), Follower: r.o.NodeID, BrokerEpoch: epoch, Leader: rc.Leader}, notify)
 	defer rc.Disconnected()
+	s.AllowIdle(r.o.HasStreamLevel)
 	return r.run(s, next, rc.Receive, wake, rc.Tick)
 }
 
@@ -280,6 +286,7 @@ func (r *replication) serveOne(conn net.Conn) error {
 		Later:       func() { marks.Reset(after) },
 	})
 	defer sender.Close()
+	s.AllowIdle(func() bool { return r.o.HasStreamLevel() && !sender.AwaitsAck() })
 	return r.run(s, next, sender.Receive, wake, nil)
 }
 
