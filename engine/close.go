@@ -406,7 +406,7 @@ func (l *Log) Remove() error {
 // moveAside renames the partition directory, frees its slot in the table, and returns the new name.
 // If unlink is not nil, it is called later to delete the directory. The caller holds work.
 func (l *Log) moveAside(suffix string, unlink func(path string) error) (name string, err error) {
-	if err := l.files.dir.journal.forget(l); err != nil {
+	if err := l.files.dir.forgetInJournal(l); err != nil {
 		return "", err
 	}
 	if err := l.redone(); err != nil {

@@ -437,8 +437,7 @@ func crashOnce(t *testing.T, seed uint64, op int, v variant) crashed {
 		w.d = d
 		l := d.Log("t", testID, 0, config)
 		if direct { // most histories are too short to make a journal file
-			d.journal.missed = true
-			d.journal.tick(w.now)
+			d.journal.Grow()
 			w.pump()
 		}
 		h.live(w, l, rand.New(rand.NewPCG(seed, 77)), 40)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/vfs"
@@ -65,7 +66,9 @@ type Dir struct {
 	losses            lossFile
 	lostEnds          lostEnds
 	kept              keptList
-	journal           journal
+	journal           *journal.Journal[*Log, taken]
+	journalFiles      journal.Dir
+	metaMu            sync.Mutex // held while meta.properties is written
 	writeBack         writeBackQueue
 	moveDirs          []string                             // names that the start has found; see Dirs.FinishMoves
 	syncs             struct{ begun, ended atomic.Uint64 } // number of syncs of logs
@@ -84,6 +87,7 @@ type Dir struct {
 		partitionDirs map[string]bool
 		records       map[uint64]found   // records in the table for these partition directories, by keyOf
 		logs          map[string]*Log    // logs by directory name
+		redo          map[string]*redo   // what a crash has left in the journal, by directory name
 		configs       map[Config]*Config // logs with equal settings share one value
 
 		open  []*Log  // logs with open files; the order does not depend on maps
@@ -132,7 +136,8 @@ func (d *Dir) SetProducerExpiry(ms int64) { d.producerExpiry.Store(ms) }
 // Syncs returns the number of finished syncs of logs, and whether one is running.
 func (d *Dir) Syncs() (ended uint64, waiting bool) {
 	ended = d.syncs.ended.Load()
-	return ended, d.syncs.begun.Load() > ended
+	flushes, flushing := d.journal.Flushes()
+	return ended + flushes, flushing || d.syncs.begun.Load() > ended
 }
 
 // Err returns the reason why the directory is offline, or nil.
@@ -198,7 +203,7 @@ func (d *Dir) Tick(now int64) error {
 	if err := d.saveLosses(); err != nil {
 		return err
 	}
-	d.journal.tick(now)
+	d.journal.Tick(now, d.space.low.Load())
 	d.o.Cache.Tick(now)
 	d.mu.Lock()
 	writes := d.table.writes.Load()

@@ -38,7 +38,7 @@ func (d *Dir) Close(clean bool) error {
 		first = d.finishAll()
 	}
 	if clean && first == nil && d.Err() == nil {
-		if first = d.journal.end(); first == nil {
+		if first = d.endJournal(); first == nil {
 			first = d.markClean()
 		}
 		if d.o.ReserveBytes > 0 && !d.space.reserved.Load() {
@@ -47,7 +47,7 @@ func (d *Dir) Close(clean bool) error {
 		}
 		d.closeTrash()
 	}
-	d.journal.close()
+	d.journal.Close()
 	return cmp.Or(first, d.table.file.Close(), d.lock.Close(), d.Err())
 }
 

@@ -126,8 +126,8 @@ func (d *Dir) ClusterID() string {
 // Join changes the cluster ID of the directory. A node calls it when it joins a cluster and its own
 // ID was random. The change may be lost after a power failure.
 func (d *Dir) Join(clusterID string) error {
-	d.journal.lock() // only one writer of the file at a time
-	defer d.journal.writing.Unlock()
+	d.metaMu.Lock()
+	defer d.metaMu.Unlock()
 	m := d.meta
 	m.clusterID = clusterID
 	if err := writeFile(d.fs, d.path(metaName), m.append(nil)); err != nil {
@@ -137,8 +137,10 @@ func (d *Dir) Join(clusterID string) error {
 	return nil
 }
 
-// writeVersion durably changes the version in meta.properties. The caller holds journal.writing.
+// writeVersion durably changes the version in meta.properties.
 func (d *Dir) writeVersion(version int) error {
+	d.metaMu.Lock()
+	defer d.metaMu.Unlock()
 	d.meta.version = version
 	m := d.meta
 	m.clusterID = d.ClusterID()

@@ -3,6 +3,8 @@ package engine
 import (
 	"fmt"
 	"testing"
+
+	"github.com/millrace/millrace/internal/storage/journal"
 )
 
 var unusedConfig = Config{SegmentBytes: 2500}
@@ -130,7 +132,7 @@ func TestALostJournalIsALossOfALogWithAnOutdatedSlot(t *testing.T) {
 	w.commitOne(l)
 	w.kill()
 	must(t, writeFile(w.fs, "/data/"+tableName, table))
-	must(t, w.fs.Remove("/data/"+journalName(1)))
+	must(t, w.fs.Remove("/data/"+journal.Name(1)))
 	w.boot = "boot-2"
 	l = w.open().d.Log("t", testID, 0, c)
 	must(t, w.ready(l))

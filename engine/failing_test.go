@@ -86,8 +86,7 @@ func failOnce(t *testing.T, seed uint64, op int, failure error, all bool, v vari
 	if w.d, err = OpenDir(w.options()); err == nil {
 		l := w.d.Log("t", testID, 0, config)
 		if v.submits != nil { // most histories are too short to make a journal file
-			w.d.journal.missed = true
-			w.d.journal.tick(w.now)
+			w.d.journal.Grow()
 			w.pump()
 		}
 		// Each life ends with its first error, and the next one continues if the log accepts work.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -56,7 +57,7 @@ var fillings = map[string]func(m *vfs.Mem){
 	"blocks and inodes": func(m *vfs.Mem) { m.SetCapacity(1); m.SetInodes(1) },
 	"quota": func(m *vfs.Mem) {
 		m.SetHook(func(op, name string) error {
-			inPlace := strings.HasSuffix(name, logSuffix) || strings.HasSuffix(name, tableName) || strings.Contains(name, journalPrefix)
+			inPlace := strings.HasSuffix(name, logSuffix) || strings.HasSuffix(name, tableName) || strings.Contains(name, journal.Prefix)
 			if op == "allocate" || op == "mkdir" || op == "rename" || (op == "write" && !inPlace) {
 				return syscall.EDQUOT
 			}

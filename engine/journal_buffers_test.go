@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 )
@@ -72,7 +72,7 @@ func (x *buffered) reuseJournal() {
 	x.t.Helper()
 	other := x.d.Log("other", testID, 0, Config{Durable: true})
 	for range 4 {
-		x.now += writepath.LeastAge
+		x.now += journal.LeastAge
 		must(x.t.(*testing.T), x.d.Tick(x.now))
 		x.pump()
 		x.mustAppend(other, batch(1, 10, x.now), 1)
@@ -178,7 +178,7 @@ func TestAFullDiskKeepsTheJournalOfBatchesInBuffers(t *testing.T) {
 	x.refuseWrites(vfs.ErrNoSpace)
 	x.l.Idle(x.now, 0)
 	for range 3 {
-		x.now += writepath.LeastAge
+		x.now += journal.LeastAge
 		must(t, x.d.Tick(x.now))
 		x.pump()
 	}
@@ -231,9 +231,7 @@ func TestALogThatDoesNotFitTheRestOfAJournalFile(t *testing.T) {
 			for i, size := range c.sizes {
 				w.mustAppend(logs[i], batch(1, size, w.now), 1)
 			}
-			w.d.journal.writing.Lock()
-			w.d.journal.want()
-			w.d.journal.writing.Unlock()
+			w.d.journal.Grow()
 			w.pump()
 			done := make([]bool, 3)
 			if err := w.d.Commit(logs, done); err != nil || !slices.Equal(done, c.committed) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -153,7 +154,7 @@ func TestJournalAfterChangesOfALog(t *testing.T) {
 			}
 			end := l.LogEnd()
 			w.close()
-			if exists(w, journalName(1)) {
+			if exists(w, journal.Name(1)) {
 				t.Error("the journal is there after a clean stop")
 			}
 			w.open()
@@ -268,7 +269,7 @@ func TestJournalOfADamagedLogIsKept(t *testing.T) {
 		t.Errorf("kept: %d bytes, %v", len(b), err)
 	}
 	w.close()
-	if exists(w, journalName(1)) {
+	if exists(w, journal.Name(1)) {
 		t.Error("the journal is there after a clean stop")
 	}
 }
@@ -283,13 +284,13 @@ func TestDamagedJournalIsReported(t *testing.T) {
 		w.mustAppend(l, batch(1, 30, w.now), 1)
 		w.journalled(l)
 	}
-	f := w.d.journal.current
+	end := w.d.journal.Usage().Used
 	left := w.mem().CrashClone(rand.New(rand.NewPCG(1, 2)), 0)
 	for damaged := range writes {
 		w := newWorld(t, left.CrashClone(rand.New(rand.NewPCG(1, 2)), 100), w.path)
-		file, err := w.fs.OpenFile(join(w.path, journalName(1)), 2, 0)
+		file, err := w.fs.OpenFile(join(w.path, journal.Name(1)), 2, 0)
 		must(t, err)
-		if _, err := file.WriteAt([]byte{1, 2, 3}, f.end-int64(writes-damaged)*journalBlock+100); err != nil {
+		if _, err := file.WriteAt([]byte{1, 2, 3}, end-int64(writes-damaged)*vfs.Block+100); err != nil {
 			t.Fatal(err)
 		}
 		w.open()
@@ -322,7 +323,7 @@ func TestJournalFilesAreUsedAgain(t *testing.T) {
 			}
 		}
 	}
-	if n := w.d.journal.files; n > journalFiles {
+	if n := w.d.journal.Usage().Size / w.d.o.JournalBytes; n > journal.MostFiles {
 		t.Errorf("%d files", n)
 	}
 	if stats := w.d.JournalStats(); stats.Groups < 150 || stats.Synced == 0 {
@@ -365,7 +366,7 @@ func TestNoJournalOnASmallDisk(t *testing.T) {
 		must(t, w.d.Tick(w.now))
 		w.pump()
 	}
-	if entries, _ := w.fs.ReadDir(w.path); strings.Contains(fmt.Sprint(entries), journalPrefix) {
+	if entries, _ := w.fs.ReadDir(w.path); strings.Contains(fmt.Sprint(entries), journal.Prefix) {
 		t.Error("there is a journal")
 	}
 	if w.cut().d.Log("t", testID, 0, Config{Durable: true}).FlushedTo() > 3 {
@@ -418,7 +419,7 @@ func TestRemovedJournalDoesNotReturn(t *testing.T) {
 		w = w.cut()
 		removed := false
 		w.mem().SetHook(func(op, name string) error {
-			removed = removed || (op == "remove" && strings.Contains(name, journalPrefix))
+			removed = removed || (op == "remove" && strings.Contains(name, journal.Prefix))
 			if killed && removed && op != "remove" {
 				return errCrashed
 			}

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
@@ -73,7 +73,7 @@ func (ts *topics) live(w *world, r *rand.Rand, rounds int) {
 			w.pump()
 		}
 		if r.IntN(8) == 0 {
-			w.now += writepath.LeastAge
+			w.now += journal.LeastAge
 		}
 		if r.IntN(12) == 0 {
 			if ts.renew(w, r.IntN(len(ts.logs))) != nil {
@@ -212,7 +212,7 @@ func (ts *topics) liveOn(t *testing.T, left *vfs.Mem, r *rand.Rand, boot string,
 	if w.d, err = OpenDir(w.options()); err != nil {
 		return nil, fmt.Errorf("open: %w", err)
 	}
-	ts.redone += len(w.d.journal.old.logs)
+	ts.redone += len(w.d.mu.redo)
 	some := &topics{config: ts.config}
 	for i := range ts.logs {
 		if r.IntN(3) == 0 {
@@ -287,7 +287,7 @@ func (ts *topics) startAgain(t *testing.T, left *vfs.Mem, kept bool) (redone int
 	if w.d, err = OpenDir(w.options()); err != nil {
 		return 0, fmt.Errorf("open: %w", err)
 	}
-	redone = ts.redone + len(w.d.journal.old.logs)
+	redone = ts.redone + len(w.d.mu.redo)
 	ts.open(w)
 	for i, l := range ts.logs {
 		if err := ts.past[i].check(w, l, kept); err != nil {
@@ -321,7 +321,7 @@ func (ts *topics) startAgain(t *testing.T, left *vfs.Mem, kept bool) (redone int
 		return 0, err
 	}
 	for _, e := range entries {
-		if _, ok := parseJournalName(e.Name()); ok {
+		if strings.HasPrefix(e.Name(), journal.Prefix) {
 			return 0, fmt.Errorf("%s is there after a clean stop", e.Name())
 		}
 	}

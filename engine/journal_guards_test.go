@@ -9,9 +9,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
-	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
-	"github.com/millrace/millrace/wire"
 )
 
 // After a failed write to the journal nothing is acknowledged any more, although the next write
@@ -23,7 +22,7 @@ func TestFailedFlushOfTheJournalIsFinal(t *testing.T) {
 	w.journalled(l)
 	w.mustAppend(l, batch(1, 10, w.now), 1)
 	w.mem().SetHook(func(op, name string) error {
-		if op == "write" && name == w.d.path(journalName(1)) {
+		if op == "write" && name == w.d.path(journal.Name(1)) {
 			return syscall.EIO
 		}
 		return nil
@@ -54,7 +53,7 @@ func TestJournalKeepsWhatAnUnusedLogNeeds(t *testing.T) {
 		for range 100 {
 			w.mustAppend(l, batch(1, 10, w.now), 1)
 			w.commit(l)
-			w.now += writepath.LeastAge
+			w.now += journal.LeastAge
 			must(t, w.d.Tick(w.now))
 			w.pump()
 		}
@@ -219,8 +218,8 @@ func TestJournalOfSyncedLogsIsRemovedAtTheStart(t *testing.T) {
 		t.Fatal("there was no journal")
 	}
 	w = w.cut()
-	if w.d.journal.old.left != 0 || exists(w, journalName(1)) {
-		t.Errorf("%d logs are left, and the journal is still there", w.d.journal.old.left)
+	if len(w.d.mu.redo) != 0 || exists(w, journal.Name(1)) {
+		t.Errorf("%d logs are left, and the journal is still there", len(w.d.mu.redo))
 	}
 }
 
@@ -272,19 +271,5 @@ func TestJournalTakesNothingFromALogThatIsCut(t *testing.T) {
 	must(t, w.ready(l))
 	if got := w.dump(l); got != "0-0/1 1-1/7" {
 		t.Errorf("after a power cut: %q", got)
-	}
-}
-
-// A journal may have entries of a deleted topic without a void entry, if the journal with that
-// entry was lost. The new topic of the same name gets none of the old batches.
-func TestJournalSeparatesTopicsOfTheSameName(t *testing.T) {
-	r := replay{logs: map[string]*redo{}}
-	other := testID
-	other[0]++
-	for i, id := range []wire.UUID{testID, testID, other} {
-		r.add("file", &foundEntry{entry: entry{kind: entryRecords, topic: "t", id: id, from: int64(i), to: int64(i + 1)}, sequence: uint64(i + 1)})
-	}
-	if x := r.logs["t-0"]; x.id != other || len(x.spans) != 1 || x.spans[0].from != 2 {
-		t.Errorf("%+v", x)
 	}
 }

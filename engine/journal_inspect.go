@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -24,27 +25,27 @@ import (
 func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
 	ls, err := d.findJournal()
-	if len(ls.files) == 0 || err != nil {
+	if len(ls.Files) == 0 || err != nil {
 		return fsys, err
 	}
-	r, _, _, _, err := d.readJournal(ls.files)
+	r, err := d.journalFiles.Read(ls.Files)
 	if err != nil {
 		return nil, err
 	}
 	j := &journaled{FS: d.fs, segments: map[string]*journaledSegment{}, dirs: map[string]bool{}, inside: map[string][]string{}}
 	m := readMarks(d.fs, path, "")
-	for _, dirName := range slices.Sorted(maps.Keys(r.logs)) {
-		x := r.logs[dirName]
+	for _, dirName := range slices.Sorted(maps.Keys(r.Logs)) {
+		x := r.Logs[dirName]
 		f, known := m.records[keyOf(dirName)]
-		if known = known && m.ours; known && f.id != x.id && !f.id.IsZero() && !x.id.IsZero() {
+		if known = known && m.ours; known && f.id != x.ID && !f.id.IsZero() && !x.ID.IsZero() {
 			continue // a topic that was deleted
 		}
 		if _, err := d.fs.Stat(d.path(dirName)); errors.Is(err, fs.ErrNotExist) {
 			j.dirs[d.path(dirName)] = true
 			j.inside[filepath.Clean(path)] = append(j.inside[filepath.Clean(path)], d.path(dirName))
 		}
-		for _, s := range x.spans {
-			if known && s.to <= f.durable {
+		for _, s := range x.Spans {
+			if known && s.To <= f.durable {
 				continue
 			}
 			if err := j.add(d, dirName, s); err != nil {
@@ -60,7 +61,7 @@ func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 func HasJournal(fsys vfs.FS, path string) bool {
 	d := &Dir{fs: vfs.OrOS(fsys), o: DirOptions{Path: path}}
 	ls, err := d.findJournal()
-	return len(ls.files) > 0 && err == nil
+	return len(ls.Files) > 0 && err == nil
 }
 
 // JournalDamaged reports whether the next start will find the journal of a log directory damaged.
@@ -71,13 +72,13 @@ func JournalDamaged(fsys vfs.FS, path string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, _, _, damaged, err := d.readJournal(ls.files)
-	return damaged || len(ls.missing) > 0, err
+	r, err := d.journalFiles.Read(ls.Files)
+	return r.Damaged || len(ls.Missing) > 0, err
 }
 
 // findJournal lists the files of the journal. As for a start, they count in both versions of
 // meta.properties.
-func (d *Dir) findJournal() (ls journalListing, err error) {
+func (d *Dir) findJournal() (ls journal.Listing, err error) {
 	b, err := readFile(d.fs, d.path(metaName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return ls, nil
@@ -119,11 +120,11 @@ type piece struct {
 }
 
 // add puts the batches of a span into their segment.
-func (j *journaled) add(d *Dir, dirName string, s span) error {
-	path := segment.Path(d.path(dirName), s.base, logSuffix)
+func (j *journaled) add(d *Dir, dirName string, s journal.Span) error {
+	path := segment.Path(d.path(dirName), s.Base, logSuffix)
 	x := j.segments[path]
 	if x == nil {
-		x = &journaledSegment{next: s.base}
+		x = &journaledSegment{next: s.Base}
 		info, err := d.fs.Stat(path)
 		if x.missing = errors.Is(err, fs.ErrNotExist); err != nil && !x.missing {
 			return err
@@ -137,21 +138,21 @@ func (j *journaled) add(d *Dir, dirName string, s span) error {
 	if x.gap {
 		return nil
 	}
-	if x.next < s.from && !x.missing {
-		if err := x.skip(d.fs, path, s.from); err != nil {
+	if x.next < s.From && !x.missing {
+		if err := x.skip(d.fs, path, s.From); err != nil {
 			return err
 		}
 	}
-	if x.gap = x.next < s.from; x.gap {
+	if x.gap = x.next < s.From; x.gap {
 		return nil
 	}
-	f, err := d.fs.OpenFile(d.path(s.file), os.O_RDONLY, 0)
+	f, err := d.fs.OpenFile(d.path(s.File), os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	b := make([]byte, s.size)
-	if _, err := f.ReadAt(b, s.at); err != nil {
+	b := make([]byte, s.Size)
+	if _, err := f.ReadAt(b, s.At); err != nil {
 		return err
 	}
 	for len(b) > 0 { // batches that came before
@@ -162,7 +163,7 @@ func (j *journaled) add(d *Dir, dirName string, s span) error {
 		b = rest
 	}
 	x.pieces = append(x.pieces, piece{x.end, b})
-	x.end, x.next = x.end+int64(len(b)), s.to
+	x.end, x.next = x.end+int64(len(b)), s.To
 	x.size = max(x.size, x.end)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -97,7 +98,7 @@ func requestsPerMB(t *testing.T, partitions int, bytesPerSecond time.Duration) f
 		w.commit(group...)
 		w.pump()
 	}
-	w.d.journal.tick(w.now + 60_000) // the checkpoint for the rest
+	w.d.journal.Tick(w.now+60_000, false) // the checkpoint for the rest
 	w.pump()
 	return float64(disk.requests) / float64(total*size) * 1e6
 }
@@ -154,7 +155,7 @@ func TestALostJournalIsALossOfLogsWithGroupCommit(t *testing.T) {
 	w := journalWorld(t)
 	l := w.writeLetters(config, "a")
 	w.commitOne(l)
-	must(t, w.fs.Remove(w.d.path(journalName(1))))
+	must(t, w.fs.Remove(w.d.path(journal.Name(1))))
 	must(t, w.fs.SyncDir(w.path))
 	w = w.cut()
 	l = w.d.Log("t", testID, 0, config)

@@ -38,5 +38,8 @@ func (d *Dir) removeLossMark() error {
 			return err
 		}
 	}
-	return d.removeMarkers(lossMarkName)
+	if err := d.fs.Remove(d.path(lossMarkName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return d.fs.SyncDir(d.o.Path)
 }

@@ -4,10 +4,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/storage/journal"
 )
 
 func TestAStartNoticesAMissingJournalFile(t *testing.T) {
-	remove := func(x *buffered) { must(t, x.fs.Remove(x.d.path(journalName(1)))) }
+	remove := func(x *buffered) { must(t, x.fs.Remove(x.d.path(journal.Name(1)))) }
 	for name, c := range map[string]struct {
 		change  func(x *buffered)
 		damaged bool
@@ -15,7 +17,7 @@ func TestAStartNoticesAMissingJournalFile(t *testing.T) {
 		"intact":  {func(*buffered) {}, false},
 		"removed": {remove, true},
 		"emptied": {func(x *buffered) {
-			f, err := x.fs.OpenFile(x.d.path(journalName(1)), os.O_RDWR|os.O_TRUNC, 0)
+			f, err := x.fs.OpenFile(x.d.path(journal.Name(1)), os.O_RDWR|os.O_TRUNC, 0)
 			must(t, err)
 			must(t, f.Close())
 		}, true},
@@ -40,7 +42,7 @@ func TestAStartNoticesAMissingJournalFile(t *testing.T) {
 			entries, err := x.fs.ReadDir(x.path)
 			must(t, err)
 			for _, e := range entries {
-				if strings.HasPrefix(e.Name(), markerPrefix) {
+				if strings.HasPrefix(e.Name(), journal.MarkerPrefix) {
 					t.Errorf("a clean stop leaves %s", e.Name())
 				}
 			}
@@ -54,7 +56,7 @@ func TestALostJournalIsMarkedUntilItIsReported(t *testing.T) {
 		x := newCommitted(t)
 		must(t, x.d.Close(false))
 		x.pump()
-		must(t, x.fs.Remove(x.d.path(journalName(1))))
+		must(t, x.fs.Remove(x.d.path(journal.Name(1))))
 		for start, want := range []bool{true, true, true, false} {
 			x.open()
 			if x.d.JournalWasDamaged() != want || (want && !x.d.TailLost()) {

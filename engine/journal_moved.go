@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -25,11 +26,11 @@ func (d *Dir) isInSibling(dirName string, id wire.UUID) bool {
 }
 
 // journalDir returns the log directory whose journal has the batches. x may be nil.
-func (x *redo) journalDir(pf *partitionFiles) *Dir {
+func (x *redo) journalDir(pf *partitionFiles) journal.Dir {
 	if x != nil && x.from != nil {
-		return x.from
+		return x.from.journalFiles
 	}
-	return pf.dir
+	return pf.dir.journalFiles
 }
 
 // ReplayMoved gives the partition directories that were moved between the log directories their
@@ -38,14 +39,14 @@ func (x *redo) journalDir(pf *partitionFiles) *Dir {
 func (ds Dirs) ReplayMoved() error {
 	for _, from := range ds {
 		from.mu.Lock()
-		logs := maps.Clone(from.journal.old.logs)
+		logs := maps.Clone(from.mu.redo)
 		from.mu.Unlock()
 		for _, dirName := range slices.Sorted(maps.Keys(logs)) {
 			x := logs[dirName]
 			if x.from == nil {
 				continue
 			}
-			i := slices.IndexFunc(ds, func(d *Dir) bool { return d.holds(dirName, x.id) })
+			i := slices.IndexFunc(ds, func(d *Dir) bool { return d.holds(dirName, x.ID) })
 			if i < 0 {
 				return fmt.Errorf("the journal in %s has the last records of %s, which lies in a log directory that cannot be opened: "+
 					"mend that log directory, or move the partition back", from.o.Path, dirName)
@@ -63,11 +64,11 @@ func (d *Dir) replayMoved(dirName string, x *redo) error {
 	x.from.mu.Lock()
 	old, known := x.from.mu.records[keyOf(dirName)]
 	x.from.mu.Unlock()
-	l := &Log{files: partitionFiles{dir: d, topic: x.topic, dirName: dirName, partition: x.number, id: x.id}}
+	l := &Log{files: partitionFiles{dir: d, topic: x.Topic, dirName: dirName, partition: x.Partition, id: x.ID}}
 	l.work.Lock() // the recovery in the background waits
 	defer l.work.Unlock()
 	d.mu.Lock()
-	if _, has := d.mu.records[old.key]; known && !has && old.id == x.id {
+	if _, has := d.mu.records[old.key]; known && !has && old.id == x.ID {
 		if d.mu.records == nil {
 			d.mu.records = map[uint64]found{}
 		}
@@ -97,8 +98,8 @@ func (d *Dir) releaseMoved(l *Log, x *redo) error {
 	if err := l.files.dir.syncTable(); err != nil {
 		return err
 	}
-	left := &Log{files: partitionFiles{topic: x.topic, dirName: l.files.dirName, id: x.id, partition: x.number}}
-	if err := d.journal.forget(left); err != nil {
+	left := &Log{files: partitionFiles{topic: x.Topic, dirName: l.files.dirName, id: x.ID, partition: x.Partition}}
+	if err := d.forgetInJournal(left); err != nil {
 		return err
 	}
 	return errors.Join(d.dropRecord(l.files.dirName), d.releaseRedo(l.files.dirName, x))

@@ -6,14 +6,14 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/storage/journal"
 )
 
 // A checkpoint has several steps. The journal file is free only when each of them has succeeded.
 func TestSeveralJobsSyncTheLogsOfAJournalFile(t *testing.T) {
 	for _, failing := range []string{"", "/t-0/", "/t-40/", "/t-159/"} {
 		w := memWorld(t).open()
-		logs := make([]*Log, 5*journalStep)
+		logs := make([]*Log, 5*journal.Step)
 		for i := range logs {
 			logs[i] = w.d.Log("t", testID, int32(i), Config{Durable: true})
 		}
@@ -24,17 +24,19 @@ func TestSeveralJobsSyncTheLogsOfAJournalFile(t *testing.T) {
 			}
 			w.commit(logs...)
 		}
-		j := &w.d.journal
-		last := j.sequence - 1
+		j := w.d.journal
+		if j.Usage().Entries < len(logs) {
+			t.Fatalf("the journal has %+v", j.Usage())
+		}
 		w.mem().SetHook(func(op, name string) error {
 			if op == "sync" && failing != "" && strings.Contains(name, failing) {
 				return syscall.EIO
 			}
 			return nil
 		})
-		j.tick(w.now + writepath.LeastAge)
+		j.Tick(w.now+journal.LeastAge, false)
 		w.pump()
-		if settled := j.settled.Load() > last; settled != (failing == "") || settled == errors.Is(w.d.Err(), ErrOffline) {
+		if settled := j.Usage().Used == 0; settled != (failing == "") || settled == errors.Is(w.d.Err(), ErrOffline) {
 			t.Errorf("failing %q: settled %v, %v", failing, settled, w.d.Err())
 		}
 		for i, l := range logs {

@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
-	"github.com/millrace/millrace/wire"
 )
 
 // started is a call of StartCommit. The end of its write is a job of the world.
@@ -172,7 +172,7 @@ func TestASubmittedWriteThatDoesNotFinish(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := journalWorld(t)
-			l := w.durableLog("t", 3*journalBlock)
+			l := w.durableLog("t", 3*vfs.Block)
 			var c started
 			c.mustStart(w, l)
 			prepare(w, &c)
@@ -193,7 +193,7 @@ func TestASubmittedWriteThatDoesNotFinish(t *testing.T) {
 
 func failJournalWrites(w *world, err error) {
 	w.mem().SetHook(func(op, name string) error {
-		if op == "write" && strings.Contains(name, journalPrefix) {
+		if op == "write" && strings.Contains(name, journal.Prefix) {
 			return err
 		}
 		return nil
@@ -252,7 +252,6 @@ func TestOperationsWaitForASubmittedWrite(t *testing.T) {
 		"reset":      {func(_ *world, l *Log) error { return l.ResetTo(0) }, ""},
 		"deletion":   {func(_ *world, l *Log) error { return l.Remove() }, ""},
 		"tick":       {func(w *world, _ *Log) error { return w.d.Tick(w.now) }, "0-0/1"},
-		"join":       {func(w *world, _ *Log) error { return w.d.Join(wire.UUID{7}.String()) }, "0-0/1"},
 		"clean stop": {func(w *world, _ *Log) error { return w.d.Close(true) }, "0-0/1"},
 		"stop":       {func(w *world, _ *Log) error { return w.d.Close(false) }, "0-0/1"},
 	} {

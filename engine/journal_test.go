@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
@@ -64,7 +65,7 @@ func TestOneFlushCoversManyPartitions(t *testing.T) {
 			}
 		}
 		w.close()
-		if exists(w, journalName(1)) {
+		if exists(w, journal.Name(1)) {
 			t.Error("the journal is there after a clean stop")
 		}
 		if b, err := readFile(w.fs, join(w.path, metaName)); err != nil || !containsLine(b, "version=1") {

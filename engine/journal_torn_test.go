@@ -3,17 +3,16 @@ package engine
 import (
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
 // settleJournal lets the journal sync all its logs, so that its files are free.
 func (w *world) settleJournal() {
 	w.t.Helper()
-	w.now += writepath.LeastAge
+	w.now += journal.LeastAge
 	if err := w.d.Tick(w.now); err != nil {
 		w.t.Fatal(err)
 	}
@@ -43,7 +42,7 @@ func TestTornWriteToAReusedJournalFile(t *testing.T) {
 		l, other := w.d.Log("t", testID, 0, config), w.d.Log("other", testID, 0, config)
 		want := cutAndReplace(t, w, l, func() {})
 		w.settleJournal()
-		w.mustAppend(other, batch(1, 2*journalBlock, w.now), 1)
+		w.mustAppend(other, batch(1, 2*vfs.Block, w.now), 1)
 		w.mem().SetHook(func(op, _ string) error {
 			if op == "dsync" {
 				if flushes--; flushes < 0 {
@@ -67,47 +66,6 @@ func TestTornWriteToAReusedJournalFile(t *testing.T) {
 				t.Fatalf("seed %d: the journal counts as damaged", seed)
 			}
 		}
-	}
-}
-
-// A clean stop removes the file with a void entry only after the files with the entries that it
-// cancels. The numbers in the names do not tell that order.
-func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
-	config := Config{Durable: true}
-	w := journalWorld(t)
-	l, other := w.d.Log("t", testID, 0, config), w.d.Log("other", testID, 0, config)
-	fillUntil := func(number uint64) {
-		for f := w.d.journal.current; f == nil || !strings.HasSuffix(f.file.Name(), journalName(number)); f = w.d.journal.current {
-			w.mustAppend(other, batch(1, 30, w.now), 1)
-			w.commit(other)
-		}
-	}
-	fillUntil(2)
-	w.d.journal.settle()
-	w.d.journal.failed.Store(1) // no third file is made
-	want := cutAndReplace(t, w, l, func() {
-		w.d.journal.settling = true // the second file stays in use
-		fillUntil(1)
-	})
-	removed := 0
-	w.mem().SetHook(func(op, name string) error {
-		if op == "remove" && strings.Contains(name, journalPrefix) {
-			if removed++; removed > 1 {
-				return errCrashed
-			}
-		}
-		return nil
-	})
-	if err := w.d.Close(true); err == nil {
-		t.Fatal("the process was not killed")
-	}
-	w.mem().SetHook(nil)
-	w.jobs = nil
-	w.open()
-	l = w.d.Log("t", testID, 0, config)
-	must(t, w.ready(l))
-	if got := w.dump(l); got != want {
-		t.Errorf("%q, want %q", got, want)
 	}
 }
 
@@ -176,7 +134,7 @@ func tearJournal(t *testing.T, seed uint64, write int, v variant) (*vfs.Mem, *to
 		} else {
 			ts.live(w, r, 3)
 		}
-		w.now += writepath.LeastAge
+		w.now += journal.LeastAge
 		_ = w.d.Tick(w.now)
 		w.pump()
 	}

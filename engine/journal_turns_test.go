@@ -20,11 +20,6 @@ func TestTheFirstJournalFileWaitsForNoTurn(t *testing.T) {
 		g.wg.Wait()
 		must(t, d.Close(true))
 	}()
-	d.journal.missed = true
-	must(t, d.Tick(1000))
-	wait.For(t, "the first file", func() bool {
-		d.journal.lock()
-		defer d.journal.writing.Unlock()
-		return len(d.journal.free) == 1
-	})
+	d.journal.Grow()
+	wait.For(t, "the first file", func() bool { return d.journal.Usage().Size > 0 })
 }

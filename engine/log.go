@@ -57,7 +57,7 @@ type Log struct {
 	redo     *redo // batches in the journal that the recovery needs; nil: none
 
 	// lastWrite is the sequence of the newest journal write with an entry of this log that is not
-	// void. 0: none. It is written under journal.writing.
+	// void. 0: none. Only the journal changes it.
 	lastWrite atomic.Uint64
 
 	mu logState

@@ -84,12 +84,12 @@ func (x logLosses) recordRemoved() error {
 // the journal end. Without a boot tag, a recovery ignores that mark.
 func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
 	f, known := d.mu.records[keyOf(dirName)]
-	end := x.spans[len(x.spans)-1].to
-	if !known || f.id != x.id || f.written >= end {
+	end := x.Spans[len(x.Spans)-1].To
+	if !known || f.id != x.ID || f.written >= end {
 		return nil
 	}
 	f.written, f.boot = end, 0
-	f.durable, f.clean = max(f.durable, x.spans[0].synced), false
+	f.durable, f.clean = max(f.durable, x.Spans[0].Synced), false
 	d.mu.records[f.key] = f
 	if err := d.withReserve(func() error { return d.table.write(f.slot, &f.logRecord) }); err != nil {
 		return unlessFull(err)
@@ -103,11 +103,11 @@ func (x logLosses) keepEndOfRedo() {
 	l := x.l
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	if l.redo == nil || len(l.redo.spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
+	if l.redo == nil || len(l.redo.Spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
 		return
 	}
 	r := &l.slot.record
-	r.written, r.boot = max(r.written, l.redo.spans[len(l.redo.spans)-1].to), 0
+	r.written, r.boot = max(r.written, l.redo.Spans[len(l.redo.Spans)-1].To), 0
 	r.clean = false
 	_ = l.slot.write(l.files.dir.table) // the next sync of the table meets a failed disk, too
 }
@@ -223,7 +223,7 @@ func (x logLosses) acceptMissingEnd(damage error) error {
 		return err
 	}
 	end = max(end, m.end())
-	if err := l.files.dir.journal.void(l); err != nil {
+	if err := l.files.dir.journal.Void(l); err != nil {
 		return err
 	}
 	if n := len(ls.bases); n > 0 {

@@ -262,7 +262,7 @@ func (m *Move) closeSource() (unsettled []logstate.CompletedTxn, err error) {
 func (m *Move) register(next *Log) error {
 	l, to := m.from, next.files.dir
 	// The journal of the target may still have batches of an earlier replica of this partition.
-	if err := to.journal.voidOwed(l.files.dirName); err != nil {
+	if err := to.journal.VoidOwed(l.files.dirName); err != nil {
 		return err
 	}
 	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)

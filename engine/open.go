@@ -194,7 +194,7 @@ func (l *Log) create() (*opened, error) {
 	if err := l.files.dir.finishRemovals(); err != nil {
 		return nil, err
 	}
-	if err := l.files.dir.journal.voidOwed(l.files.dirName); err != nil {
+	if err := l.files.dir.journal.VoidOwed(l.files.dirName); err != nil {
 		return nil, err
 	}
 	if err := l.files.dir.beginUncleaned(l.files.dirName); err != nil {

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -223,8 +224,8 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.dirName])
 	}
 	tail := rc.slot.recordCopy().tail()
-	redo := redoReader{dir: rc.redo.journalDir(rc.files)}
-	defer redo.close()
+	redo := journal.Reader{Dir: rc.redo.journalDir(rc.files)}
+	defer redo.Close()
 	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
 	for ; i < len(ls.bases); i++ {
 		base, next := ls.bases[i], int64(math.MaxInt64)
@@ -250,7 +251,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			Rewrite: rc.files.dir.tailLost || rc.files.config.Load().Durable,
 		}
 		if rc.redo != nil {
-			redo.spans = rc.redo.spans
+			redo.Spans = rc.redo.Spans
 			ro.Redo = segmentRedo{&redo, next}
 		}
 		expected := ro.Replay

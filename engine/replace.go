@@ -30,7 +30,7 @@ func (l *Log) ReplaceFolder(exchange func(path string) error) error {
 // forgetMarks durably removes all that the log directory knows about the files of a closed log. The
 // next open verifies all batches. The caller holds work.
 func (l *Log) forgetMarks() error {
-	if err := l.files.dir.journal.void(l); err != nil {
+	if err := l.files.dir.journal.Void(l); err != nil {
 		return err
 	}
 	l.slot.mu.Lock()

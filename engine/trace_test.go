@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/journal"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/internal/vfs"
@@ -317,17 +318,17 @@ func (tr *tracer) journal() {
 	entries, err := tr.fs.ReadDir(tr.path)
 	tr.report(err)
 	for _, e := range entries {
-		if _, ok := parseJournalName(e.Name()); !ok {
+		if !strings.HasPrefix(e.Name(), journal.Prefix) {
 			continue
 		}
-		x, err := readJournalFile(tr.fs, join(tr.path, e.Name()), tr.d.ID())
+		x, err := journal.Dir{FS: tr.fs, Path: tr.path, ID: tr.d.ID()}.ReadFile(e.Name())
 		tr.report(err)
-		tr.printf("%s: groups %x to %x, settled below %x", e.Name(), x.first, x.last, x.settled)
-		for _, e := range x.entries {
-			if e.kind == entryVoid {
-				tr.printf("  %x %s: void", e.sequence, e.topic)
+		tr.printf("%s: groups %x to %x, settled below %x", e.Name(), x.First, x.Last, x.Settled)
+		for _, e := range x.Entries {
+			if e.Kind == journal.Void {
+				tr.printf("  %x %s: void", e.Sequence, e.Topic)
 			} else {
-				tr.printf("  %x %s: %d to %d of segment %d, synced to %d, %d bytes", e.sequence, e.topic, e.from, e.to, e.base, e.synced, e.size)
+				tr.printf("  %x %s: %d to %d of segment %d, synced to %d, %d bytes", e.Sequence, e.Topic, e.From, e.To, e.Base, e.Synced, e.Size)
 			}
 		}
 	}

@@ -108,7 +108,7 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 		return err
 	}
 	if l.redo != nil {
-		l.redo.spans = nil
+		l.redo.Spans = nil
 	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()

@@ -15,27 +15,6 @@ func TestWhenALogBypassesTheJournal(t *testing.T) {
 	}
 }
 
-func TestTheJournalFollowsItsLogsAndItsLoad(t *testing.T) {
-	const mib = 1 << 20
-	for _, x := range []struct {
-		Journal
-		grows, checkpoint bool
-	}{
-		{Journal{Size: mib, Used: 4096, Logs: 2000}, false, false},
-		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 12}, false, true},
-		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 12, DuringCheckpoint: mib}, false, false},
-		{Journal{Size: 64 * mib, Used: 32 * mib, Logs: 100}, true, false},
-		{Journal{Size: 64 * mib, Used: 48 * mib, Logs: 100}, true, true},
-		{Journal{Size: 512 * mib, Used: 256 * mib, Logs: 20_000}, false, true},
-		{Journal{Size: 512 * mib, Used: 64 * mib, Logs: 2000, Entries: mostEntries}, false, true},
-	} {
-		grows := x.IsHalfFull() && x.MayGrow()
-		if grows != x.grows || x.CheckpointIsDue(grows) != x.checkpoint {
-			t.Errorf("want %+v", x)
-		}
-	}
-}
-
 func TestDirectWritesFollowTheCredit(t *testing.T) {
 	limits := Limits{Batch: 100, Credit: 1600, First: 1600}
 	var s Stream

@@ -107,10 +107,11 @@ var packages = []rule{
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
 	{4, "internal/security/identity", "engine internal/security/join"},
-	{3, "engine", "segment index internal/storage/batchcheck internal/storage/writepath internal/storage/logstate"},
+	{3, "engine", "segment index internal/storage/batchcheck internal/storage/journal internal/storage/writepath internal/storage/logstate"},
 	{3, "internal/schemas", "internal/schemas/format internal/security/acl meta"},
 	{3, "internal/peer", "netio"},
 	{2, "group", "meta internal/cluster/streams"},
+	{2, "internal/storage/journal", "internal/storage/logstate"},
 	{2, "segment", "index internal/storage/batchcheck internal/storage/direct internal/storage/writepath"},
 	{2, "internal/security/acl", "meta"},
 	{2, "internal/security/delegation", "meta"},
@@ -269,7 +270,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/journal", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue

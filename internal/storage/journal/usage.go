@@ -1,13 +1,13 @@
-package writepath
+package journal
 
 import "github.com/millrace/millrace/internal/storage/threshold"
 
-// Journal describes the use of a journal. Its methods decide when it grows and when it is checkpointed.
+// Usage describes the use of a journal. Its methods decide when it grows and when it is checkpointed.
 //
 // A checkpoint costs a few requests for each log, however little the log has got. So the journal grows
 // with the number of busy logs, until checkpoints are rare and write-back is large. It grows only while
 // the load fills it, because its files must be zeroed, and a start after a crash reads them.
-type Journal struct {
+type Usage struct {
 	Size    int64 // bytes of all files
 	Used    int64 // bytes that only a checkpoint can free
 	Logs    int   // logs with entries in the used part, estimated
@@ -37,25 +37,25 @@ const (
 )
 
 // MayGrow reports whether the journal is below the size for its logs.
-func (j Journal) MayGrow() bool {
-	return j.Size < min(max(int64(j.Logs)*journalPerLog, leastJournal), mostJournal)
+func (u Usage) MayGrow() bool {
+	return u.Size < min(max(int64(u.Logs)*journalPerLog, leastJournal), mostJournal)
 }
 
 // IsHalfFull reports whether the journal should grow, if it may.
-func (j Journal) IsHalfFull() bool { return 2*j.Used >= j.Size }
+func (u Usage) IsHalfFull() bool { return 2*u.Used >= u.Size }
 
 // NextFile returns the size of the next file.
-func (j Journal) NextFile() int64 { return min(max(j.Size/2/leastFile*leastFile, leastFile), mostFile) }
+func (u Usage) NextFile() int64 { return min(max(u.Size/2/leastFile*leastFile, leastFile), mostFile) }
 
 // CheckpointIsDue reports whether a checkpoint should begin. That is as late as the free space allows,
 // which has to take the commits meanwhile. grows tells whether another file is being made.
-func (j Journal) CheckpointIsDue(grows bool) bool {
-	reserve := j.Size / 2
-	if grows || (j.DuringCheckpoint > 0 && j.DuringCheckpoint < j.Size/5) {
-		reserve = j.Size / 3
+func (u Usage) CheckpointIsDue(grows bool) bool {
+	reserve := u.Size / 2
+	if grows || (u.DuringCheckpoint > 0 && u.DuringCheckpoint < u.Size/5) {
+		reserve = u.Size / 3
 	}
-	return j.Size-j.Used <= reserve || j.Entries >= threshold.Count(mostEntries)
+	return u.Size-u.Used <= reserve || u.Entries >= threshold.Count(mostEntries)
 }
 
 // MaxAge returns the age in ms of the oldest write at which a checkpoint begins in any case.
-func (j Journal) MaxAge() int64 { return min(max(int64(j.Logs)*agePerLog, LeastAge), mostAge) }
+func (u Usage) MaxAge() int64 { return min(max(int64(u.Logs)*agePerLog, LeastAge), mostAge) }

@@ -1,4 +1,4 @@
-package engine
+package journal
 
 import (
 	"encoding/binary"
@@ -16,17 +16,18 @@ import (
 // The files of the journal hold writes, and each write holds entries. docs/format.md has their
 // layouts under "The journal".
 const (
-	journalPrefix   = "millrace-journal-"
-	journalMagic    = 0x4d52_6a67 // "MRjg"
+	Prefix          = "millrace-journal-"
+	magic           = 0x4d52_6a67 // "MRjg"
 	writeHeaderSize = 48
 	entryHeader     = 60
 	runStep         = 1 << 32
 )
 
-func journalName(number uint64) string { return fmt.Sprintf("%s%016x", journalPrefix, number) }
+// Name returns the name of a journal file.
+func Name(number uint64) string { return fmt.Sprintf("%s%016x", Prefix, number) }
 
-func parseJournalName(name string) (number uint64, ok bool) {
-	digits, ok := strings.CutPrefix(name, journalPrefix)
+func parseName(name string) (number uint64, ok bool) {
+	digits, ok := strings.CutPrefix(name, Prefix)
 	if !ok || len(digits) != 16 {
 		return 0, false
 	}
@@ -34,44 +35,46 @@ func parseJournalName(name string) (number uint64, ok bool) {
 	return number, err == nil
 }
 
-type entryKind byte
+// Kind is the kind of an entry.
+type Kind byte
 
+// These are the kinds.
 const (
-	entryRecords entryKind = 1 + iota
-	// entryVoid means that all earlier entries of this log are void.
-	entryVoid
+	Records Kind = 1 + iota
+	// Void means that all earlier entries of this log are void.
+	Void
 )
 
-// entry is the part of a write that belongs to one log.
-type entry struct {
-	kind      entryKind
-	topic     string
-	id        wire.UUID
-	partition int32
-	base      int64 // base offset of the segment that holds the batches
-	synced    int64 // the files of the log were synced up to here when the entry was written
-	// from and to are the offsets before the first batch and behind the last one. Compaction may
+// Entry is the part of a write that belongs to one log.
+type Entry struct {
+	Kind      Kind
+	Topic     string
+	ID        wire.UUID
+	Partition int32
+	Base      int64 // base offset of the segment that holds the batches
+	Synced    int64 // the files of the log were synced up to here when the entry was written
+	// From and To are the offsets before the first batch and behind the last one. Compaction may
 	// have removed offsets between them.
-	from, to int64
-	batches  []byte // batches as in the log file
+	From, To int64
+	Batches  []byte // batches as in the log file
 }
 
 // append writes an entry, and leaves size bytes at the end for the batches.
-func (e *entry) append(dst []byte, size int) []byte {
-	at, length := len(dst), entryHeader+len(e.topic)+size
+func (e *Entry) append(dst []byte, size int) []byte {
+	at, length := len(dst), entryHeader+len(e.Topic)+size
 	dst = extend(dst, length)
 	b := dst[at:]
 	binary.BigEndian.PutUint32(b, uint32(length))
-	b[4] = byte(e.kind)
-	b[5] = byte(len(e.topic))
+	b[4] = byte(e.Kind)
+	b[5] = byte(len(e.Topic))
 	b[6] = 0
 	b[7] = 0
-	copy(b[8:], e.id[:])
-	binary.BigEndian.PutUint32(b[24:], uint32(e.partition))
-	for i, v := range [...]int64{e.base, e.synced, e.from, e.to} {
+	copy(b[8:], e.ID[:])
+	binary.BigEndian.PutUint32(b[24:], uint32(e.Partition))
+	for i, v := range [...]int64{e.Base, e.Synced, e.From, e.To} {
 		binary.BigEndian.PutUint64(b[28+8*i:], uint64(v))
 	}
-	copy(b[entryHeader:], e.topic)
+	copy(b[entryHeader:], e.Topic)
 	return dst
 }
 
@@ -88,7 +91,7 @@ func extend(b []byte, n int) []byte {
 var errEntry = errors.New("journal: invalid entry")
 
 // next reads the first entry of b and returns the rest.
-func (e *entry) next(b []byte) (rest []byte, err error) {
+func (e *Entry) next(b []byte) (rest []byte, err error) {
 	if len(b) < entryHeader {
 		return nil, errEntry
 	}
@@ -96,24 +99,34 @@ func (e *entry) next(b []byte) (rest []byte, err error) {
 	if int64(length) > int64(len(b)) || int(length) < entryHeader+name {
 		return nil, errEntry
 	}
-	*e = entry{kind: entryKind(b[4]), partition: int32(binary.BigEndian.Uint32(b[24:])), topic: string(b[entryHeader : entryHeader+name])}
-	copy(e.id[:], b[8:])
-	for i, v := range [...]*int64{&e.base, &e.synced, &e.from, &e.to} {
+	*e = Entry{Kind: Kind(b[4]), Partition: int32(binary.BigEndian.Uint32(b[24:])), Topic: string(b[entryHeader : entryHeader+name])}
+	copy(e.ID[:], b[8:])
+	for i, v := range [...]*int64{&e.Base, &e.Synced, &e.From, &e.To} {
 		*v = int64(binary.BigEndian.Uint64(b[28+8*i:]))
 	}
-	e.batches = b[entryHeader+name : length : length]
-	if e.topic == "" || e.partition < 0 || strings.ContainsAny(e.topic, "/\x00") || (e.kind != entryRecords && e.kind != entryVoid) ||
-		(e.kind == entryRecords && (e.base < 0 || e.from < e.base || e.to <= e.from || e.synced < 0 || len(e.batches) == 0)) {
+	e.Batches = b[entryHeader+name : length : length]
+	if e.Topic == "" || e.Partition < 0 || strings.ContainsAny(e.Topic, "/\x00") || (e.Kind != Records && e.Kind != Void) ||
+		(e.Kind == Records && (e.Base < 0 || e.From < e.Base || e.To <= e.From || e.Synced < 0 || len(e.Batches) == 0)) {
 		return nil, errEntry
 	}
 	return b[length:], nil
+}
+
+// Encode returns a complete write with the given entries.
+func Encode(sequence, settled uint64, directory wire.UUID, entries ...Entry) []byte {
+	b := extend(nil, writeHeaderSize)
+	for _, e := range entries {
+		b = e.append(b, len(e.Batches))
+		copy(b[len(b)-len(e.Batches):], e.Batches)
+	}
+	return endWrite(b, sequence, settled, directory)
 }
 
 // endWrite completes a write that begins with room for its header, and fills the last block with
 // zeros.
 func endWrite(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
 	length := len(b)
-	b = extend(b, -length&(journalBlock-1))
+	b = extend(b, -length&(vfs.Block-1))
 	clear(b[length:])
 	sealWrite(b[:length], sequence, settled, directory)
 	return b
@@ -121,7 +134,7 @@ func endWrite(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
 
 // sealWrite fills in the header of the journal write b.
 func sealWrite(b []byte, sequence, settled uint64, directory wire.UUID) {
-	binary.BigEndian.PutUint32(b, journalMagic)
+	binary.BigEndian.PutUint32(b, magic)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[12:], 0)
 	binary.BigEndian.PutUint64(b[16:], sequence)
@@ -130,8 +143,8 @@ func sealWrite(b []byte, sequence, settled uint64, directory wire.UUID) {
 	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:]))
 }
 
-// journalWrite is a write to the journal as read from a file.
-type journalWrite struct {
+// storedWrite is a write to the journal as read from a file.
+type storedWrite struct {
 	sequence, settled uint64
 	at                int64 // position in the file
 	size              int   // size, including the zeros at the end
@@ -140,8 +153,8 @@ type journalWrite struct {
 
 // parseWrite reads the write at the start of b. ok is false if there is no complete write of this
 // directory.
-func parseWrite(b []byte, directory wire.UUID) (w journalWrite, ok bool) {
-	if len(b) < writeHeaderSize || binary.BigEndian.Uint32(b) != journalMagic || wire.UUID(b[32:48]) != directory {
+func parseWrite(b []byte, directory wire.UUID) (w storedWrite, ok bool) {
+	if len(b) < writeHeaderSize || binary.BigEndian.Uint32(b) != magic || wire.UUID(b[32:48]) != directory {
 		return w, false
 	}
 	length := binary.BigEndian.Uint32(b[8:])
@@ -149,7 +162,7 @@ func parseWrite(b []byte, directory wire.UUID) (w journalWrite, ok bool) {
 		return w, false
 	}
 	w.sequence, w.settled = binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
-	w.size = min((int(length)+journalBlock-1)/journalBlock*journalBlock, len(b))
+	w.size = min((int(length)+vfs.Block-1)/vfs.Block*vfs.Block, len(b))
 	w.entries = b[writeHeaderSize:length]
 	return w, w.sequence > 0
 }
@@ -164,7 +177,7 @@ type writeScanner struct {
 }
 
 // largestWrite is the largest write that a recovery reads. Earlier releases have the same limit.
-const largestWrite = journalWriteLimit + 24<<10
+const largestWrite = mostWrite + 24<<10
 
 // bytes returns the part of the file from at on that is needed to parse a write there.
 func (s *writeScanner) bytes(at int64) ([]byte, error) {
@@ -186,7 +199,7 @@ func (s *writeScanner) bytes(at int64) ([]byte, error) {
 // behind is the largest sequence of the complete writes that follow closely after the end; 0: none.
 // They are of an earlier round, or a write before them is damaged. The entries are valid during the
 // call.
-func (s *writeScanner) each(fn func(w journalWrite) error) (last, behind uint64, err error) {
+func (s *writeScanner) each(fn func(w storedWrite) error) (last, behind uint64, err error) {
 	at := int64(0)
 	for at < s.size {
 		b, err := s.bytes(at)
@@ -204,7 +217,7 @@ func (s *writeScanner) each(fn func(w journalWrite) error) (last, behind uint64,
 		last = w.sequence
 		at += int64(w.size)
 	}
-	for end := min(at+largestWrite+journalBlock, s.size); at < end; at += journalBlock {
+	for end := min(at+largestWrite+vfs.Block, s.size); at < end; at += vfs.Block {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err

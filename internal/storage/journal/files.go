@@ -1,4 +1,4 @@
-package engine
+package journal
 
 import (
 	"errors"
@@ -9,18 +9,17 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
-	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// journalFile is an open file of the journal.
-type journalFile struct {
+// file is an open file of the journal.
+type file[L any] struct {
 	file    vfs.File
 	size    int64
 	end     int64  // position of the next write
 	first   uint64 // sequence of the first write; 0: none
 	since   int64  // time in ms of the first write, as Tick knows it
-	logs    []*Log // logs with entries in this file
+	logs    []L    // logs with entries in this file
 	entries int    // number of these entries
 	last    uint64 // sequence of the last write, also of an earlier round; 0: none
 	head    []byte // the first block of the file
@@ -28,12 +27,12 @@ type journalFile struct {
 
 // room returns the number of bytes that a write may have, or 0 if no file has room. It continues
 // in the next file if the current one is partly used and has fewer than need bytes left.
-func (j *journal) room(need int) int {
+func (j *Journal[L, E]) room(need int) int {
 	for {
 		f := j.current
 		if f != nil {
 			// The end of each file is kept for void entries.
-			if room := f.size - max(f.size/16, journalBlock) - f.end; room >= threshold.Bytes(journalLeastRoom) && (room >= int64(need) || f.end == 0) {
+			if room := f.size - max(f.size/16, vfs.Block) - f.end; room >= threshold.Bytes(leastRoom) && (room >= int64(need) || f.end == 0) {
 				j.plan()
 				return int(room)
 			}
@@ -47,15 +46,22 @@ func (j *journal) room(need int) int {
 		}
 		j.retire()
 		j.want()
-		j.startSettling()
+		j.startCheckpoint()
 		return 0
 	}
 }
 
+// Usage describes the files. It may wait for a write.
+func (j *Journal[L, E]) Usage() Usage {
+	j.lock()
+	defer j.writing.Unlock()
+	return j.usage()
+}
+
 // usage describes the files. The caller holds writing.
-func (j *journal) usage() writepath.Journal {
-	u := writepath.Journal{Logs: j.busyLogs, DuringCheckpoint: int64(j.bytesDuring)}
-	add := func(f *journalFile, used int64) {
+func (j *Journal[L, E]) usage() Usage {
+	u := Usage{Logs: j.busyLogs, DuringCheckpoint: int64(j.bytesDuring)}
+	add := func(f *file[L], used int64) {
 		u.Size += f.size
 		u.Used += used
 		u.Logs = max(u.Logs, len(f.logs))
@@ -74,25 +80,24 @@ func (j *journal) usage() writepath.Journal {
 }
 
 // plan makes room for later writes, by another file or by a checkpoint. The caller holds writing.
-func (j *journal) plan() {
+func (j *Journal[L, E]) plan() {
 	u := j.usage()
 	if u.IsHalfFull() {
 		j.want()
 	}
 	if u.CheckpointIsDue(j.wanted.Load()) && !j.stuck {
-		j.startSettling()
+		j.startCheckpoint()
 	}
 }
 
 // AwaitRoom is for a log that Commit has left out. If the journal is full and room is being made, it
 // returns true, and calls retry once, on any goroutine, when another Commit is worth trying. This
 // backpressure keeps a disk that is behind from getting one fsync for each log. Otherwise the caller
-// needs Sync. AwaitRoom may wait for a journal write.
-func (d *Dir) AwaitRoom(retry func()) bool {
-	j := &d.journal
+// syncs the log. AwaitRoom may wait for a journal write.
+func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 	j.lock()
 	defer j.writing.Unlock()
-	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.settling && !j.wanted.Load()) {
+	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.checkpointing && !j.wanted.Load()) {
 		return false
 	}
 	j.stalled = append(j.stalled, retry)
@@ -104,11 +109,11 @@ func (d *Dir) AwaitRoom(retry func()) bool {
 
 // resume makes the calls of AwaitRoom. Each job that makes room ends with it, also after a failure. The
 // caller holds writing.
-func (j *journal) resume() {
+func (j *Journal[L, E]) resume() {
 	stalled := j.stalled
 	j.stalled = nil
 	if len(stalled) > 0 {
-		j.d.o.Background(func() {
+		j.o.Background(func() {
 			for _, retry := range stalled {
 				retry()
 			}
@@ -118,7 +123,7 @@ func (j *journal) resume() {
 
 // next continues in the file that has been free for the longest time. It returns false if there is
 // none.
-func (j *journal) next() bool {
+func (j *Journal[L, E]) next() bool {
 	if len(j.free) == 0 {
 		return false
 	}
@@ -129,20 +134,27 @@ func (j *journal) next() bool {
 }
 
 // retire ends the use of the current file until its logs are synced.
-func (j *journal) retire() {
+func (j *Journal[L, E]) retire() {
 	if j.current != nil {
 		j.full = append(j.full, j.current)
 		j.current = nil
 	}
 }
 
+// Grow makes another file in the background, if there may be one more.
+func (j *Journal[L, E]) Grow() {
+	j.lock()
+	defer j.writing.Unlock()
+	j.want()
+}
+
 // want requests a job that makes another file, if there may be one more.
-func (j *journal) want() {
-	mayGrow := j.usage().MayGrow() && (j.d.o.JournalBytes == 0 || j.files < journalFiles)
-	if !mayGrow || j.d.closed.Load() || j.failed.Load() != 0 || j.wanted.Swap(true) {
+func (j *Journal[L, E]) want() {
+	mayGrow := j.usage().MayGrow() && (j.o.FileBytes == 0 || j.files < MostFiles)
+	if !mayGrow || j.o.Closed() || j.failed.Load() != 0 || j.wanted.Swap(true) {
 		return
 	}
-	j.d.o.Background(func() {
+	j.o.Background(func() {
 		defer func() {
 			j.lock()
 			defer j.writing.Unlock()
@@ -151,14 +163,14 @@ func (j *journal) want() {
 		}()
 		j.making.Lock()
 		defer j.making.Unlock()
-		if j.d.closed.Load() {
+		if j.o.Closed() {
 			return
 		}
 		j.lock()
 		err := j.mark()
 		size, number := j.claim()
 		j.writing.Unlock()
-		var f *journalFile
+		var f *file[L]
 		if err == nil {
 			f, err = j.create(size, number, false)
 		}
@@ -175,38 +187,38 @@ func (j *journal) want() {
 
 // make makes a file for a void entry, which must be written even if little space is left. The
 // caller holds writing.
-func (j *journal) make() (f *journalFile, err error) {
+func (j *Journal[L, E]) make() (f *file[L], err error) {
 	size, number := j.claim()
-	size = min(size, journalWriteLimit) // commits wait meanwhile
+	size = min(size, mostWrite) // commits wait meanwhile
 	if err = j.mark(); err == nil {
 		f, err = j.create(size, number, true)
 	}
 	if err != nil {
 		j.files--
 		if errors.Is(err, vfs.ErrNoSpace) {
-			return nil, j.d.noRoom()
+			return nil, j.o.NoRoom()
 		}
-		return nil, j.d.fail(fmt.Errorf("journal: %w", err))
+		return nil, j.o.Fail(fmt.Errorf("journal: %w", err))
 	}
 	return f, nil
 }
 
 // unable notes that a file could not be made. Until the next attempt, the files of the logs are
 // synced instead.
-func (j *journal) unable(err error) {
-	j.failed.Store(max(1, j.d.now.Load()))
+func (j *Journal[L, E]) unable(err error) {
+	j.failed.Store(max(1, j.o.Now()))
 	switch {
 	case errors.Is(err, errNoBudget):
 	case !errors.Is(err, vfs.ErrNoSpace) && !errors.Is(err, fs.ErrPermission):
-		_ = j.d.fail(fmt.Errorf("journal: %w", err)) // the next call returns it
+		_ = j.o.Fail(fmt.Errorf("journal: %w", err)) // the next call returns it
 	default:
-		j.d.o.Log.Warn("no journal file for now: each partition is synced alone", "path", j.d.o.Path, "err", err)
+		j.o.Log.Warn("no journal file for now: each partition is synced alone", "path", j.o.Path, "err", err)
 	}
 }
 
 // claim returns the size and the number of the next file.
-func (j *journal) claim() (size int64, number uint64) {
-	size = j.d.o.JournalBytes
+func (j *Journal[L, E]) claim() (size int64, number uint64) {
+	size = j.o.FileBytes
 	if size == 0 {
 		size = j.usage().NextFile()
 	}
@@ -219,27 +231,27 @@ var errNoBudget = errors.New("too little free space")
 
 // create makes a file of zeros. They are written, because the first write to space that is only
 // allocated makes the file system write metadata, too. With needed the file may exceed the budget.
-func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile, err error) {
-	if !j.d.budget.Reserve(size, needed) {
+func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[L], err error) {
+	if !j.o.Reserve(size, needed) {
 		return nil, errNoBudget
 	}
-	name := j.d.path(journalName(number))
+	name := j.o.path(Name(number))
 	var markers []string
 	defer func() {
 		if err == nil {
 			return
 		}
-		if j.d.removeMarkers(markers...) == nil {
-			_ = j.d.fs.Remove(name) // the first error is returned
+		if j.o.removeMarkers(markers...) == nil {
+			_ = j.o.FS.Remove(name) // the first error is returned
 		}
-		j.d.budget.Release(size)
+		j.o.Release(size)
 	}()
-	direct, step := vfs.Direct, max(threshold.Count(4*iosched.Request), 2*journalBlock)
-	f, err := j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
+	direct, step := vfs.Direct, max(threshold.Count(4*iosched.Request), 2*vfs.Block)
+	f, err := j.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|direct, 0o644)
 	if errors.Is(err, vfs.ErrNotSupported) {
 		// Each sync writes whole folios, so a file in the page cache must consist of small ones.
-		direct, step = 0, journalBlock
-		f, err = j.d.fs.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		direct, step = 0, vfs.Block
+		f, err = j.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 	}
 	if err != nil {
 		return nil, err
@@ -247,26 +259,26 @@ func (j *journal) create(size int64, number uint64, needed bool) (_ *journalFile
 	if err := errors.Join(j.fill(f, size, vfs.AlignedBuffer(step)), f.Close()); err != nil {
 		return nil, err
 	}
-	if err := j.d.fs.SyncDir(j.d.o.Path); err != nil {
+	if err := j.o.FS.SyncDir(j.o.Path); err != nil {
 		return nil, err
 	}
 	markers = append(markers, markerName(number))
-	if err := j.d.createMarker(number); err != nil {
+	if err := j.o.createMarker(number); err != nil {
 		return nil, err
 	}
-	if f, err = j.d.fs.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
+	if f, err = j.o.FS.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
 		return nil, err
 	}
-	return &journalFile{file: f, size: size, head: vfs.AlignedBuffer(journalBlock)}, nil
+	return &file[L]{file: f, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
 // fill durably writes size zeros to an empty file.
-func (j *journal) fill(f vfs.File, size int64, zeros []byte) error {
+func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
 	if err := f.Allocate(0, size); err != nil && !errors.Is(err, vfs.ErrNotSupported) {
 		return err
 	}
-	disk := j.d.disk
-	if size <= journalWriteLimit {
+	disk := j.o.Disk
+	if size <= mostWrite {
 		disk = nil // commits wait for the first files and for those of void entries, so these take no turns
 	}
 	for at := int64(0); at < size; {
@@ -283,11 +295,11 @@ func (j *journal) fill(f vfs.File, size int64, zeros []byte) error {
 
 // mark writes the version to meta.properties that other programs refuse. They would not find the
 // records that are only in the journal. The caller holds writing.
-func (j *journal) mark() error {
+func (j *Journal[L, E]) mark() error {
 	if j.marked {
 		return nil
 	}
-	if err := j.d.writeVersion(versionJournal); err != nil {
+	if err := j.o.Mark(); err != nil {
 		return err
 	}
 	j.marked = true

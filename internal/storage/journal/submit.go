@@ -1,4 +1,4 @@
-package engine
+package journal
 
 import (
 	"errors"
@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// submission is a commit whose write runs in a vfs.Queue. The submission holds journal.writing until
+// submission is a commit whose write runs in a vfs.Queue. The submission holds Journal.writing until
 // the write has ended, although no goroutine waits for it.
 type submission struct {
 	write     vfs.Write
@@ -21,9 +21,8 @@ type submission struct {
 // the write it sets committed and err as Commit does, and then calls done. done may also run before
 // StartCommit returns. If the result is false, nothing was started, and the caller needs Commit: the
 // journal is in use, one write is not enough, or q refuses it.
-func (d *Dir) StartCommit(q vfs.Queue, logs []*Log, committed []bool, err *error, done func()) (started bool) {
-	j := &d.journal
-	if d.Err() != nil || !j.writing.TryLock() {
+func (j *Journal[L, E]) StartCommit(q vfs.Queue, logs []L, committed []bool, err *error, done func()) (started bool) {
+	if j.o.Err() != nil || !j.writing.TryLock() {
 		return false
 	}
 	clear(committed)
@@ -54,14 +53,14 @@ func (d *Dir) StartCommit(q vfs.Queue, logs []*Log, committed []bool, err *error
 	if q.Submit(&s.write) {
 		return true
 	}
-	d.syncs.ended.Add(1)
+	j.ended.Add(1)
 	j.writing.Unlock()
 	return false
 }
 
 // takeAll collects the new batches of all logs. It returns false if they need more than one write,
 // or if q does not take the file.
-func (j *journal) takeAll(q vfs.Queue, logs []*Log, committed []bool) bool {
+func (j *Journal[L, E]) takeAll(q vfs.Queue, logs []L, committed []bool) bool {
 	room := j.room(0)
 	if room == 0 || j.mustRestate() {
 		return false
@@ -81,35 +80,35 @@ func (j *journal) takeAll(q vfs.Queue, logs []*Log, committed []bool) bool {
 }
 
 // endSubmitted ends the commit of StartCommit.
-func (j *journal) endSubmitted(err error) {
+func (j *Journal[L, E]) endSubmitted(err error) {
 	defer j.writing.Unlock()
 	s := &j.submitted
 	if errors.Is(err, vfs.ErrUnfinished) {
 		// The next write takes its place, as after a full disk. The logs sync their own files.
-		j.d.syncs.ended.Add(1)
+		j.ended.Add(1)
 		j.refusedAt = j.sequence
 		if !s.cutShort {
-			j.d.o.Log.Warn("a write to the journal was cut short, so its partitions are synced alone; check the limit of file sizes", "path", j.d.o.Path)
+			j.o.Log.Warn("a write to the journal was cut short, so its partitions are synced alone; check the limit of file sizes", "path", j.o.Path)
 		}
 		s.cutShort = true
 		return
 	}
 	if err = j.endPut(j.current, len(j.buf), s.settled, s.began, err); err != nil {
-		*s.err = unlessFull(err)
+		*s.err = j.o.Err() // nil if the disk is only full
 		return
 	}
 	j.noteWritten()
 	j.submits.Add(1)
-	if *s.err = j.d.Err(); *s.err != nil {
+	if *s.err = j.o.Err(); *s.err != nil {
 		return // the directory has gone offline during the write, so no mark may move
 	}
 	for _, t := range j.taken {
-		s.committed[t.at] = t.l.committed(t)
+		s.committed[t.at] = j.o.Committed(t.l, t.end)
 	}
 }
 
 // lock locks writing. It may wait for a write.
-func (j *journal) lock() {
+func (j *Journal[L, E]) lock() {
 	if j.writing.TryLock() {
 		return
 	}

@@ -1,0 +1,101 @@
+package journal
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// testLog has one new record for each commit.
+type testLog struct {
+	topic     string
+	end       int64
+	lastWrite atomic.Uint64
+}
+
+// newTestJournal returns a journal whose background jobs never run.
+func newTestJournal(dir Dir) *Journal[*testLog, int64] {
+	succeed := func() error { return nil }
+	one := func() int64 { return 1 }
+	return New(Options[*testLog, int64]{
+		Dir: dir, FileBytes: 64 << 10, Clock: one, Now: one, SyncMarks: succeed, Mark: succeed, Err: succeed,
+		Background: func(func()) {},
+		Reserve:    func(int64, bool) bool { return true },
+		Release:    func(int64) {},
+		Take: func(l *testLog, part *Part) (int64, bool) {
+			if part.Reserve(l.topic, 1, 100) {
+				part.Add(&Entry{Kind: Records, Topic: l.topic, From: l.end, To: l.end + 1}, 100)
+			}
+			return l.end + 1, false
+		},
+		Committed: func(l *testLog, end int64) bool {
+			l.end = end
+			return true
+		},
+		Identity:  func(l *testLog) (string, wire.UUID, int32) { return l.topic, wire.UUID{}, 0 },
+		LastWrite: func(l *testLog) *atomic.Uint64 { return &l.lastWrite },
+		SyncLogs:  func([]*testLog) error { return nil },
+		Closed:    func() bool { return false },
+	})
+}
+
+// A clean stop removes the file with a void entry only after the files with the entries that it
+// cancels. The numbers in the names do not tell that order.
+func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
+	mem := vfs.NewMem()
+	dir := Dir{FS: mem, Path: "/", ID: testID}
+	j := newTestJournal(dir)
+	for range 2 {
+		f, err := j.make()
+		must(t, err)
+		j.free = append(j.free, f)
+	}
+	first, second := j.free[0], j.free[1]
+	commitUntil := func(l *testLog, f *file[*testLog]) {
+		for j.current != f {
+			committed := []bool{false}
+			if err := j.Commit([]*testLog{l}, committed); err != nil || !committed[0] {
+				t.Fatalf("committed: %v, %v", committed, err)
+			}
+		}
+	}
+	truncated, other := &testLog{topic: "truncated"}, &testLog{topic: "other"}
+	commitUntil(truncated, second)
+	j.checkpoint()
+	commitUntil(other, first)
+	must(t, j.Void(truncated))
+
+	removals := 0
+	mem.SetHook(func(op, name string) error {
+		if op == "remove" && strings.Contains(name, Prefix) {
+			removals++
+		}
+		if removals > 1 {
+			return errors.New("the process was killed")
+		}
+		return nil
+	})
+	if removed, err := j.Remove(); removed || err == nil {
+		t.Fatalf("removed: %v, %v", removed, err)
+	}
+	mem.SetHook(nil)
+	entries, err := mem.ReadDir("/")
+	must(t, err)
+	ls, err := dir.List(entries)
+	must(t, err)
+	left, err := dir.Read(ls.Files)
+	if err != nil || len(ls.Files) != 1 || left.Logs["truncated-0"] != nil {
+		t.Errorf("%v have %+v: %v", ls.Files, left, err)
+	}
+}

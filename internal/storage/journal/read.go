@@ -1,0 +1,186 @@
+package journal
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"slices"
+
+	"github.com/millrace/millrace/internal/storage/logstate"
+	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
+)
+
+// Contents is the part of a journal that a crash has left.
+type Contents struct {
+	Logs map[string]*Redo // by the name of the partition directory
+	// Damaged means that a write is damaged, and a complete one follows.
+	Damaged bool
+
+	files   []string // names, in the order of their writes
+	last    uint64   // sequence of the last write
+	settled uint64   // a recovery needs the writes from here on
+}
+
+// Redo holds the places of the batches of one log.
+type Redo struct {
+	ID        wire.UUID
+	Topic     string
+	Partition int32
+	Last      uint64 // sequence of the last write
+	Spans     []Span
+}
+
+// Span is the place of an entry's batches.
+type Span struct {
+	File         string
+	At           int64
+	Size         int
+	Base, Synced int64
+	From, To     int64
+}
+
+// Run is what a file of the journal holds.
+type Run struct {
+	Name        string
+	First, Last uint64 // sequences; 0: no write
+	Behind      uint64 // see writeScanner.each
+	Settled     uint64 // the largest value in its writes
+	Entries     []FoundEntry
+}
+
+// FoundEntry is an entry without its batches, whose place is At.
+type FoundEntry struct {
+	Entry
+	Sequence uint64
+	At       int64
+	Size     int
+}
+
+// ReadFile reads a file of the journal. A damaged entry ends it, as a damaged write does.
+func (d Dir) ReadFile(name string) (x Run, err error) {
+	x.Name = name
+	f, err := d.FS.OpenFile(d.path(name), os.O_RDONLY, 0)
+	if err != nil {
+		return x, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return x, err
+	}
+	s := writeScanner{file: f, directory: d.ID, size: size}
+	x.Last, x.Behind, err = s.each(func(w storedWrite) error {
+		if x.First == 0 {
+			x.First = w.sequence
+		}
+		x.Settled = max(x.Settled, w.settled)
+		for rest := w.entries; len(rest) > 0; {
+			e := FoundEntry{Sequence: w.sequence}
+			var err error
+			if rest, err = e.next(rest); err != nil {
+				return err
+			}
+			e.At, e.Size = w.at+writeHeaderSize+int64(len(w.entries)-len(rest)-len(e.Batches)), len(e.Batches)
+			e.Batches = nil
+			x.Entries = append(x.Entries, e)
+		}
+		return nil
+	})
+	if errors.Is(err, errEntry) {
+		x.Behind, err = math.MaxUint64, nil
+	}
+	return x, err
+}
+
+// firstSequence returns the sequence in the first header of a journal file, which was not verified.
+// 0: there is none.
+func firstSequence(fs vfs.FS, path string) (uint64, error) {
+	f, err := fs.OpenFile(path, os.O_RDONLY, 0)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	b := make([]byte, writeHeaderSize)
+	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
+		return 0, err
+	}
+	if binary.BigEndian.Uint32(b) != magic {
+		return 0, nil
+	}
+	return binary.BigEndian.Uint64(b[16:]), nil
+}
+
+// Read finds the entries that a recovery needs.
+func (d Dir) Read(names []string) (r Contents, err error) {
+	var last, settled uint64
+	runs := make([]Run, 0, len(names))
+	for _, name := range names {
+		first, err := firstSequence(d.FS, d.path(name))
+		if err != nil {
+			return r, err
+		}
+		runs = append(runs, Run{Name: name, First: first})
+	}
+	// The newest file comes first, because it tells which writes a recovery needs. Older files that
+	// have only others are not read.
+	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(b.First, a.First) })
+	newer := uint64(math.MaxUint64)
+	for i := range runs {
+		x := &runs[i]
+		if newer <= settled {
+			x.First = 0
+			continue
+		}
+		if *x, err = d.ReadFile(x.Name); err != nil {
+			return r, err
+		}
+		last, settled = max(last, x.Last), max(settled, x.Settled)
+		if x.First != 0 {
+			newer = x.First
+		}
+	}
+	slices.Reverse(runs)
+	r.Logs = map[string]*Redo{}
+	before := uint64(0)
+	for i := range runs {
+		x := &runs[i]
+		r.files = append(r.files, x.Name)
+		r.Damaged = r.Damaged || x.Behind > last
+		if x.First == 0 {
+			continue
+		}
+		missing := before != 0 && x.First != before+1 && x.First/runStep == before/runStep
+		r.Damaged = r.Damaged || (missing && x.First > settled)
+		before = x.Last
+		for j := range x.Entries {
+			if e := &x.Entries[j]; e.Sequence >= settled {
+				r.add(x.Name, e)
+			}
+		}
+	}
+	r.last, r.settled = last, settled
+	return r, nil
+}
+
+// add notes an entry.
+func (r *Contents) add(name string, e *FoundEntry) {
+	dirName := logstate.DirName(e.Topic, e.Partition)
+	x := r.Logs[dirName]
+	if x != nil && (e.Kind == Void || x.ID != e.ID) {
+		delete(r.Logs, dirName)
+		x = nil
+	}
+	if e.Kind == Void {
+		return
+	}
+	if x == nil {
+		x = &Redo{ID: e.ID, Topic: e.Topic, Partition: e.Partition}
+		r.Logs[dirName] = x
+	}
+	x.Last = e.Sequence
+	x.Spans = append(x.Spans, Span{name, e.At, e.Size, e.Base, e.Synced, e.From, e.To})
+}
