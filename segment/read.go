@@ -170,6 +170,9 @@ type reader struct {
 	buf      *[window]byte // bytes read with pread, where the mapping is not used
 	from     int64         // position of buf[0]
 	n        int
+	// largeBatches means that the last batch was larger than the window. The next pread then gets only
+	// a header, because a window would hardly contain a second one.
+	largeBatches bool
 
 	passage *Passage // follows the reads with pread; may be nil
 
@@ -210,6 +213,7 @@ func (r *reader) header(position int64) (record.Batch, error) {
 	if size := int64(b.Size()); size < record.HeaderSize || position+size > r.limit || b.LastOffsetDelta() < 0 {
 		return nil, r.corrupt(position, errEnd)
 	}
+	r.largeBatches = b.Size() > window
 	return b, nil
 }
 
@@ -247,6 +251,9 @@ func (r *reader) corrupt(position int64, err error) error {
 // bytes returns n bytes from position, from the mapping if its pages are cached, or else by a copy.
 func (r *reader) bytes(position, n int64) ([]byte, error) {
 	want := min(window, r.limit-position)
+	if r.largeBatches {
+		want = n
+	}
 	if r.f.buffered(position, n) {
 		want = n
 	} else if m := r.f.mapping; m != nil {
