@@ -290,6 +290,9 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	l.hasOffsetGaps.Store(gaps)
+	if gaps && !l.files.config.Load().Alone {
+		o.unverifiedGap = o.list.findUnverifiedGap(l.offsets.logStart.Load(), l.offsets.highWatermark.Load())
+	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
 	if l.slot.index < 0 {

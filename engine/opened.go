@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -22,6 +23,7 @@ type opened struct {
 	producers     logstate.Producers
 	producerFiles producerFiles
 	journal       journalPosition
+	unverifiedGap batchcheck.Range // see findUnverifiedGap
 
 	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and
 	// closed old segments.

@@ -52,6 +52,7 @@ func TestAnUncleanElectionTakesTheBestLog(t *testing.T) {
 		"longer":               {logOf(0, 5), logOf(0, 9)},
 		"later epoch":          {logOf(0, 12), logOf(1, 9, 0, 5)},
 		"committed":            {logOf(1, 6, 0, 5), committedLog(0, 9)},
+		"raised base offset":   {withUnverifiedGap(5, logOf(0, 900)), logOf(0, 9)},
 		"readable":             {LogEnd{Unreadable: true}, logOf(0, 9)},
 		"repairable not empty": {LogEnd{}, LogEnd{Unreadable: true}},
 	} {

@@ -177,6 +177,8 @@ func (x *contest) rank(a, b *report) int {
 			pending := x.comparison.Pending
 			return x.comparison.Substitute && contains(pending, a.broker) && !contains(pending, b.broker) && !b.has(x.counted(a))
 		},
+		// If the gap is real, the other witness has all committed records, too.
+		func(a, b *report) bool { return a.reachesGapOf(b) && !x.isShort(a) },
 	)
 	if order != 0 {
 		return order
@@ -224,7 +226,7 @@ func (x *contest) leadsBetter(a, b *report) bool {
 // a log may replace that of a witness. A later epoch proves nothing, because its records may stand in
 // the place of committed ones (figure 8 of the Raft paper).
 func (x *contest) extends(r, best *report) bool {
-	own, other := x.counted(r), x.counted(best)
+	own, other := r.verified(x.counted(r)), x.counted(best)
 	if r.Unreadable || best.Unreadable || (x.was.LastUncleanEpoch > 0 && own.Epoch < x.was.LastUncleanEpoch) {
 		return false
 	}

@@ -139,6 +139,24 @@ func (c *compared) expect(leader int32, pending ...int32) {
 	}
 }
 
+func withUnverifiedGap(from int64, log LogEnd) LogEnd {
+	log.Unverified = log.Epochs[0].End - from
+	return log
+}
+
+// A replica outside the ELR may have stopped inside a real gap, or may itself have a corrupt one.
+func TestAnUnverifiedGapDoesNotReplaceALoneWitness(t *testing.T) {
+	gap := withUnverifiedGap(5, logOf(0, 900))
+	for _, logs := range [][2]LogEnd{{gap, logOf(0, 9)}, {logOf(0, 9), gap}} {
+		c := newCompared(t, 8, 2)
+		c.stop(3, 2, 1)
+		c.start(1, logs[0])
+		c.start(3, logs[1])
+		c.pass(leadWait)
+		c.expect(1, 2, 3)
+	}
+}
+
 func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 	committed := logOf(0, 9)
 	committed.HighWatermark = 9
@@ -149,6 +167,9 @@ func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 		"emptied by retention":   {logOf(1, 5), LogEnd{Start: 9}},
 		"undamaged":              {LogEnd{StoredTo: -1, Epochs: []EpochEnd{{0, 9}}}, logOf(0, 9)},
 		"damaged beyond repair":  {LogEnd{StoredTo: -1, DamagedTo: 11, Epochs: []EpochEnd{{0, 12}}}, logOf(0, 9)},
+		"raised base offset":     {withUnverifiedGap(5, logOf(0, 900)), logOf(0, 9)},
+		"raised and uncommitted": {withUnverifiedGap(9, logOf(0, 900)), logOf(0, 9)},
+		"ends before a gap":      {logOf(0, 4), withUnverifiedGap(5, logOf(0, 900))},
 		"unreadable":             {LogEnd{Unreadable: true}, LogEnd{}},
 		"below a high watermark": {logOf(1, 6, 0, 5), committed},
 	} {

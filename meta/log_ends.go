@@ -29,6 +29,9 @@ type LogEnd struct {
 	LastKnownEnd int64 `json:",omitempty"`
 	// DamagedTo is the end of the last range of offsets that is known to be damaged, or 0.
 	DamagedTo int64 `json:",omitempty"`
+	// Unverified is the number of offsets at the end of the log that belong to the last batch and to a
+	// gap before it, if that gap may be a corrupt base offset.
+	Unverified int64 `json:",omitempty"`
 	// Restarted is true if the replica has not been in the ISR since its broker started.
 	Restarted bool `json:",omitempty"`
 }
@@ -157,6 +160,19 @@ func (r *report) endBefore(limit int32) EpochEnd {
 		}
 	}
 	return EpochEnd{-1, r.Start}
+}
+
+// verified limits an end of this log to the offsets that do not depend on an unverified gap.
+func (r *report) verified(end EpochEnd) EpochEnd {
+	end.End = min(end.End, r.end().End-r.Unverified)
+	return end
+}
+
+// reachesGapOf reports whether another log ends with an unverified gap, and this log reaches that gap
+// without having the same doubt.
+func (r *report) reachesGapOf(other *report) bool {
+	own, gap := r.verified(r.end()).End, other.verified(other.end()).End
+	return other.Unverified > 0 && (own > gap || (own == gap && r.Unverified == 0))
 }
 
 // has reports whether the log has or has deleted all records of another log that ends there.

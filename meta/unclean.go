@@ -94,5 +94,5 @@ func (x *contest) compareCopies(a, b *report) int {
 	if order != 0 {
 		return order
 	}
-	return compareEnds(a.end(), b.end())
+	return compareEnds(a.verified(a.end()), b.verified(b.end()))
 }

@@ -92,6 +92,38 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 	return to, nil
 }
 
+// excludeUnverifiedLocked leaves the last batch out of a subscription if its base offset may be
+// corrupt, because the follower would otherwise never get the records in the supposed gap. The batch
+// stays in the log until a leader responds. A member of the ISR keeps it: it has been elected with
+// that batch, or has received it from a leader.
+func (f *following) excludeUnverifiedLocked(at *peer.Position) {
+	p := f.p
+	from, found := engine.UnverifiedGap(p.Log())
+	f.refetchesLast = found && !slices.Contains(p.mu.state.ISR, p.table.o.NodeID)
+	if f.refetchesLast {
+		at.LogEnd = from
+		at.FlushedTo = min(at.FlushedTo, from)
+	}
+}
+
+// truncateUnverified removes the batch that excludeUnverifiedLocked has left out. It blocks.
+func (f *following) truncateUnverified(*peer.Header) error {
+	p := f.p
+	from, found := engine.UnverifiedGap(p.Log())
+	if !found {
+		return nil
+	}
+	if err := keeperOf(p).beforeTruncation(from, false); err != nil {
+		return err
+	}
+	p.table.o.Log.Info("fetching the last batch again, because the offset gap before it cannot be verified",
+		"topic", p.Topic.Name, "partition", p.Index, "offset", from, "logEnd", p.Log().LogEnd())
+	if p.highWatermark.Load() > from {
+		p.noteReset(from)
+	}
+	return engine.TruncateUnverified(p.Log(), from)
+}
+
 // restart empties the log and continues at the start of the leader's log, because the leader has
 // deleted the records that would come next. The high watermark moves there, too (KAFKA-9491).
 func (f *following) restart(h *peer.Header) {
@@ -177,6 +209,9 @@ func (f *following) changeLog(h *peer.Header, change func(h *peer.Header) error,
 	if !f.isCurrentLocked(&header, from...) || p.mu.cutting {
 		p.mu.Unlock()
 		return
+	}
+	if f.refetchesLast { // the response is about the log without its last batch
+		change = f.truncateUnverified
 	}
 	f.state, p.mu.cutting = cutting, true
 	f.held, f.heldBytes = nil, 0

@@ -41,6 +41,7 @@ type following struct {
 	known               bool  // the follower has subscribed: the leader knows the end of this log
 	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
 	outdated            bool  // the log has to be copied again, but may not yet
+	refetchesLast       bool  // the subscription has left out the last batch; see excludeUnverifiedLocked
 	leaderHighWatermark int64 // may be above the end of this log
 	leaderLogStart      int64
 	pendingReset        int64 // see followFromRemote; 0: none
@@ -106,6 +107,7 @@ func (f *following) ask() {
 	if err == nil {
 		err = reportCompaction(p.Log(), &at)
 		f.incomplete = at.Compaction.CompactedTo > at.LogEnd
+		f.excludeUnverifiedLocked(&at)
 	}
 	switch {
 	case err == nil && f.receiver.subscribe(f, &at):
@@ -136,6 +138,11 @@ func (f *following) subscribed(h *peer.Header) {
 	p := f.p
 	var wake woken
 	p.mu.Lock()
+	if f.refetchesLast {
+		p.mu.Unlock()
+		f.changeLog(h, f.truncateUnverified, asked)
+		return
+	}
 	// A leader of an earlier release does not tell how far its log is compacted.
 	if f.incomplete && h.Detail != peer.CompactionChecked {
 		p.mu.Unlock()

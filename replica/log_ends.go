@@ -126,6 +126,9 @@ func (p *Partition) describeLogLocked(end *meta.LogEnd, uncountedFrom int32) err
 		return err
 	}
 	end.Start, end.HighWatermark = log.LogStart(), log.HighWatermark()
+	if from, found := engine.UnverifiedGap(log); found {
+		end.Unverified = log.LogEnd() - from
+	}
 	switch {
 	case log.Damaged():
 		end.StoredTo = -1
