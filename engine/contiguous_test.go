@@ -67,6 +67,21 @@ func TestTheNextBatchShowsARaisedBaseOffsetAmongCopiedGaps(t *testing.T) {
 	}
 }
 
+func TestALogThatIsTruncatedAfterARaisedEpochKnowsOfItsLoss(t *testing.T) {
+	w := memWorld(t).open()
+	w.followAt(w.d.Log("t", testID, 0, Config{}), 0, 1, 2, 3)
+	w.kill()
+	w.spoil(offsetName(0, logSuffix), int64(len(batch(1, 10, w.now))+15), 1)
+	for range 2 {
+		l := w.open().d.Log("t", testID, 0, Config{})
+		must(t, w.ready(l))
+		if _, lost := LostEnd(l); !lost || l.LogEnd() != 2 {
+			t.Errorf("the log ends at %d, and knows of a loss: %v", l.LogEnd(), lost)
+		}
+		w.kill()
+	}
+}
+
 func TestAGapAfterAContiguousTailSurvivesAPowerCut(t *testing.T) {
 	w := memWorld(t).open()
 	l := w.d.Log("t", testID, 0, Config{})

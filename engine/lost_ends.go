@@ -99,7 +99,11 @@ func (pf *partitionFiles) markRemovedDir(r *logRecord) error {
 	if r.id != pf.id || wasEmpty || neverSynced {
 		return nil
 	}
-	if err := pf.markLostEnd(r.highWatermark); err != nil {
+	return pf.markLostEndDurably(r.highWatermark)
+}
+
+func (pf *partitionFiles) markLostEndDurably(committedTo int64) error {
+	if err := pf.markLostEnd(committedTo); err != nil {
 		return err
 	}
 	return unlessFull(pf.dir.fs.SyncDir(pf.dir.o.Path))

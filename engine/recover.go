@@ -281,6 +281,11 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 		total.Cut += rec.Cut
 		total.Position = rec.Position
 		o.list.add(s, ls.txnIndex(base, s.NextOffset()))
+		if rec.EpochFell { // a raised epoch must not let the shortened log win an election
+			if err := rc.files.markLostEndDurably(rc.slot.recordCopy().highWatermark); err != nil {
+				return total, err
+			}
+		}
 		if i+1 == len(ls.bases) {
 			break
 		}

@@ -45,12 +45,8 @@ func UnverifiedGap(l *Log) (from int64, found bool) {
 // TruncateUnverified is TruncateTo for a follower that fetches the batch after an UnverifiedGap
 // again. That batch may have been acknowledged, so LostEnd is true from then on. It blocks.
 func TruncateUnverified(l *Log, from int64) error {
-	d := l.files.dir
-	if err := l.files.markLostEnd(min(from, l.HighWatermark())); err != nil {
-		return err
-	}
-	if err := unlessFull(d.fs.SyncDir(d.o.Path)); err != nil {
-		return d.fail(err)
+	if err := l.files.markLostEndDurably(min(from, l.HighWatermark())); err != nil {
+		return l.files.fail(err)
 	}
 	return l.TruncateTo(from)
 }

@@ -169,6 +169,9 @@ func (x *contest) rank(a, b *report) int {
 	order := firstPreference(a, b,
 		func(a, b *report) bool { return !a.Unreadable && b.Unreadable },
 		func(a, b *report) bool { return a.HighWatermark > x.counted(b).End },
+		func(a, b *report) bool {
+			return x.hasCorruptEpoch(b) && !x.hasCorruptEpoch(a) && a.end().End >= b.end().End
+		},
 		// Records that were certainly acknowledged outrank those that only may have been.
 		func(a, b *report) bool { return x.hasAcknowledgedAlone(a) && !x.hasAcknowledgedAlone(b) },
 		// Damage beyond the end of a witness has no source for a repair, so no follower could catch up.
@@ -177,6 +180,8 @@ func (x *contest) rank(a, b *report) int {
 			pending := x.comparison.Pending
 			return x.comparison.Substitute && contains(pending, a.broker) && !contains(pending, b.broker) && !b.has(x.counted(a))
 		},
+		// The last epoch of a short log may be the corruption at which its recovery has stopped.
+		func(a, b *report) bool { return x.isShort(b) && !x.isShort(a) && x.counted(a).End > x.counted(b).End },
 		// If the gap is real, the other witness has all committed records, too.
 		func(a, b *report) bool { return a.reachesGapOf(b) && !x.isShort(a) },
 	)
@@ -185,6 +190,9 @@ func (x *contest) rank(a, b *report) int {
 	}
 	return compareEnds(x.counted(a), x.counted(b))
 }
+
+// hasCorruptEpoch reports whether a log ends with a leader epoch that the partition has not reached.
+func (x *contest) hasCorruptEpoch(r *report) bool { return r.end().Epoch > x.was.LeaderEpoch }
 
 // firstPreference applies the first rule that prefers one of two logs. It returns 1 for a, -1 for b,
 // and 0 if no rule decides.

@@ -157,6 +157,17 @@ func TestAnUnverifiedGapDoesNotReplaceALoneWitness(t *testing.T) {
 	}
 }
 
+func TestTheEpochOfAShortLogDoesNotOutrankALongerWitness(t *testing.T) {
+	short := logOf(1, 6, 0, 5)
+	short.LostEnd = true
+	c := newCompared(t, 8, 2)
+	c.stop(3, 2, 1)
+	c.start(1, short)
+	c.start(2, logOf(0, 9))
+	c.start(3, logOf(0, 2))
+	c.expect(2)
+}
+
 func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 	committed := logOf(0, 9)
 	committed.HighWatermark = 9
@@ -169,6 +180,7 @@ func TestTheBetterOfTwoWitnessesLeads(t *testing.T) {
 		"damaged beyond repair":  {LogEnd{StoredTo: -1, DamagedTo: 11, Epochs: []EpochEnd{{0, 12}}}, logOf(0, 9)},
 		"raised base offset":     {withUnverifiedGap(5, logOf(0, 900)), logOf(0, 9)},
 		"raised and uncommitted": {withUnverifiedGap(9, logOf(0, 900)), logOf(0, 9)},
+		"raised epoch":           {logOf(64, 9, 0, 8), logOf(0, 9)},
 		"ends before a gap":      {logOf(0, 4), withUnverifiedGap(5, logOf(0, 900))},
 		"unreadable":             {LogEnd{Unreadable: true}, LogEnd{}},
 		"below a high watermark": {logOf(1, 6, 0, 5), committed},

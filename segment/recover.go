@@ -63,6 +63,9 @@ type Recovered struct {
 	Reason     string // why bytes were cut
 	CutPath    string // copy of the bytes that were cut off
 	Scanned    int64  // bytes verified
+	// EpochFell means that the cut begins with an intact batch whose leader epoch is too low. No crash
+	// leaves that, and the corrupt epoch may be that of the last batch which remains.
+	EpochFell bool
 }
 
 // Recover opens a segment for appending after a crash. It verifies the batches from ro.From on,
@@ -436,6 +439,7 @@ func (c *recovery) invalidReason(b record.Batch, raw []byte, epoch int32) string
 	case b.LastOffset()-c.s.base > math.MaxInt32:
 		return fmt.Sprintf("offset %d is too far from base %d", b.LastOffset(), c.s.base)
 	case b.Magic() == 2 && b.LeaderEpoch() < epoch:
+		c.out.EpochFell = true
 		return fmt.Sprintf("leader epoch %d after %d", b.LeaderEpoch(), epoch)
 	}
 	return ""
