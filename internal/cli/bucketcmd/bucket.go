@@ -49,7 +49,7 @@ segments. The command cannot see whether another cluster runs in a folder.
 
 --verify lists all objects and reads the index of each segment, but no records. It names missing objects, wrong sizes, damaged
 indexes and unused objects. Unused objects are no failure: a change of the leader leaves some, and retention deletes them later.
---read-data also downloads all records, and finds changed bytes.
+--read-data also downloads all records, and finds corruption.
 
 The exit code is 4 if objects are missing or damaged, and 3 for a problem that millrace cluster health also reports. Otherwise it
 is 6 if a permission is missing, and 1 if something else could not be read.`,
