@@ -172,7 +172,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	if !l.files.config.Load().Compacted {
 		return nil, nil
 	}
-	if err := filesCheckOf(l).checkFiles(); err != nil {
+	if err := l.checkFiles(); err != nil {
 		return nil, err
 	}
 	o, err := l.openExisting()

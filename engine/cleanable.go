@@ -94,7 +94,7 @@ func (l *Log) openAndMeasure(now, highWatermark int64) (Dirt, error) {
 
 // measure measures an open log. The caller holds work.
 func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
-	if len(filesCheckOf(l).holes()) > 0 {
+	if len(l.holes()) > 0 {
 		return Dirt{}, nil // a cleaning would turn the holes into ordinary gaps
 	}
 	cleanedTo, cleaned, err := l.files.dir.cleanedTo(l.files.dirName)

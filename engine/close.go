@@ -151,7 +151,7 @@ func (l *Log) closeFiles(how closing) error {
 	if err == nil && complete {
 		err = o.writeDown(&l.offsets, how == closeClean)
 		// With a size that the files lack, the next start opens the log and finds its damage again.
-		l.slot.record.size += int64(len(filesCheckOf(l).holes()) + len(o.provisional.skipped))
+		l.slot.record.size += int64(len(l.holes()) + len(o.provisional.skipped))
 		if err == nil && how == closeClean {
 			err = l.finishLocked()
 		}

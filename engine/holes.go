@@ -19,14 +19,8 @@ import (
 // open of a log finds its holes, and adds them to its damage as missing.
 type holeList []batchcheck.Range
 
-// filesCheck compares the segment files of a log with those that it must have.
-type filesCheck struct{ l *Log }
-
-func filesCheckOf(l *Log) filesCheck { return filesCheck{l} }
-
 // holes returns the holes that were not repaired or deleted since.
-func (x filesCheck) holes() (list holeList) {
-	l := x.l
+func (l *Log) holes() (list holeList) {
 	for _, r := range l.damagedRanges() {
 		if r.kind == missing {
 			list = append(list, r.Range)
@@ -49,8 +43,7 @@ var errHole = errors.New("a segment file was removed, cut or replaced")
 
 // compareSegments compares the segments of a log that is being opened with its manifest. It sets
 // LogStart and the holes, and updates the manifest. The caller holds work and slot.mu.
-func (x filesCheck) compareSegments(o *opened, gaps bool) error {
-	l := x.l
+func (l *Log) compareSegments(o *opened, gaps bool) error {
 	pf, end := &l.files, o.list.active().NextOffset()
 	m, listed, err := pf.readManifest()
 	if err != nil {
@@ -71,7 +64,7 @@ func (x filesCheck) compareSegments(o *opened, gaps bool) error {
 	}
 	var holes holeList
 	if start < first && (listed || l.slot.hasExactStart(pf, start)) {
-		if holes, err = filesCheckOf(l).noteMissingStart(o, &m, start); err != nil {
+		if holes, err = l.noteMissingStart(o, &m, start); err != nil {
 			return err
 		}
 	}
@@ -109,8 +102,7 @@ func (x filesCheck) compareSegments(o *opened, gaps bool) error {
 
 // noteMissingStart handles first segments that were removed by hand. A log with other replicas
 // keeps its start, and an empty segment takes their place. Any other log begins later, as in Kafka.
-func (x filesCheck) noteMissingStart(o *opened, m *manifest, start int64) (holeList, error) {
-	l := x.l
+func (l *Log) noteMissingStart(o *opened, m *manifest, start int64) (holeList, error) {
 	pf, first := &l.files, o.list.segments[0].Base()
 	pf.logWarn("records are missing: the first segment files of the log were deleted", "from", start, "to", first-1)
 	if !pf.hasManifest() {
@@ -219,13 +211,12 @@ func endOfBatches(s *segment.Segment, next int64, epochs batchcheck.Epochs) (end
 func CheckFiles(l *Log) {
 	if l.work.TryLock() { // a job may hold the lock for long
 		defer l.work.Unlock()
-		_ = filesCheckOf(l).checkFiles() // the log reports its failure
+		_ = l.checkFiles() // the log reports its failure
 	}
 }
 
 // checkFiles does the work of CheckFiles. The caller holds work.
-func (x filesCheck) checkFiles() error {
-	l := x.l
+func (l *Log) checkFiles() error {
 	if l.files.offline() != nil || !l.files.hasManifest() {
 		return nil
 	}
@@ -255,14 +246,13 @@ func (x filesCheck) checkFiles() error {
 		}
 	}
 	if !changed {
-		return x.refreshProvisional()
+		return l.refreshProvisional()
 	}
-	return filesCheckOf(l).reopen(func() error { return nil })
+	return l.reopen(func() error { return nil })
 }
 
 // reopen closes the files of a log, calls between, and opens them again. The caller holds work.
-func (x filesCheck) reopen(between func() error) error {
-	l := x.l
+func (l *Log) reopen(between func() error) error {
 	l.mu.Lock()
 	o := l.mu.o
 	if o == nil {

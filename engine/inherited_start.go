@@ -43,7 +43,7 @@ func SettleInheritedStart(l *Log, offset int64) error {
 	if l.LogStart() > o.list.segments[0].Base() {
 		return nil // only a request moves the start into a segment
 	}
-	return filesCheckOf(l).reopen(func() error {
+	return l.reopen(func() error {
 		l.slot.mu.Lock()
 		defer l.slot.mu.Unlock()
 		m, _, err := l.files.readManifest()

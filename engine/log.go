@@ -193,11 +193,10 @@ func (l *Log) Ready() error {
 // compareJob compares the last segment of a closed log with the record in the table. If they
 // differ, the partition directory was replaced, for example from a backup, and the ends of the log
 // are unknown.
-func (x filesCheck) compareJob() {
-	l := x.l
+func (l *Log) compareJob() {
 	l.work.Lock()
 	if l.mu.current() != nil { // a read has found that the file of a segment was replaced
-		err := filesCheckOf(l).checkFiles()
+		err := l.checkFiles()
 		l.work.Unlock()
 		l.mu.endJob(jobCompare, err)
 		return
@@ -262,7 +261,7 @@ func (l *Log) request(a job) error {
 	case jobOffsetGaps:
 		l.files.dir.o.Go(l.offsetGapsJob)
 	case jobCompare:
-		l.files.dir.o.Go(filesCheckOf(l).compareJob)
+		l.files.dir.o.Go(l.compareJob)
 	}
 	return ErrWait
 }

@@ -172,7 +172,7 @@ func Losses(l *Log) []Loss {
 	if removed, ok := l.files.removedDir(); ok && !slices.Contains(list, removed) {
 		list = append(list, removed)
 	}
-	for _, h := range filesCheckOf(l).holes() {
+	for _, h := range l.holes() {
 		list = append(list, Loss(h))
 	}
 	return list

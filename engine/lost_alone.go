@@ -192,7 +192,7 @@ func AcceptLoss(l *Log) error {
 	if err := lossesOf(l).abortLostTransactions(); err != nil {
 		return err
 	}
-	if o := l.mu.current(); o != nil && len(filesCheckOf(l).holes()) > 0 {
+	if o := l.mu.current(); o != nil && len(l.holes()) > 0 {
 		if err := lossesOf(l).acceptHoles(o); err != nil {
 			return err
 		}
@@ -203,7 +203,7 @@ func AcceptLoss(l *Log) error {
 	if err := l.files.dir.syncTable(); err != nil {
 		return err
 	}
-	return errors.Join(l.files.forgetLosses(-1), filesCheckOf(l).refreshProvisional())
+	return errors.Join(l.files.forgetLosses(-1), l.refreshProvisional())
 }
 
 // acceptMissingEnd opens a log that is offline because synced records are missing. It returns
@@ -256,7 +256,7 @@ func (x logLosses) acceptMissingEnd(damage error) error {
 func (x logLosses) acceptHoles(o *opened) error {
 	l := x.l
 	start, isInside := l.LogStart(), false
-	for _, h := range filesCheckOf(l).holes() {
+	for _, h := range l.holes() {
 		s := o.list.segments[o.list.findOrFirst(h.To-1)]
 		if _, whole, err := l.files.extentOf(s.Base()); err != nil {
 			return err
@@ -277,7 +277,7 @@ func (x logLosses) acceptHoles(o *opened) error {
 	if err := manifestOf(l).decideStart(o, start); err != nil {
 		return err
 	}
-	return filesCheckOf(l).reopen(func() error {
+	return l.reopen(func() error {
 		l.slot.mu.Lock()
 		defer l.slot.mu.Unlock()
 		m, _, err := l.files.readManifest()

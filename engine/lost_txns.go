@@ -72,7 +72,7 @@ func (x logLosses) abortLostTransactions() error {
 		if err := l.noteOffsetGaps(); err != nil {
 			return err
 		}
-		if err := filesCheckOf(l).reopen(func() error { return o.writeAbortMarkers(list) }); err != nil {
+		if err := l.reopen(func() error { return o.writeAbortMarkers(list) }); err != nil {
 			return err
 		}
 	}

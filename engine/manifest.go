@@ -221,7 +221,7 @@ func (x manifestWriter) updateManifest(o *opened, change func(*manifest)) error 
 	if err != nil {
 		return l.files.fail(err)
 	}
-	m := old.relist(v, filesCheckOf(l).holes(), l.offsets.logStart.Load(), l.offsets.syncedTo.Load())
+	m := old.relist(v, l.holes(), l.offsets.logStart.Load(), l.offsets.syncedTo.Load())
 	if pending := old.pending; change == nil && pending.size != anySize && m.entryAt(pending.base) != pending {
 		m.pending = pending // a compaction is between its two steps
 	}

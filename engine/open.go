@@ -303,7 +303,7 @@ func (l *Log) prepare(o *opened) (err error) {
 		return err
 	}
 	r := &l.slot.record
-	if err := filesCheckOf(l).compareSegments(o, gaps); err != nil {
+	if err := l.compareSegments(o, gaps); err != nil {
 		return err
 	}
 	o.distrustLostRanges()

@@ -179,8 +179,7 @@ func (d Damage) decidedBound(offset, lastStable int64) (int64, error) {
 
 // refreshProvisional opens a log again if the damage that its state has skipped is gone. The caller
 // holds work.
-func (x filesCheck) refreshProvisional() error {
-	l := x.l
+func (l *Log) refreshProvisional() error {
 	o := l.mu.current()
 	if o == nil || len(o.provisional.skipped) == 0 { // the list changes only under work
 		return nil
@@ -191,5 +190,5 @@ func (x filesCheck) refreshProvisional() error {
 			return nil
 		}
 	}
-	return x.reopen(func() error { return nil })
+	return l.reopen(func() error { return nil })
 }

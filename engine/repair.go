@@ -308,7 +308,7 @@ func (r *Repair) install(next int64) error {
 	if err != nil {
 		return err
 	}
-	return filesCheckOf(l).refreshProvisional()
+	return l.refreshProvisional()
 }
 
 // prepareSwap makes durable all that must precede the new file. It returns the index of the old

@@ -20,7 +20,7 @@ func (l *Log) Retain(now, highWatermark int64) (deleted int, err error) {
 func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted int, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if err := filesCheckOf(l).checkFiles(); err != nil {
+	if err := l.checkFiles(); err != nil {
 		return 0, err
 	}
 	if l.nothingToRetain(now, c, hasCopy) {
@@ -44,7 +44,7 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 		}
 		return n, l.deleteSegments(o, n, now)
 	}
-	defer func() { err = cmp.Or(err, filesCheckOf(l).refreshProvisional()) }()
+	defer func() { err = cmp.Or(err, l.refreshProvisional()) }()
 	if n < len(o.list.segments) {
 		return deleteFirst(n)
 	}
@@ -122,7 +122,7 @@ func (l *Log) countDeletable(o *opened, now, highWatermark int64, c *Config, has
 			over = total-s.Size() >= c.RetentionBytes
 		}
 		if !over && !c.KeepAll && c.RetentionMs >= 0 && now != 0 {
-			s := filesCheckOf(l).holes().ageOf(&o.list.view, i)
+			s := l.holes().ageOf(&o.list.view, i)
 			timestamp, err := s.LargestTimestamp()
 			if err != nil {
 				return 0, err

@@ -97,7 +97,7 @@ func (ss Segments) Scan(scanner *segment.Scanner, offset int64, f func(h record.
 	if err != nil {
 		return err
 	}
-	hole := filesCheckOf(ss.l).holes().in(v, i)
+	hole := ss.l.holes().in(v, i)
 	if hole != nil && hole.From <= offset {
 		return ss.l.files.damageError(*hole)
 	}
