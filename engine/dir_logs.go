@@ -63,7 +63,7 @@ func (d *Dir) Log(topic string, id wire.UUID, partition int32, c Config) *Log {
 	l = &Log{files: partitionFiles{dir: d, topic: topic, dirName: dirName, partition: partition, id: id}, previous: l}
 	l.files.config.Store(config)
 	l.initialize(d)
-	lossesOf(l).noteLostJournal()
+	l.noteLostJournal()
 	d.mu.logs[dirName] = l
 	return l
 }

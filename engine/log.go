@@ -72,7 +72,7 @@ func (l *Log) initialize(d *Dir) {
 		return
 	}
 	readable, found := d.mu.partitionDirs[l.files.dirName]
-	if !found && l.files.config.Load().Alone && lossesOf(l).continueRemovedLocked(d) {
+	if !found && l.files.config.Load().Alone && l.continueRemovedLocked(d) {
 		return
 	}
 	if !found {

@@ -11,20 +11,14 @@ import (
 // A log without other replicas cannot get lost records back. It never gives their offsets to new
 // records, and it reports the loss until AcceptLoss is called.
 
-// logLosses notes and accepts the losses of a log.
-type logLosses struct{ l *Log }
-
-func lossesOf(l *Log) logLosses { return logLosses{l} }
-
 // continueRemovedLocked handles a log without other replicas and without a partition directory. If
 // it has had one, it goes on at its old end. The slot stays as it is until the first append, so the
 // directory can still be put back. The caller holds dir.mu.
-func (x logLosses) continueRemovedLocked(d *Dir) bool {
-	l := x.l
+func (l *Log) continueRemovedLocked(d *Dir) bool {
 	pf := &l.files
 	f, known := d.mu.records[l.slot.record.key]
 	if !known {
-		return lossesOf(l).continueFromCheckpointsLocked(d)
+		return l.continueFromCheckpointsLocked(d)
 	}
 	// A power cut may take a directory that was never synced. That is no loss of durable records.
 	if f.id != pf.id || pf.id.IsZero() || (f.durable == 0 && d.tailLost) {
@@ -35,14 +29,13 @@ func (x logLosses) continueRemovedLocked(d *Dir) bool {
 	end := max(f.written, f.logStart)
 	l.offsets.resetLocked(end)
 	if end > f.logStart {
-		lossesOf(l).noteRemoved(Loss{f.logStart, end})
+		l.noteRemoved(Loss{f.logStart, end})
 	}
 	return true
 }
 
 // continueFromCheckpointsLocked is continueRemovedLocked after the table was lost, too.
-func (x logLosses) continueFromCheckpointsLocked(d *Dir) bool {
-	l := x.l
+func (l *Log) continueFromCheckpointsLocked(d *Dir) bool {
 	k, name := &d.mu.kafka, l.files.dirName
 	start, end := max(0, k.logStarts[name]), max(k.recoveryPoints[name], k.highWatermarks[name])
 	if d.how != stopUnknown || end <= start || d.mu.logs[name] != nil {
@@ -57,20 +50,18 @@ func (x logLosses) continueFromCheckpointsLocked(d *Dir) bool {
 		_ = d.fail(err) // each call on the log returns the error
 	}
 	l.offsets.resetLocked(end)
-	lossesOf(l).noteRemoved(Loss{start, end})
+	l.noteRemoved(Loss{start, end})
 	return true
 }
 
-func (x logLosses) noteRemoved(loss Loss) {
-	l := x.l
+func (l *Log) noteRemoved(loss Loss) {
 	l.files.setRemovedDir(loss)
 	l.files.logError("the partition directory was removed; the log goes on at its old end", "from", loss.From, "logEnd", loss.To,
 		"remedy", "put the directory back before the next append, or run millrace cluster accept-loss")
 }
 
 // recordRemoved makes the loss of the partition directory durable, before the log gets a new one.
-func (x logLosses) recordRemoved() error {
-	l := x.l
+func (l *Log) recordRemoved() error {
 	if loss, ok := l.files.removedDir(); ok {
 		if err := l.files.recordLoss(loss); err != nil {
 			return err
@@ -99,8 +90,7 @@ func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
 
 // keepEndOfRedo notes in the slot of a damaged log where its records in the journal end, so that
 // AcceptLoss does not reuse their offsets.
-func (x logLosses) keepEndOfRedo() {
-	l := x.l
+func (l *Log) keepEndOfRedo() {
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
 	if l.redo == nil || len(l.redo.Spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
@@ -113,8 +103,7 @@ func (x logLosses) keepEndOfRedo() {
 }
 
 // noteLostJournal runs when a log is created after a start that has found the journal damaged.
-func (x logLosses) noteLostJournal() {
-	l := x.l
+func (l *Log) noteLostJournal() {
 	c, r := l.files.config.Load(), &l.slot.record
 	if !l.files.dir.journalDamaged || !c.usesJournal() || l.mu.phase != phaseUnknown || l.files.dir.isExact(r) {
 		return
@@ -183,17 +172,17 @@ func AcceptLoss(l *Log) error {
 	_, removed := l.files.removedDir()
 	// A follower cannot reach an end that lies behind a gap. The offline repair fills that with a batch.
 	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil && l.files.config.Load().Alone {
-		if err := lossesOf(l).acceptMissingEnd(err); err != nil {
+		if err := l.acceptMissingEnd(err); err != nil {
 			return err
 		}
 	} else if err != nil {
 		return err
 	}
-	if err := lossesOf(l).abortLostTransactions(); err != nil {
+	if err := l.abortLostTransactions(); err != nil {
 		return err
 	}
 	if o := l.mu.current(); o != nil && len(l.holes()) > 0 {
-		if err := lossesOf(l).acceptHoles(o); err != nil {
+		if err := l.acceptHoles(o); err != nil {
 			return err
 		}
 	}
@@ -208,8 +197,7 @@ func AcceptLoss(l *Log) error {
 
 // acceptMissingEnd opens a log that is offline because synced records are missing. It returns
 // damage if the last segment has invalid bytes instead.
-func (x logLosses) acceptMissingEnd(damage error) error {
-	l := x.l
+func (l *Log) acceptMissingEnd(damage error) error {
 	end := max(l.LogEnd(), l.slot.recordCopy().written)
 	if err := l.closeFiles(closeAway); err != nil {
 		return err
@@ -246,15 +234,14 @@ func (x logLosses) acceptMissingEnd(damage error) error {
 	l.mu.Lock()
 	l.mu.phase, l.mu.err = phaseUnknown, nil
 	l.mu.Unlock()
-	lossesOf(l).clearDamage()
+	l.clearDamage()
 	l.files.failed.Store(nil)
 	return l.open(false)
 }
 
 // acceptHoles turns the holes of an open log into gaps. A hole at the start moves the start only in a
 // log without other replicas, because followers delete their records below the start of the leader.
-func (x logLosses) acceptHoles(o *opened) error {
-	l := x.l
+func (l *Log) acceptHoles(o *opened) error {
 	start, isInside := l.LogStart(), false
 	for _, h := range l.holes() {
 		s := o.list.segments[o.list.findOrFirst(h.To-1)]
@@ -285,14 +272,13 @@ func (x logLosses) acceptHoles(o *opened) error {
 			return err
 		}
 		m = (&manifest{start: m.start}).relist(&o.list.view, nil, start, math.MaxInt64)
-		lossesOf(l).clearDamage()
+		l.clearDamage()
 		return l.files.writeManifest(&m)
 	})
 }
 
 // clearDamage forgets all damage. A later open or read finds what is left of it.
-func (x logLosses) clearDamage() {
-	l := x.l
+func (l *Log) clearDamage() {
 	l.files.forgetAllDamage()
 	l.files.damaged.Store(false)
 }

@@ -44,8 +44,7 @@ func (o *opened) undecidedBy(lost batchcheck.Range) ([]undecidedTxn, error) {
 // abortLostTransactions gives each transaction of LostTransactions an abort marker, in a new segment
 // at the last of the lost offsets. An entry in the transaction index would not be enough: a consumer
 // drops all records of that producer until it reads a marker. The caller holds work.
-func (x logLosses) abortLostTransactions() error {
-	l := x.l
+func (l *Log) abortLostTransactions() error {
 	o := l.mu.current()
 	if o == nil {
 		return nil

@@ -111,7 +111,7 @@ func (l *Log) open(create bool) error {
 	}
 	if err != nil {
 		if isCorrupt(err) {
-			lossesOf(l).keepEndOfRedo()
+			l.keepEndOfRedo()
 			keepErr := l.redo.keep(&l.files)
 			if keepErr == nil {
 				keepErr = l.redone()
@@ -188,7 +188,7 @@ func (l *Log) create() (*opened, error) {
 	if err := l.files.dir.makeWayFor(l.files.dirName); err != nil {
 		return nil, err
 	}
-	if err := lossesOf(l).recordRemoved(); err != nil {
+	if err := l.recordRemoved(); err != nil {
 		return nil, err
 	}
 	if err := l.files.dir.finishRemovals(); err != nil {
