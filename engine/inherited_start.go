@@ -38,7 +38,7 @@ func SettleInheritedStart(l *Log, offset int64) error {
 		return err
 	}
 	if offset >= l.LogStart() {
-		return manifestOf(l).updateManifest(o, func(m *manifest) { m.inherited = false })
+		return l.updateManifest(o, func(m *manifest) { m.inherited = false })
 	}
 	if l.LogStart() > o.list.segments[0].Base() {
 		return nil // only a request moves the start into a segment

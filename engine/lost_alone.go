@@ -261,7 +261,7 @@ func (l *Log) acceptHoles(o *opened) error {
 			return err
 		}
 	}
-	if err := manifestOf(l).decideStart(o, start); err != nil {
+	if err := l.decideStart(o, start); err != nil {
 		return err
 	}
 	return l.reopen(func() error {

@@ -200,15 +200,9 @@ func (m *manifest) entriesOfHole(damaged listedSegment) []listedSegment {
 	return []listedSegment{{base: damaged.base, end: damaged.end, size: math.MaxInt64}}
 }
 
-// manifestWriter keeps the manifest of an open log up to date.
-type manifestWriter struct{ l *Log }
-
-func manifestOf(l *Log) manifestWriter { return manifestWriter{l} }
-
 // updateManifest lists the present segments of an open log, applies change unless that is nil, and
 // makes the result durable. It writes nothing if nothing has changed.
-func (x manifestWriter) updateManifest(o *opened, change func(*manifest)) error {
-	l := x.l
+func (l *Log) updateManifest(o *opened, change func(*manifest)) error {
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
 	l.mu.Lock()
@@ -237,9 +231,8 @@ func (x manifestWriter) updateManifest(o *opened, change func(*manifest)) error 
 
 // decideStart durably notes that the records below an offset are deleted on purpose. The caller
 // holds work.
-func (x manifestWriter) decideStart(o *opened, start int64) error {
-	l := x.l
-	return manifestOf(l).updateManifest(o, func(m *manifest) {
+func (l *Log) decideStart(o *opened, start int64) error {
+	return l.updateManifest(o, func(m *manifest) {
 		if start > l.LogStart() {
 			m.start, m.inherited = max(m.start, start), false
 		}
@@ -248,8 +241,7 @@ func (x manifestWriter) decideStart(o *opened, start int64) error {
 }
 
 // beforeRoll makes sure that a log with several segments has a manifest. The caller holds work.
-func (x manifestWriter) beforeRoll(o *opened) error {
-	l := x.l
+func (l *Log) beforeRoll(o *opened) error {
 	if len(o.list.segments) > 1 || l.LogStart() > 0 {
 		return nil
 	}
@@ -259,13 +251,12 @@ func (x manifestWriter) beforeRoll(o *opened) error {
 
 // listAfterRoll adds the sealed segments to the manifest, after their flush. A long log lists them
 // in steps, because the file grows with the log. An open checks the ends of the other segments.
-func (x manifestWriter) listAfterRoll(r *rolled) error {
-	l := x.l
+func (l *Log) listAfterRoll(r *rolled) error {
 	const segmentsPerStep = 64
 	if step := 1 + len(r.bases)/segmentsPerStep; len(r.bases)%step != 0 && !l.hasOffsetGaps.Load() {
 		return nil
 	}
-	return manifestOf(l).updateManifest(r.o, nil)
+	return l.updateManifest(r.o, nil)
 }
 
 // lowerManifest runs before a log is cut at offset. mark is that of lowerMarks. gaps means that

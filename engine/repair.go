@@ -299,7 +299,7 @@ func (r *Repair) install(next int64) error {
 	due := deadline.After(l.files.dir.now.Load(), l.files.config.Load().FileDeleteDelayMs)
 	l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(base, logSuffix) + l.files.swapSuffix(), unlink: r.old.Delete})
 	reached, _ := endOfBatches(segments[0], next, nil) // after an error the end is not checked
-	err = manifestOf(l).updateManifest(r.o, func(m *manifest) {
+	err = l.updateManifest(r.o, func(m *manifest) {
 		// The pieces may have the size of the lost batches, and yet end earlier.
 		if listed := m.from(base); len(listed) > 0 && listed[0].base == base && reached < next {
 			listed[0].checkEnd = false

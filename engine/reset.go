@@ -55,7 +55,7 @@ func (l *Log) resetWith(offset int64, producers []logstate.Producer) error {
 	}
 	l.mu.setStartOrigin(false)
 	if offset > 0 {
-		if err := manifestOf(l).decideStart(l.mu.current(), offset); err != nil {
+		if err := l.decideStart(l.mu.current(), offset); err != nil {
 			return err
 		}
 	}

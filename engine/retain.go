@@ -178,7 +178,7 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	if n == 0 {
 		return nil
 	}
-	if err := manifestOf(l).decideStart(o, o.list.nextBase(n-1)); err != nil {
+	if err := l.decideStart(o, o.list.nextBase(n-1)); err != nil {
 		return err
 	}
 	l.flushing.Lock()
@@ -250,7 +250,7 @@ func (l *Log) DeleteBefore(offset int64) error {
 	}
 	l.mu.Unlock()
 	if offset > l.offsets.logStart.Load() {
-		if err := manifestOf(l).decideStart(o, offset); err != nil {
+		if err := l.decideStart(o, offset); err != nil {
 			return err
 		}
 	}

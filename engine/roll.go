@@ -80,7 +80,7 @@ func (l *Log) roll() (*rolled, error) {
 
 	var s *segment.Segment
 	var t *index.Txn
-	err := manifestOf(l).beforeRoll(o)
+	err := l.beforeRoll(o)
 	if err == nil {
 		s, t, err = o.roller.nextSegment(o.list.active(), base)
 	}
@@ -107,7 +107,7 @@ func (l *Log) afterRoll(r *rolled) {
 		_, err = l.Flush()
 	}
 	if err == nil {
-		err = manifestOf(l).listAfterRoll(r)
+		err = l.listAfterRoll(r)
 	}
 	if err != nil && !errors.Is(err, ErrDiskFull) && !errors.Is(err, ErrOffline) {
 		l.files.logError("writing files after a roll failed", "err", err)

@@ -57,7 +57,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, end,
 	}
 	t.Renamed(l.files.path(offsetName(group[0].Base(), txnIndexSuffix)))
 	pending := listedSegment{base: group[0].Base(), end: next, size: c.Size(), checkEnd: end == next}
-	if err := manifestOf(l).updateManifest(o, func(m *manifest) { m.pending = pending }); err != nil {
+	if err := l.updateManifest(o, func(m *manifest) { m.pending = pending }); err != nil {
 		return err
 	}
 	if err := c.Commit(); errors.Is(err, fs.ErrNotExist) {
@@ -89,7 +89,7 @@ func (l *Log) swap(o *opened, group []*segment.Segment, c *segment.Cleaned, end,
 		}
 		l.files.dir.deleteLater(trash{at: due, name: l.files.dirName + "/" + offsetName(old.Base(), logSuffix) + l.files.swapSuffix(), unlink: old.Delete})
 	}
-	return manifestOf(l).updateManifest(o, nil)
+	return l.updateManifest(o, nil)
 }
 
 // findGroup returns the index of a group in the list of segments. The list may only have grown

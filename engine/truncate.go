@@ -57,7 +57,7 @@ func (l *Log) TruncateTo(offset int64) error {
 	if mark == offset && !l.hasOffsetGaps.Load() {
 		return nil
 	}
-	return manifestOf(l).updateManifest(l.mu.current(), func(m *manifest) { m.endPendingAt(offset) })
+	return l.updateManifest(l.mu.current(), func(m *manifest) { m.endPendingAt(offset) })
 }
 
 // checkBeforeCut verifies the batches that decide where a log ends after a truncation: the one before
