@@ -21,7 +21,7 @@ func (f *following) diverge(h *peer.Header) {
 		if err != nil || to < 0 {
 			return err
 		}
-		err = keeperOf(p).beforeTruncation(to, lossAccepted)
+		err = p.keepBeforeTruncation(to, lossAccepted)
 		p.mu.Lock()
 		f.refusesCut = false
 		if errors.Is(err, engine.ErrDiskFull) {
@@ -113,7 +113,7 @@ func (f *following) truncateUnverified(*peer.Header) error {
 	if !found {
 		return nil
 	}
-	if err := keeperOf(p).beforeTruncation(from, false); err != nil {
+	if err := p.keepBeforeTruncation(from, false); err != nil {
 		return err
 	}
 	p.table.o.Log.Info("fetching the last batch again, because the offset gap before it cannot be verified",
@@ -132,9 +132,8 @@ func (f *following) restart(h *peer.Header) {
 		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
 			return nil // the log has changed since the follower subscribed
 		}
-		k := keeperOf(p)
-		if _, atRisk := k.isPassedOver(k.state()); atRisk {
-			if err := k.beforeReset(); err != nil {
+		if _, atRisk := p.isPassedOver(p.currentState()); atRisk {
+			if err := p.keepBeforeReset(); err != nil {
 				return err
 			}
 		}
@@ -184,8 +183,8 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 	}
 	f.state, p.mu.cutting = cutting, true
 	p.table.o.Go(func() {
-		if _, atRisk := keeperOf(p).isPassedOver(m); atRisk {
-			keeperOf(p).noteKeptDir()
+		if _, atRisk := p.isPassedOver(m); atRisk {
+			p.noteKeptDir()
 		}
 		err := p.Log().Renew()
 		if err == nil {

@@ -8,19 +8,15 @@ import (
 	"github.com/millrace/millrace/meta"
 )
 
-// keeper saves the records of a replica before its log is truncated, reset or removed.
+// This file saves the records of a replica before its log is truncated, reset or removed.
 //
 // After an ordinary failover the leader has all committed records, and a follower truncates freely.
 // After an unclean election or a comparison of logs, a replica that was not elected may have the last
 // copy of acknowledged records. Its high watermark does not tell, because that is stored only once a
 // second. So it keeps whatever it gives up (engine.Kept), and `cluster health` reports that.
-type keeper struct{ p *Partition }
-
-func keeperOf(p *Partition) keeper { return keeper{p} }
 
 // isPassedOver reports whether the metadata lists the replica as passed over, and as at risk.
-func (k keeper) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
-	p := k.p
+func (p *Partition) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
 	if m.Comparison == nil {
 		return false, false
 	}
@@ -28,45 +24,42 @@ func (k keeper) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
 	return slices.Contains(m.Comparison.PassedOver, self), slices.Contains(m.Comparison.AtRisk, self)
 }
 
-func (k keeper) state() *meta.Partition {
-	p := k.p
+func (p *Partition) currentState() *meta.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.mu.state
 }
 
-// beforeTruncation keeps the records from an offset on, if they may have been acknowledged.
+// keepBeforeTruncation keeps the records from an offset on, if they may have been acknowledged.
 // lossAccepted means that an operator has let a halted replica continue. It blocks.
-func (k keeper) beforeTruncation(offset int64, lossAccepted bool) error {
-	p := k.p
+func (p *Partition) keepBeforeTruncation(offset int64, lossAccepted bool) error {
 	if lossAccepted {
-		if err := k.keepIfRoom(offset, false); err != nil {
+		if err := p.keepIfRoom(offset, false); err != nil {
 			return err
 		}
 		_, err := engine.AcceptKept(p.Log().Dir(), p.Topic.ID, p.Index)
 		return err
 	}
-	m := k.state()
+	m := p.currentState()
 	latest, err := p.Log().LatestEpoch()
 	if err != nil {
 		return err
 	}
-	passedOver, atRisk := k.isPassedOver(m)
+	passedOver, atRisk := p.isPassedOver(m)
 	missedUnclean := m.LastUncleanEpoch > max(latest, 0) // an election below level 8 leaves no lists
 	switch {
 	case atRisk:
-		return k.keep(offset, true)
+		return p.keepRecords(offset, true)
 	case passedOver || missedUnclean:
-		return k.keepIfRoom(offset, missedUnclean)
+		return p.keepIfRoom(offset, missedUnclean)
 	}
 	return nil
 }
 
-// beforeReset keeps a log that can no longer be compared with the elected one, because the leader
+// keepBeforeReset keeps a log that can no longer be compared with the elected one, since the leader
 // has deleted or uploaded these offsets. Most likely the records were the same, so they do not count
 // as at risk, and a lack of space does not prevent the reset. It blocks.
-func (k keeper) beforeReset() error {
-	p := k.p
+func (p *Partition) keepBeforeReset() error {
 	latest, err := p.Log().LatestEpoch()
 	if err != nil {
 		return err
@@ -74,12 +67,11 @@ func (k keeper) beforeReset() error {
 	if l, end := p.RemoteList(), p.Log().LogEnd(); l.Len() > 0 && end <= l.End() && l.EpochAt(end-1) == latest {
 		return nil // the bucket has these records
 	}
-	return k.keepIfRoom(0, false)
+	return p.keepIfRoom(0, false)
 }
 
-func (k keeper) keepIfRoom(offset int64, atRisk bool) error {
-	p := k.p
-	err := k.keep(offset, atRisk)
+func (p *Partition) keepIfRoom(offset int64, atRisk bool) error {
+	err := p.keepRecords(offset, atRisk)
 	if errors.Is(err, engine.ErrDiskFull) {
 		p.table.o.Log.Warn("a replica truncates records without a copy", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 		return nil
@@ -87,8 +79,7 @@ func (k keeper) keepIfRoom(offset int64, atRisk bool) error {
 	return err
 }
 
-func (k keeper) keep(offset int64, atRisk bool) error {
-	p := k.p
+func (p *Partition) keepRecords(offset int64, atRisk bool) error {
 	path, err := engine.KeepFrom(p.Log(), offset, atRisk)
 	if path != "" {
 		p.table.o.Log.Warn("a replica truncates records that may have been acknowledged; a copy is kept until you delete it",
@@ -99,10 +90,9 @@ func (k keeper) keep(offset int64, atRisk bool) error {
 
 // mayBeBestCopy reports whether a replica that the state next removes may have acknowledged records
 // which the remaining replicas lack.
-func (k keeper) mayBeBestCopy(next *meta.Partition) bool {
-	p := k.p
-	m, self := k.state(), p.table.o.NodeID
-	_, atRisk := k.isPassedOver(m)
+func (p *Partition) mayBeBestCopy(next *meta.Partition) bool {
+	m, self := p.currentState(), p.table.o.NodeID
+	_, atRisk := p.isPassedOver(m)
 	wasComplete := slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self)
 	leavesNoComplete := len(next.ISR)+len(next.ELR) == 0 || next.LastUncleanEpoch > m.LastUncleanEpoch
 	_, isHalted := HaltedAt(p)
@@ -110,8 +100,7 @@ func (k keeper) mayBeBestCopy(next *meta.Partition) bool {
 }
 
 // noteKeptDir has the partition directory reported when it becomes a stray one. It blocks.
-func (k keeper) noteKeptDir() {
-	p := k.p
+func (p *Partition) noteKeptDir() {
 	if err := engine.NoteKeptDir(p.Log()); err != nil {
 		p.table.o.Log.Warn("cannot note that a kept directory may have acknowledged records", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	}

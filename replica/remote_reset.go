@@ -138,7 +138,7 @@ func (p *Partition) contradicts(l *meta.RemoteList) (bool, error) {
 // adoptList replaces the log of a leader by an empty one at the end of the list. It blocks.
 func (p *Partition) adoptList(l *meta.RemoteList) (err error) {
 	logEnd := p.Log().LogEnd()
-	if err := keeperOf(p).beforeReset(); err != nil {
+	if err := p.keepBeforeReset(); err != nil {
 		return err
 	}
 	if l.Len() > 0 {

@@ -479,7 +479,7 @@ func (t *Table) remove(was *meta.Topic) {
 // removeReassigned takes out a replica that was reassigned to other brokers, and has its log
 // removed.
 func (t *Table) removeReassigned(p *Partition, m *meta.Partition, im *meta.Image) {
-	keep := keeperOf(p).mayBeBestCopy(m)
+	keep := p.mayBeBestCopy(m)
 	// Waiting requests fail, so that their clients look for the new leader.
 	p.become(t.o.NodeID, m, im, nil)
 	p.remove()
@@ -494,7 +494,7 @@ func (t *Table) removeReassigned(p *Partition, m *meta.Partition, im *meta.Image
 	}
 	p.Log().KeepFiles()
 	t.o.Go(func() {
-		keeperOf(p).noteKeptDir()
+		p.noteKeptDir()
 		t.removeLog(p)
 	})
 }
