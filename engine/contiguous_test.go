@@ -75,7 +75,7 @@ func TestALogThatIsTruncatedAfterARaisedEpochKnowsOfItsLoss(t *testing.T) {
 	for range 2 {
 		l := w.open().d.Log("t", testID, 0, Config{})
 		must(t, w.ready(l))
-		if _, lost := LostEnd(l); !lost || l.LogEnd() != 2 {
+		if _, lost := l.LostEnd(); !lost || l.LogEnd() != 2 {
 			t.Errorf("the log ends at %d, and knows of a loss: %v", l.LogEnd(), lost)
 		}
 		w.kill()

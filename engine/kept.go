@@ -142,7 +142,7 @@ func AcceptKept(d *Dir, topicID wire.UUID, partition int32) (found bool, err err
 
 // NoteKeptDir makes KeptIn list the whole partition directory once it has been renamed to *-stray,
 // by Renew or by a Remove after KeepFiles. It blocks.
-func NoteKeptDir(l *Log) error {
+func (l *Log) NoteKeptDir() error {
 	l.work.Lock()
 	defer l.work.Unlock()
 	pf := &l.files
@@ -163,7 +163,7 @@ func NoteKeptDir(l *Log) error {
 // KeepFrom durably copies the batches from an offset on into a *-stray directory, and returns its
 // path. The path is empty if there are no such batches, or if they have a copy already. No append may
 // run at the same time. It blocks.
-func KeepFrom(l *Log, offset int64, atRisk bool) (path string, err error) {
+func (l *Log) KeepFrom(offset int64, atRisk bool) (path string, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
 	o, err := l.openExisting()

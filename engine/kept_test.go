@@ -35,11 +35,11 @@ func TestTruncatedRecordsAreKeptThroughAPowerCut(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := KeepFrom(l, 4, true)
+		_, err := l.KeepFrom(4, true)
 		complete = err == nil && l.TruncateTo(4) == nil
 
 		after := newWorld(t, w.mem().CrashClone(rand.New(rand.NewPCG(1, uint64(allowed))), 50), "/data").open()
-		_, err = KeepFrom(after.d.Log("t", testID, 0, keptConfig), 4, true)
+		_, err = after.d.Log("t", testID, 0, keptConfig).KeepFrom(4, true)
 		kept := KeptIn(after.d)
 		if err != nil || len(kept) != 1 || kept[0].From != 4 || kept[0].To != 9 || !kept[0].AtRisk {
 			t.Fatalf("after %d operations: %+v, %v", allowed, kept, err)
@@ -64,18 +64,18 @@ func TestALostEndIsRememberedUntilTheReplicaIsInSync(t *testing.T) {
 	must(t, w.fs.RemoveAll(join(w.path, "t-0")))
 	for start := range 2 {
 		l := w.open().d.Log("t", testID, 0, keptConfig)
-		if committedTo, lost := LostEnd(l); !lost || committedTo != 9 {
+		if committedTo, lost := l.LostEnd(); !lost || committedTo != 9 {
 			t.Fatalf("start %d: lost %v, committed to %d", start, lost, committedTo)
 		}
 		w.mustAppend(l, batch(1, 10, w.now), 0)
 		if start == 1 {
-			ClearLostEnd(l)
+			l.ClearLostEnd()
 			w.pump()
 		}
 		w.close()
 	}
 	l := w.open().d.Log("t", testID, 0, keptConfig)
-	if _, lost := LostEnd(l); lost || !slices.Equal(Losses(l), []Loss{{From: 2, To: 9}}) {
+	if _, lost := l.LostEnd(); lost || !slices.Equal(Losses(l), []Loss{{From: 2, To: 9}}) {
 		t.Errorf("lost: %v, losses: %v", lost, Losses(l))
 	}
 }

@@ -123,7 +123,7 @@ func (pf *partitionFiles) removeLostEndMarker(committedTo int64) {
 
 // LostEnd reports whether a log with other replicas may lack records that it has acknowledged.
 // committedTo is the last high watermark that it stored before the loss. It does no file work.
-func LostEnd(l *Log) (committedTo int64, lost bool) {
+func (l *Log) LostEnd() (committedTo int64, lost bool) {
 	e := &l.files.dir.lostEnds
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -133,7 +133,7 @@ func LostEnd(l *Log) (committedTo int64, lost bool) {
 
 // ClearLostEnd ends the state of LostEnd, because the replica is in sync. Committed records that the
 // log still lacks are lost for good, and Losses returns them from now on. It does not block.
-func ClearLostEnd(l *Log) {
+func (l *Log) ClearLostEnd() {
 	pf := &l.files
 	committedTo, found := pf.dir.lostEnds.take(pf.replicaID())
 	if !found {

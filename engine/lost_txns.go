@@ -12,7 +12,7 @@ import (
 
 // LostTransactions returns the transactions whose markers may be among the records that Losses
 // returns. AcceptLoss aborts them. It reads the segment before each loss, and blocks.
-func LostTransactions(l *Log) (list []AbortedTxn, err error) {
+func (l *Log) LostTransactions() (list []AbortedTxn, err error) {
 	l.work.Lock()
 	defer l.work.Unlock()
 	o, err := l.openExisting()

@@ -131,7 +131,7 @@ func TestATransactionWithALostMarkerIsRefusedAndThenAborted(t *testing.T) {
 				}
 				l = w.openLog(config)
 				w.wantCommitted(l, c.before)
-				if got, err := LostTransactions(l); err != nil || !slices.Equal(got, []AbortedTxn{{1, 1}}[:c.lost]) {
+				if got, err := l.LostTransactions(); err != nil || !slices.Equal(got, []AbortedTxn{{1, 1}}[:c.lost]) {
 					t.Fatalf("the lost transactions are %v: %v", got, err)
 				}
 				w.succeed(AcceptLoss(l))

@@ -32,7 +32,7 @@ func (v *view) findUnverifiedGap(logStart, highWatermark int64) batchcheck.Range
 
 // UnverifiedGap reports whether the last batch of an open log follows a gap that may be a corrupt
 // base offset. from is the first offset of the gap. It does no file work.
-func UnverifiedGap(l *Log) (from int64, found bool) {
+func (l *Log) UnverifiedGap() (from int64, found bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.o == nil {
@@ -44,7 +44,7 @@ func UnverifiedGap(l *Log) (from int64, found bool) {
 
 // TruncateUnverified is TruncateTo for a follower that fetches the batch after an UnverifiedGap
 // again. That batch may have been acknowledged, so LostEnd is true from then on. It blocks.
-func TruncateUnverified(l *Log, from int64) error {
+func (l *Log) TruncateUnverified(from int64) error {
 	if err := l.files.markLostEndDurably(min(from, l.HighWatermark())); err != nil {
 		return l.files.fail(err)
 	}

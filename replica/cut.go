@@ -98,7 +98,7 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 // that batch, or has received it from a leader.
 func (f *following) excludeUnverifiedLocked(at *peer.Position) {
 	p := f.p
-	from, found := engine.UnverifiedGap(p.Log())
+	from, found := p.Log().UnverifiedGap()
 	f.refetchesLast = found && !slices.Contains(p.mu.state.ISR, p.table.o.NodeID)
 	if f.refetchesLast {
 		at.LogEnd = from
@@ -109,7 +109,7 @@ func (f *following) excludeUnverifiedLocked(at *peer.Position) {
 // truncateUnverified removes the batch that excludeUnverifiedLocked has left out. It blocks.
 func (f *following) truncateUnverified(*peer.Header) error {
 	p := f.p
-	from, found := engine.UnverifiedGap(p.Log())
+	from, found := p.Log().UnverifiedGap()
 	if !found {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (f *following) truncateUnverified(*peer.Header) error {
 	if p.highWatermark.Load() > from {
 		p.noteReset(from)
 	}
-	return engine.TruncateUnverified(p.Log(), from)
+	return p.Log().TruncateUnverified(from)
 }
 
 // restart empties the log and continues at the start of the leader's log, because the leader has

@@ -58,7 +58,7 @@ func (t *Table) noteComparison(p *Partition, m *meta.Partition) {
 func (t *Table) noteInSync(p *Partition, m *meta.Partition) {
 	if slices.Contains(m.ISR, t.o.NodeID) {
 		p.wasInSync = true
-		engine.ClearLostEnd(p.Log())
+		p.Log().ClearLostEnd()
 	}
 }
 
@@ -104,7 +104,7 @@ func (p *Partition) logEnd(im *meta.Image) (end meta.LogEnd, ok bool) {
 			p.table.logEndsChanged()
 		})
 	}
-	end.CommittedTo, end.LostEnd = engine.LostEnd(p.Log())
+	end.CommittedTo, end.LostEnd = p.Log().LostEnd()
 	if err != nil {
 		end = meta.LogEnd{Unreadable: true, CommittedTo: max(end.CommittedTo, p.Log().HighWatermark()), LastKnownEnd: -1}
 		if p.Log().Damaged() {
@@ -126,7 +126,7 @@ func (p *Partition) describeLogLocked(end *meta.LogEnd, uncountedFrom int32) err
 		return err
 	}
 	end.Start, end.HighWatermark = log.LogStart(), log.HighWatermark()
-	if from, found := engine.UnverifiedGap(log); found {
+	if from, found := log.UnverifiedGap(); found {
 		end.Unverified = log.LogEnd() - from
 	}
 	switch {

@@ -80,7 +80,7 @@ func (p *Partition) keepIfRoom(offset int64, atRisk bool) error {
 }
 
 func (p *Partition) keepRecords(offset int64, atRisk bool) error {
-	path, err := engine.KeepFrom(p.Log(), offset, atRisk)
+	path, err := p.Log().KeepFrom(offset, atRisk)
 	if path != "" {
 		p.table.o.Log.Warn("a replica truncates records that may have been acknowledged; a copy is kept until you delete it",
 			"topic", p.Topic.Name, "partition", p.Index, "offset", max(offset, p.Log().LogStart()), "logEnd", p.Log().LogEnd(), "kept", path)
@@ -101,7 +101,7 @@ func (p *Partition) mayBeBestCopy(next *meta.Partition) bool {
 
 // noteKeptDir has the partition directory reported when it becomes a stray one. It blocks.
 func (p *Partition) noteKeptDir() {
-	if err := engine.NoteKeptDir(p.Log()); err != nil {
+	if err := p.Log().NoteKeptDir(); err != nil {
 		p.table.o.Log.Warn("cannot note that a kept directory may have acknowledged records", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	}
 }

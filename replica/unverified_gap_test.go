@@ -7,7 +7,6 @@ import (
 	"os"
 	"testing"
 
-	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -56,7 +55,7 @@ func TestAFollowerFetchesTheBatchAfterAnUnverifiedGapAgain(t *testing.T) {
 		}
 		x.copy(2, 0)
 		log := x.partition(2).Log()
-		if _, lost := engine.LostEnd(log); !lost || log.LogEnd() != 1 {
+		if _, lost := log.LostEnd(); !lost || log.LogEnd() != 1 {
 			t.Errorf("base offset %d: the follower ends at %d, and knows that it is no witness: %v", stored, log.LogEnd(), lost)
 		}
 		x.copy(2, everything)

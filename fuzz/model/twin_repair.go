@@ -132,7 +132,7 @@ func (w *twins) acceptLoss() {
 	}
 	w.compare(0)
 	var err error
-	w.abortedByLoss, err = engine.LostTransactions(l)
+	w.abortedByLoss, err = l.LostTransactions()
 	w.isOver = true
 	if !w.succeeds(err) || !w.succeeds(w.subject.retry(func() error { return engine.AcceptLoss(l) })) {
 		return
