@@ -95,7 +95,7 @@ func (p *Partition) mayBeBestCopy(next *meta.Partition) bool {
 	_, atRisk := p.isPassedOver(m)
 	wasComplete := slices.Contains(m.ISR, self) || slices.Contains(m.ELR, self)
 	leavesNoComplete := len(next.ISR)+len(next.ELR) == 0 || next.LastUncleanEpoch > m.LastUncleanEpoch
-	_, isHalted := HaltedAt(p)
+	_, isHalted := p.HaltedAt()
 	return atRisk || isHalted || (wasComplete && leavesNoComplete)
 }
 
@@ -114,7 +114,7 @@ func (f *following) refuseCutLocked(offset int64) {
 
 // HaltedAt reports whether a follower refuses to truncate its log at an offset, because the records
 // there were committed, or because the disk has no room for their copy.
-func HaltedAt(p *Partition) (offset int64, isHalted bool) {
+func (p *Partition) HaltedAt() (offset int64, isHalted bool) {
 	if !p.hasHalted.Load() { // a blocked write may hold the lock
 		return 0, false
 	}
@@ -128,7 +128,7 @@ func HaltedAt(p *Partition) (offset int64, isHalted bool) {
 
 // ResumeHalted lets a halted follower truncate its log. It keeps a copy of the records if the disk
 // has room. The permission ends with the leader epoch.
-func ResumeHalted(p *Partition) (resumes bool) {
+func (p *Partition) ResumeHalted() (resumes bool) {
 	p.mu.Lock()
 	f := p.mu.following
 	resumes = f != nil && f.refusesCut
@@ -147,4 +147,4 @@ func ResumeHalted(p *Partition) (resumes bool) {
 
 // IsBeyondRepair reports whether all other replicas have answered that they lack damaged records of
 // this leader, too.
-func IsBeyondRepair(p *Partition) bool { return p.table.repairs.verdict(p).isLost }
+func (p *Partition) IsBeyondRepair() bool { return p.table.repairs.verdict(p).isLost }

@@ -70,7 +70,7 @@ func TestAFullDiskPostponesATruncationAtRisk(t *testing.T) {
 	x := newLongerFollower(t, false)
 	x.disks[2].SetCapacity(1)
 	x.electFirst(secondAtRisk, false)
-	if _, isHalted := HaltedAt(x.partition(2)); !isHalted || x.partition(2).Log().LogEnd() != 3 {
+	if _, isHalted := x.partition(2).HaltedAt(); !isHalted || x.partition(2).Log().LogEnd() != 3 {
 		t.Fatal("the follower has truncated its log without a copy")
 	}
 	x.disks[2].SetCapacity(0)
@@ -78,7 +78,7 @@ func TestAFullDiskPostponesATruncationAtRisk(t *testing.T) {
 		x.receiver.Tick()
 		x.settle()
 	}
-	if _, isHalted := HaltedAt(x.partition(2)); isHalted || len(x.kept()) != 1 {
+	if _, isHalted := x.partition(2).HaltedAt(); isHalted || len(x.kept()) != 1 {
 		t.Errorf("halted: %v, kept: %+v\n%s", isHalted, x.kept(), &x.logged[2])
 	}
 }
@@ -87,10 +87,10 @@ func TestAHaltedFollowerResumesOnRequest(t *testing.T) {
 	x := newLongerFollower(t, true)
 	x.electFirst(nil, false)
 	p := x.partition(2)
-	if offset, isHalted := HaltedAt(p); !isHalted || offset != 1 {
+	if offset, isHalted := p.HaltedAt(); !isHalted || offset != 1 {
 		t.Fatalf("halted: %v, at %d", isHalted, offset)
 	}
-	ResumeHalted(p)
+	p.ResumeHalted()
 	x.settle()
 	if p.mu.following.state != streaming || len(x.kept()) > 0 {
 		t.Errorf("the follower is %s, and reports %+v", p.mu.following.state, x.kept())

@@ -108,7 +108,7 @@ func (f *Finder) isLastCopy(p *replica.Partition) bool {
 		return false
 	}
 	m := t.Partition(p.Index)
-	return len(m.Replicas) == 1 || (m.Leader == f.o.NodeID && (len(m.ISR) == 1 || replica.IsBeyondRepair(p)))
+	return len(m.Replicas) == 1 || (m.Leader == f.o.NodeID && (len(m.ISR) == 1 || p.IsBeyondRepair()))
 }
 
 // awaited returns the other replicas that may still repair a damaged log. If some of their brokers are
@@ -116,7 +116,7 @@ func (f *Finder) isLastCopy(p *replica.Partition) bool {
 func (f *Finder) awaited(p *replica.Partition) []int32 {
 	im := f.o.Image()
 	t := im.TopicByID(p.Topic.ID)
-	if t == nil || t.Partition(p.Index) == nil || !p.Log().Damaged() || replica.IsBeyondRepair(p) {
+	if t == nil || t.Partition(p.Index) == nil || !p.Log().Damaged() || p.IsBeyondRepair() {
 		return nil
 	}
 	var down, running []int32

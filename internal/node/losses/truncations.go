@@ -26,7 +26,7 @@ func (f *Finder) Truncations(limit int) (list []observe.Truncation) {
 		}
 	}
 	f.o.Table.Each(func(p *replica.Partition) bool {
-		if from, halted := replica.HaltedAt(p); halted {
+		if from, halted := p.HaltedAt(); halted {
 			list = append(list, observe.Truncation{Topic: p.Topic.Name, Partition: p.Index, From: from, To: p.Log().LogEnd(), AtRisk: true, Halted: true})
 		}
 		return true
@@ -74,7 +74,7 @@ func (f *Finder) acceptTruncations(name lossapi.Name) (found bool, err error) {
 		}
 		found = found || had
 	}
-	if p := f.o.Table.Lookup(name.Topic, name.Partition); p != nil && replica.ResumeHalted(p) {
+	if p := f.o.Table.Lookup(name.Topic, name.Partition); p != nil && p.ResumeHalted() {
 		found = true
 	}
 	if found {
