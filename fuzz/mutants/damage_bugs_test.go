@@ -4,7 +4,7 @@ package mutants
 // chosen them, and has written no seed for them.
 var damageBugs = []bug{
 	{"damage: a repair keeps the provisional producers", "engine/provisional.go",
-		`return x.reopen(func() error { return nil })`, `return nil`, false},
+		`return l.reopen(func() error { return nil })`, `return nil`, false},
 	{"damage: a repair keeps the batches of an older copy", "engine/repair.go",
 		`s = l.files.withoutOutdated(s, r.end)`, ``, false},
 	{"damage: the segment before a hole is not checked", "engine/provisional.go",

@@ -47,7 +47,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		" || c.comparesBeforeUnclean()",
 		""},
 	{"a replica that was passed over keeps what it truncates", "internal/tools/sim TestUncleanElections", "replica/passed_over.go",
-		"return k.keep(offset, true)",
+		"return p.keepRecords(offset, true)",
 		"return nil"},
 	{"a restarted replica leads only after a comparison", "internal/tools/sim TestOutages", "meta/election.go",
 		" && !slices.Contains(c.comparison.Doubted, id)",
