@@ -261,7 +261,7 @@ func (s *Summary) inReadme(readme string) (string, error) {
 	if !found {
 		return "", errors.New("README.md has no section Figures before another section")
 	}
-	rows := [][]string{{"default settings, in turns on one machine", "Apache Kafka 4.4", "Millrace", "ratio", "from", "to"}}
+	rows := [][]string{{"default settings, in turns on the same machine", "Apache Kafka 4.4", "Millrace", "ratio", "from", "to"}}
 	for _, r := range s.quoted() {
 		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(Brokers)[:3]...))
 	}
