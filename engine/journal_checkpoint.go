@@ -6,8 +6,11 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
-	"github.com/millrace/millrace/internal/storage/journal"
 )
+
+// checkpointBurst limits the logs that a checkpoint syncs together while they have unwritten bytes, because
+// a sync takes no turns at the disk.
+const checkpointBurst = 6
 
 // failCheckpoint takes the directory offline, unless a later checkpoint may succeed. It returns err.
 func (d *Dir) failCheckpoint(err error) error {
@@ -32,7 +35,7 @@ func (d *Dir) syncLogs(logs []*Log) error {
 		}
 		disk.Yield(iosched.Checkpoint)
 		count := 0
-		for dirty := 0; count < len(logs) && dirty < journal.Burst; count++ {
+		for dirty := 0; count < len(logs) && dirty < checkpointBurst; count++ {
 			if logs[count].unwritten() > 0 {
 				dirty++
 			}

@@ -10,12 +10,16 @@
 // fills an NVMe disk, and shrinks when they or the commits take longer. A large journal write widens it,
 // because its bytes have to be written back at the rate at which they arrive.
 //
+// A short queue is not enough for an fsync, whose several steps each wait for a turn to end. So while the
+// commits are behind, reads and maintenance get at most two turns in the time of one commit.
+//
 // A turn covers system calls only. Its holder must not wait for a lock whose holder may ask for a turn.
 package iosched
 
 import (
 	"slices"
 	"sync"
+	"time"
 )
 
 // Request is the size in bytes that cloud volumes count as one I/O operation.
@@ -49,6 +53,8 @@ const (
 	// Without a commit for idleAfter, a turn may take idleTurn.
 	idleAfter = 2e9
 	idleTurn  = 40e6
+	// longestPause keeps reads and maintenance from starving.
+	longestPause = 50e6
 )
 
 // Disk schedules the work of one disk. Any goroutine may call its methods. A nil Disk grants each turn
@@ -64,6 +70,7 @@ type Disk struct {
 	// served is the cost of the turns of each class. The waiting class with the lowest value is next.
 	served     [Classes]int64
 	lastServed int64 // the value of served at the last grant
+	paused     bool  // reads and maintenance get no turn
 
 	fastest     int64 // duration of the fastest commit; 0: none yet
 	usual       int64 // moving average of the durations of commits
@@ -109,7 +116,7 @@ func (d *Disk) Begin(class Class, bytes int64) Turn {
 	turn := Turn{Bytes: bytes, disk: d, class: class, began: now}
 	d.mu.Lock()
 	d.served[class] = max(d.served[class], d.lastServed) // a class saves no credit while it is idle
-	if _, others := d.nextLocked(); !others && d.roomLocked(now) > 0 {
+	if _, others := d.nextLocked(); !others && !d.isPausedLocked(class) && d.roomLocked(now) > 0 {
 		d.grantLocked(&turn, now)
 		d.mu.Unlock()
 		return turn
@@ -128,9 +135,26 @@ func (d *Disk) roomLocked(now int64) int64 {
 	return d.window - d.inFlight
 }
 
+func (d *Disk) isPausedLocked(class Class) bool { return d.paused && class >= Read }
+
+// pauseLocked follows a turn of a read or of maintenance, which has taken so many ns.
+func (d *Disk) pauseLocked(took, now int64) {
+	pause := min(d.usual/2, longestPause) - took
+	if d.paused || pause <= 0 || !d.behindLocked() || !d.committingLocked(now) {
+		return
+	}
+	d.paused = true
+	time.AfterFunc(time.Duration(pause), func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.paused = false
+		d.grantWaitingLocked(d.clock())
+	})
+}
+
 func (d *Disk) nextLocked() (next Class, found bool) {
 	for class := range Classes {
-		if len(d.waiting[class]) > 0 && (!found || d.served[class] < d.served[next]) {
+		if len(d.waiting[class]) > 0 && !d.isPausedLocked(class) && (!found || d.served[class] < d.served[next]) {
 			next, found = class, true
 		}
 	}
@@ -155,6 +179,9 @@ func (d *Disk) grantLocked(t *Turn, now int64) {
 func (t Turn) End(bytes int64) {
 	t.finish(func(d *Disk, now int64) {
 		d.adjustLocked(now-t.began, t.fills, now)
+		if t.class >= Read {
+			d.pauseLocked(now-t.began, now)
+		}
 		d.countLocked(t.class, bytes, t.began, now)
 	})
 }
@@ -178,6 +205,10 @@ func (t Turn) finish(note func(d *Disk, now int64)) {
 	defer d.mu.Unlock()
 	note(d, now)
 	d.inFlight -= requests(t.Bytes)
+	d.grantWaitingLocked(now)
+}
+
+func (d *Disk) grantWaitingLocked(now int64) {
 	for class, found := d.nextLocked(); found && d.roomLocked(now) > 0; class, found = d.nextLocked() {
 		w := d.waiting[class][0]
 		d.waiting[class] = slices.Delete(d.waiting[class], 0, 1)
@@ -235,8 +266,10 @@ func (d *Disk) Behind() (latency int64, behind bool) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.fastest, d.usual > d.fastest+3*slack
+	return d.fastest, d.behindLocked()
 }
+
+func (d *Disk) behindLocked() bool { return d.usual > d.fastest+3*slack }
 
 // Committing reports whether there have been commits lately, whose latency other work has to respect.
 func (d *Disk) Committing() bool {

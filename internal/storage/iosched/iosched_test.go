@@ -82,6 +82,28 @@ func TestCommitsStayFastWhileOtherWorkFillsTheDisk(t *testing.T) {
 	}
 }
 
+func TestReadsPauseWhileCommitsAreBehind(t *testing.T) {
+	const ms = time.Millisecond
+	for _, x := range []struct {
+		class           Class
+		commit, perTurn time.Duration
+	}{{Read, 5 * ms, 0}, {Read, 40 * ms, 20 * ms}, {Maintenance, 900 * ms, 50 * ms}, {WriteBack, 40 * ms, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			d, began := newDisk(), time.Now()
+			d.Committed(4096, int64(ms), true)
+			for range 500 {
+				d.Committed(Request, int64(x.commit), false)
+			}
+			for range 11 {
+				d.Begin(x.class, Request).End(Request)
+			}
+			if got := (time.Since(began) / 10).Round(ms); got != x.perTurn {
+				t.Errorf("%+v: a turn every %v", x, got)
+			}
+		})
+	}
+}
+
 func TestGatheredWritesEndTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, began := newDisk(), time.Now()

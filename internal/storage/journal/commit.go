@@ -29,7 +29,7 @@ func (j *Journal[L, E]) Commit(logs []L, committed []bool) error {
 		}
 		room := j.room(need)
 		if room == 0 {
-			if len(logs) > Burst { // so many logs should not wait for a tick to get the first file
+			if len(logs) > fewLogs {
 				j.want()
 			}
 			return nil

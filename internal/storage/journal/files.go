@@ -272,16 +272,22 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	return &file[L]{file: f, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
-// fill durably writes size zeros to an empty file.
+// fill durably writes size zeros to an empty file. A disk that is behind has no bandwidth for them, so the
+// rest is then only allocated. Its commits are large anyway, and the metadata adds little to them.
 func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
-	if err := f.Allocate(0, size); err != nil && !errors.Is(err, vfs.ErrNotSupported) {
+	err := f.Allocate(0, size)
+	if err != nil && !errors.Is(err, vfs.ErrNotSupported) {
 		return err
 	}
+	allocated := err == nil
 	disk := j.o.Disk
 	if size <= mostWrite {
 		disk = nil // commits wait for the first files and for those of void entries, so these take no turns
 	}
 	for at := int64(0); at < size; {
+		if _, behind := disk.Behind(); behind && allocated {
+			break
+		}
 		turn := disk.Begin(iosched.Growth, min(int64(len(zeros)), size-at))
 		_, err := f.WriteAt(zeros[:turn.Bytes], at)
 		turn.End(turn.Bytes)

@@ -128,9 +128,8 @@ const (
 	MostFiles = 9
 	// Step is the number of logs that a checkpoint writes back and syncs together.
 	Step = 32
-	// Burst limits the logs that a checkpoint syncs together while they have unwritten bytes, because
-	// a sync takes no turns at the disk.
-	Burst = 6
+	// fewLogs is the number of logs that may sync their own files until a tick makes the first file.
+	fewLogs = 6
 	// retryAfter is the time in ms after which a file is tried again that could not be made.
 	retryAfter = 60_000
 )

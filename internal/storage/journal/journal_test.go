@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
@@ -97,5 +98,21 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 	left, err := dir.Read(ls.Files)
 	if err != nil || len(ls.Files) != 1 || left.Logs["truncated-0"] != nil {
 		t.Errorf("%v have %+v: %v", ls.Files, left, err)
+	}
+}
+
+func TestADiskThatIsBehindGetsNoZeros(t *testing.T) {
+	const size = 2 << 20
+	for lastCommit, want := range map[int64]int64{1e6: size, 1e9: 0} {
+		j := newTestJournal(Dir{FS: vfs.NewMem(), Path: "/"})
+		j.o.Disk = iosched.New(j.o.Clock)
+		j.o.Disk.Committed(vfs.Block, 1e6, true)
+		j.o.Disk.Committed(vfs.Block, lastCommit, true)
+		f, err := j.create(size, 1, false)
+		must(t, err)
+		stats, _ := j.o.Disk.Stats()
+		if got, _ := f.file.Size(); got != size || stats[iosched.Growth].Bytes != want {
+			t.Errorf("after a commit of %d ns the file has %d bytes: %+v", lastCommit, got, stats[iosched.Growth])
+		}
 	}
 }

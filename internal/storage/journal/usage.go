@@ -25,6 +25,10 @@ const (
 	mostFile      = 32 << 20
 )
 
+// perCheckpoint is the size of a journal in units of DuringCheckpoint at which checkpoints run for about
+// a twentieth of the time. It enlarges the journal of few logs on a slow disk.
+const perCheckpoint = 32
+
 // mostEntries bounds the memory of a recovery, which lists all entries.
 const mostEntries = 256 << 10
 
@@ -38,7 +42,7 @@ const (
 
 // MayGrow reports whether the journal is below the size for its logs.
 func (u Usage) MayGrow() bool {
-	return u.Size < min(max(int64(u.Logs)*journalPerLog, leastJournal), mostJournal)
+	return u.Size < min(max(int64(u.Logs)*journalPerLog, u.DuringCheckpoint*perCheckpoint, leastJournal), mostJournal)
 }
 
 // IsHalfFull reports whether the journal should grow, if it may.

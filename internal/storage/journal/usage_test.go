@@ -11,6 +11,7 @@ func TestTheJournalFollowsItsLogsAndItsLoad(t *testing.T) {
 		{Usage{Size: mib, Used: 4096, Logs: 2000}, false, false},
 		{Usage{Size: 64 * mib, Used: 32 * mib, Logs: 12}, false, true},
 		{Usage{Size: 64 * mib, Used: 32 * mib, Logs: 12, DuringCheckpoint: mib}, false, false},
+		{Usage{Size: 64 * mib, Used: 32 * mib, Logs: 12, DuringCheckpoint: 8 * mib}, true, false},
 		{Usage{Size: 64 * mib, Used: 32 * mib, Logs: 100}, true, false},
 		{Usage{Size: 64 * mib, Used: 48 * mib, Logs: 100}, true, true},
 		{Usage{Size: 512 * mib, Used: 256 * mib, Logs: 20_000}, false, true},
