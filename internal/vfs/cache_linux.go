@@ -83,7 +83,8 @@ func (f *osFile) pwritev(parts [][]byte, off int64) (int, error) {
 		vector[i].SetLen(len(p))
 	}
 	for {
-		n, errno := blockingCall(unix.SYS_PWRITEV, uintptr(f.fd), unsafe.Pointer(&vector[0]), uintptr(len(parts)), uintptr(off), uintptr(uint64(off)>>32))
+		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, uintptr(f.fd), uintptr(unsafe.Pointer(&vector[0])),
+			uintptr(len(parts)), uintptr(off), uintptr(uint64(off)>>32), 0)
 		switch {
 		case errno == unix.EINTR:
 		case errno != 0:

@@ -172,12 +172,7 @@ func (f *osFile) Truncate(size int64) error {
 // Sync is only repeated after EINTR. After any other error of fdatasync the kernel forgets the data
 // that it could not write, and a second call would report success.
 func (f *osFile) Sync() error {
-	_, err := retry(func() (int, error) {
-		if _, errno := blockingCall(unix.SYS_FDATASYNC, uintptr(f.fd), nil, 0, 0, 0); errno != 0 {
-			return 0, errno
-		}
-		return 0, nil
-	})
+	_, err := retry(func() (int, error) { return 0, unix.Fdatasync(f.fd) })
 	return syncError(f.wrap("fdatasync", err))
 }
 
