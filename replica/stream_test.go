@@ -50,6 +50,15 @@ func newPairOn(t *testing.T, leader *vfs.Mem, settings ...string) *pair {
 
 // newPairWith is newPairOn with a cache for each broker, unless cache is nil.
 func newPairWith(t *testing.T, leader *vfs.Mem, cache *segment.CacheOptions, settings ...string) *pair {
+	return newChangedPair(t, leader, func(o *engine.DirOptions) {
+		if cache != nil {
+			o.Cache = segment.NewCache(*cache)
+		}
+	}, settings...)
+}
+
+// newChangedPair is newPairOn with changed options for the log directories.
+func newChangedPair(t *testing.T, leader *vfs.Mem, change func(*engine.DirOptions), settings ...string) *pair {
 	x := &pair{t: t, image: meta.Empty(), disks: [3]*vfs.Mem{1: leader, 2: vfs.NewMem()}}
 	c, err := config.Load("", nil)
 	if err != nil {
@@ -58,9 +67,7 @@ func newPairWith(t *testing.T, leader *vfs.Mem, cache *segment.CacheOptions, set
 	later := func(job func()) { x.jobs = append(x.jobs, job) }
 	for id := int32(1); id <= 2; id++ {
 		o := engine.DirOptions{FS: x.disks[id], Path: "/d", Go: later, NodeID: id, Rand: func() uint64 { return 4 }}
-		if cache != nil {
-			o.Cache = segment.NewCache(*cache)
-		}
+		change(&o)
 		dir, err := engine.OpenDir(o)
 		if err != nil {
 			t.Fatal(err)
