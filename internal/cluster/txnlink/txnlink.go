@@ -3,7 +3,7 @@
 // the markers that end a transaction to the leaders (WriteMarkers). The other side may be this node
 // or another one.
 //
-// The package starts no goroutine. Its callbacks run on the goroutine that delivers the response.
+// Callbacks run on the goroutine that delivers the response, or on that of a retry timer.
 package txnlink
 
 import (

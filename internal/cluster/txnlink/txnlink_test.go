@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
@@ -99,6 +100,28 @@ func TestABatchIsVerifiedAgainAfterTheLastTransaction(t *testing.T) {
 		}
 		if got := *verify(New(o), Adds); !slices.Equal(got, []wire.Code{want}) {
 			t.Errorf("with retries for %v the client gets %v, want %v", retryFor, got, want)
+		}
+	}
+}
+
+func TestABatchWaitsForACoordinatorThatMoves(t *testing.T) {
+	for takes, want := range map[time.Duration]wire.Code{coordinatorMoveWait / 2: wire.None, time.Hour: wire.NotEnoughReplicas} {
+		for _, meanwhile := range []wire.Code{wire.NotCoordinator, wire.CoordinatorLoadInProgress} {
+			synctest.Test(t, func(t *testing.T) {
+				o, began := options(t, 1), time.Now()
+				o.Decide = func(_ *Question, done func([]wire.Code)) {
+					code := wire.None
+					if time.Since(began) < takes {
+						code = meanwhile
+					}
+					done([]wire.Code{code})
+				}
+				result := make(chan wire.Code, 1)
+				New(o).Verify(&Question{TransactionalID: "id", Done: func(codes []wire.Code) { result <- codes[0] }})
+				if got := <-result; got != want || time.Since(began) > coordinatorMoveWait {
+					t.Errorf("with %v for %v the client gets %v after %v", meanwhile, takes, got, time.Since(began))
+				}
+			})
 		}
 	}
 }

@@ -47,6 +47,13 @@ type Question struct {
 // questionsAtOnce is the largest number of questions in one request.
 const questionsAtOnce = 1000
 
+// A question that meets a change of the coordinator is repeated, because that change normally takes
+// milliseconds. After an error, franz-go would wait up to 5 s for its next metadata refresh.
+const (
+	coordinatorMoveWait  = time.Second
+	coordinatorMovePause = 10 * time.Millisecond
+)
+
 // Verify sends a question to the coordinator of its transactional id, on this node or on another
 // one. It never blocks.
 func (l *Link) Verify(q *Question) {
@@ -128,6 +135,11 @@ func readCodes(t *wire.AddPartitionsToTxnResponseTransaction, q *Question, codes
 func (l *Link) respond(q *Question, codes []wire.Code) {
 	if q.Rules == Adds && len(codes) > 0 && codes[0] == wire.ConcurrentTransactions && time.Since(q.began) < l.o.RetryFor {
 		l.Verify(q)
+		return
+	}
+	moves := len(codes) > 0 && (codes[0] == wire.NotCoordinator || codes[0] == wire.CoordinatorLoadInProgress)
+	if moves && time.Since(q.began) < coordinatorMoveWait {
+		time.AfterFunc(coordinatorMovePause, func() { l.Verify(q) })
 		return
 	}
 	for i, code := range codes {
