@@ -247,6 +247,18 @@ var network = map[string]bool{"epoll_pwait": true, "epoll_wait": true, "epoll_ct
 	"rt_sigprocmask": true, "clock_nanosleep": true, "timer_settime": true, "ioctl": true, "ppoll": true, "clone": true, "gettid": true, "sigaltstack": true,
 	"clock_gettime": true, "epoll_create1": true, "eventfd2": true, "io_setup": true} // The last four belong to the solo thread.
 
+// awaitFirstTick waits for the checkpoints that end the first periodic work of a new data directory.
+// That work also creates the reserve and the journal, with about a hundred system calls.
+func awaitFirstTick(t *testing.T, dir string) {
+	t.Helper()
+	for _, name := range []string{"recovery-point", "log-start", "replication"} {
+		wait.ForNoError(t, "the first checkpoints", func() error {
+			_, err := os.Stat(filepath.Join(dir, name+"-offset-checkpoint"))
+			return err
+		})
+	}
+}
+
 // In os mode an append needs one pwrite, besides the calls that receive the request and send the
 // response.
 func TestAppendInOSModeIsOnePwrite(t *testing.T) {
@@ -255,7 +267,8 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	}
 	needStrace(t)
 	launched := time.Now()
-	b := start(t, t.TempDir(), 0)
+	dir := t.TempDir()
+	b := start(t, dir, 0)
 	create(t, b, "quick", 1, map[string]string{"millrace.durability": "os"})
 	fill(t, b, "quick", 1000, 1000, 100_000) // skips the first allocations, and causes no flush
 	cl := b.Client(kgo.DefaultProduceTopic("quick"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
@@ -264,6 +277,9 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 		brokertest.Produce(t, cl, &kgo.Record{Value: make([]byte, 1000)})
 	}
 	one()
+	if !effort.Full() {
+		awaitFirstTick(t, dir)
+	}
 	const requests = 200
 	calls := traced(t, b, func() {
 		// the response to the last request proves that the trace contains all earlier calls
@@ -296,14 +312,15 @@ func TestAppendInOSModeIsOnePwrite(t *testing.T) {
 	if writes < requests || writes > requests+1 || len(disturbed) > mayBeDisturbed {
 		t.Errorf("%d appends wrote %d times, and made other system calls on files: %v", requests+1, writes, touched)
 	}
-	t.Logf("%d requests: system calls %v", requests, byName(calls))
+	t.Logf("%d requests, %d disturbed of %d allowed: system calls %v", requests, len(disturbed), mayBeDisturbed, byName(calls))
 }
 
 // Waiting fetches cost nothing. There is no polling and no timer, and no thread wakes up for them.
 func TestIdleLongPollsWakeNothing(t *testing.T) {
 	t.Parallel()
 	needStrace(t)
-	b := start(t, t.TempDir(), 0)
+	dir := t.TempDir()
+	b := start(t, dir, 0)
 	create(t, b, "quiet", 1, map[string]string{"millrace.durability": "os"}) // no journal is made in the background
 	fill(t, b, "quiet", 1, 10, 1000)
 	const polls = 100
@@ -317,6 +334,7 @@ func TestIdleLongPollsWakeNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	awaitFirstTick(t, dir)
 	baseline := traced(t, b, func() { <-time.After(length) })
 	for _, cl := range clients {
 		parked.Go(func() { _, _ = (fetcher{t, cl}).fetch("quiet", 1, 1, 1000, 10*time.Minute) })
