@@ -61,11 +61,15 @@ func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []Broker
 
 // BrokerIDs returns the ids of the running brokers in order, as the names of their resources.
 func (cl *Cluster) BrokerIDs(ctx context.Context) (ids []string, err error) {
-	brokers, err := cl.ListBrokers(ctx)
-	for _, id := range brokers.NodeIDs() {
-		ids = append(ids, fmt.Sprint(id))
+	response, err := cl.brokersOfAny(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return ids, err
+	byID := func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) }
+	for _, b := range slices.SortedFunc(slices.Values(response.Brokers), byID) {
+		ids = append(ids, fmt.Sprint(b.NodeID))
+	}
+	return ids, nil
 }
 
 // Versions requests the API versions of a broker at its advertised address.

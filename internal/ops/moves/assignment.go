@@ -102,6 +102,21 @@ func (d *Assignment) checkTarget(ctx context.Context, cl *client.Cluster, id int
 	return nil
 }
 
+// checkTargetsRespond returns an error if a broker that would get a new replica has stalled since
+// checkTarget, or has not been fenced yet. Its free space is unknown, and the move would not end.
+func (d *Assignment) checkTargetsRespond(s *ops.Snapshot) error {
+	for _, row := range d.Partitions {
+		for _, id := range without(row.To, row.From...) {
+			n := s.Node(id)
+			if n != nil && (n.Fenced || client.Is(n.Unreachable, client.Timeout)) {
+				return problem.New(problem.Failed, "broker_away", fmt.Sprintf("broker %d does not respond, so it cannot get a replica of %s", id, row.PartitionName),
+					"check it with millrace cluster health, or leave it out of --to")
+			}
+		}
+	}
+	return nil
+}
+
 // FindRoom returns an error unless each new replica has room on a disk of its broker.
 // It chooses the disks for the brokers on which the choice matters, and sets the sizes.
 func (d *Assignment) FindRoom(ctx context.Context, cl *client.Cluster) error {
@@ -110,6 +125,9 @@ func (d *Assignment) FindRoom(ctx context.Context, cl *client.Cluster) error {
 	}
 	s, err := ops.SurveyNodes(ctx, cl)
 	if err != nil {
+		return err
+	}
+	if err := d.checkTargetsRespond(s); err != nil {
 		return err
 	}
 	var before, after []balance.Partition

@@ -1,13 +1,28 @@
 package moves
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/millrace/millrace/internal/ops"
 )
+
+func TestAStalledBrokerKeepsItsReplicasButGetsNoNewOne(t *testing.T) {
+	for _, stalled := range []ops.Node{{ID: 2, Fenced: true}, {ID: 2, Unreachable: context.DeadlineExceeded}} {
+		s := &ops.Snapshot{Nodes: []ops.Node{{ID: 1, Up: true}, stalled}}
+		for from, isRefused := range map[int32]bool{1: true, 2: false} {
+			d := Assignment{Partitions: []Assigned{{From: []int32{from}, To: []int32{1, 2}}}}
+			if err := d.checkTargetsRespond(s); (err != nil) != isRefused {
+				t.Errorf("a move from broker %d beside %+v returns %v", from, stalled, err)
+			}
+		}
+	}
+}
 
 // The broker that reports the replicas may be behind the controller that reports the end of a move.
 func TestAMoveWaitsForTheMetadataOfABroker(t *testing.T) {
