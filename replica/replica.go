@@ -100,6 +100,7 @@ type Table struct {
 	throttle   throttle
 	isrChanges isrChanges
 	unready    unready
+	removals   removals
 
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
@@ -513,14 +514,6 @@ func (t *Table) unlist(p *Partition) {
 		t.replicated = slices.DeleteFunc(t.replicated, func(x *Partition) bool { return x == p })
 	}
 	t.gone.add(p)
-}
-
-func (t *Table) removeLog(p *Partition) {
-	t.o.Go(func() {
-		if err := p.removeCurrentLog(); err != nil {
-			t.o.Log.Error("cannot remove the directory of a partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
-		}
-	})
 }
 
 // engineConfig converts Kafka's settings to those of package engine. There a zero selects the
