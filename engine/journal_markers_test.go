@@ -1,26 +1,34 @@
 package engine
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/storage/journal"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 func TestAStartNoticesAMissingJournalFile(t *testing.T) {
 	remove := func(x *buffered) { must(t, x.fs.Remove(x.d.path(journal.Name(1)))) }
+	truncate := func(size int64) func(*buffered) {
+		return func(x *buffered) {
+			f, err := x.fs.OpenFile(x.d.path(journal.Name(1)), os.O_RDWR, 0)
+			must(t, err)
+			must(t, errors.Join(f.Truncate(size), f.Close()))
+		}
+	}
 	for name, c := range map[string]struct {
 		change  func(x *buffered)
 		damaged bool
 	}{
-		"intact":  {func(*buffered) {}, false},
-		"removed": {remove, true},
-		"emptied": {func(x *buffered) {
-			f, err := x.fs.OpenFile(x.d.path(journal.Name(1)), os.O_RDWR|os.O_TRUNC, 0)
-			must(t, err)
-			must(t, f.Close())
-		}, true},
+		"intact":                {func(*buffered) {}, false},
+		"removed":               {remove, true},
+		"emptied":               {truncate(0), true},
+		"truncated in a header": {truncate(10), true},
+		"truncated in a write":  {truncate(100), true},
+		"truncated to a block":  {truncate(vfs.Block), true},
 		"an earlier release has stopped cleanly since": {func(x *buffered) {
 			remove(x)
 			must(t, x.d.writeVersion(versionKafka))

@@ -135,7 +135,7 @@ func (pf *partitionFiles) remedyForDamage() string {
 		return "a node of a cluster fetches this log again at its next start; restore a single node from a backup"
 	}
 	return "a replica on another broker restores it automatically; without one, millrace cluster accept-loss gives up missing files, " +
-		"and changed bytes need a stop and millrace log repair " + pf.path("")
+		"and corruption needs a stop and millrace log repair " + pf.path("")
 }
 
 // fail handles an error of the disk. Damage takes this log offline, a full disk nothing, and any

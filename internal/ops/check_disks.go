@@ -23,7 +23,7 @@ type DiskProblem struct {
 const (
 	diskRemedy = "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"
 	lossRemedy = "no other replica is in sync: millrace cluster accept-loss shows lost records and gives them up; " +
-		"changed bytes need a stop of the broker and millrace log repair"
+		"corruption needs a stop of the broker and millrace log repair"
 )
 
 // DiskProblems lists the problems of all log directories.

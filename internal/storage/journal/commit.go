@@ -135,7 +135,7 @@ func (j *Journal[L, E]) mustRestate() bool {
 // seal completes the bytes of the write, and returns the value of settled in them.
 func (j *Journal[L, E]) seal() (settled uint64) {
 	settled = j.settled.Load()
-	j.buf = endWrite(j.buf, j.sequence, settled, j.o.ID)
+	j.buf = endWrite(j.buf, header{j.sequence, settled, j.o.ID, j.current.size})
 	if f := j.current; f.end == 0 {
 		copy(f.head, j.buf)
 	}
@@ -160,7 +160,7 @@ func (j *Journal[L, E]) noteWritten() {
 // changes only the first sector. So a power cut leaves either all old writes or none.
 func (j *Journal[L, E]) restate(f *file[L]) error {
 	settled := j.settled.Load()
-	sealWrite(f.head[:writeHeaderSize], j.sequence, settled, j.o.ID)
+	sealWrite(f.head[:writeHeaderSize], header{j.sequence, settled, j.o.ID, f.size})
 	return j.put(f, f.head, settled)
 }
 

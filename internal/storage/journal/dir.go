@@ -46,7 +46,7 @@ func journalOfMarker(name string) (journal string, number uint64, ok bool) {
 // Listing is what a log directory has of the journal.
 type Listing struct {
 	Files, Markers []string
-	Missing        []string // files that have a marker, and are gone or empty
+	Missing        []string // files that have a marker, and are gone or truncated
 	number         uint64   // largest number in the names of files and markers
 }
 
@@ -64,13 +64,23 @@ func (d Dir) List(entries []fs.DirEntry) (ls Listing, err error) {
 		if !d.Marked {
 			continue
 		}
-		if info, err := d.FS.Stat(d.path(name)); errors.Is(err, fs.ErrNotExist) || (err == nil && info.Size() == 0) {
+		if truncated, err := d.isTruncated(name); truncated || errors.Is(err, fs.ErrNotExist) {
 			ls.Missing = append(ls.Missing, name)
 		} else if err != nil {
 			return ls, err
 		}
 	}
 	return ls, nil
+}
+
+// isTruncated reports whether a file is shorter than it was made.
+func (d Dir) isTruncated(name string) (bool, error) {
+	info, err := d.FS.Stat(d.path(name))
+	if err != nil {
+		return false, err
+	}
+	first, err := d.firstHeader(name)
+	return info.Size() < max(first.fileSize, writeHeaderSize), err
 }
 
 // createMarker durably creates the marker of a journal file.

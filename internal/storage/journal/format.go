@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 
@@ -119,27 +120,34 @@ func Encode(sequence, settled uint64, directory wire.UUID, entries ...Entry) []b
 		b = e.append(b, len(e.Batches))
 		copy(b[len(b)-len(e.Batches):], e.Batches)
 	}
-	return endWrite(b, sequence, settled, directory)
+	return endWrite(b, header{sequence, settled, directory, 0})
+}
+
+// header has the fields of a write that do not follow from its entries.
+type header struct {
+	sequence, settled uint64
+	directory         wire.UUID
+	fileSize          int64 // shows a file that was truncated; 0: not stated
 }
 
 // endWrite completes a write that begins with room for its header, and fills the last block with
 // zeros.
-func endWrite(b []byte, sequence, settled uint64, directory wire.UUID) []byte {
+func endWrite(b []byte, h header) []byte {
 	length := len(b)
 	b = extend(b, -length&(vfs.Block-1))
 	clear(b[length:])
-	sealWrite(b[:length], sequence, settled, directory)
+	sealWrite(b[:length], h)
 	return b
 }
 
 // sealWrite fills in the header of the journal write b.
-func sealWrite(b []byte, sequence, settled uint64, directory wire.UUID) {
+func sealWrite(b []byte, h header) {
 	binary.BigEndian.PutUint32(b, magic)
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)))
-	binary.BigEndian.PutUint32(b[12:], 0)
-	binary.BigEndian.PutUint64(b[16:], sequence)
-	binary.BigEndian.PutUint64(b[24:], settled)
-	copy(b[32:], directory[:])
+	binary.BigEndian.PutUint32(b[12:], uint32(min(h.fileSize, math.MaxUint32)))
+	binary.BigEndian.PutUint64(b[16:], h.sequence)
+	binary.BigEndian.PutUint64(b[24:], h.settled)
+	copy(b[32:], h.directory[:])
 	binary.BigEndian.PutUint32(b[4:], record.CRC32C(b[8:]))
 }
 

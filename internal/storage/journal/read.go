@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -96,22 +95,23 @@ func (d Dir) ReadFile(name string) (x Run, err error) {
 	return x, err
 }
 
-// firstSequence returns the sequence in the first header of a journal file, which was not verified.
-// 0: there is none.
-func firstSequence(fs vfs.FS, path string) (uint64, error) {
-	f, err := fs.OpenFile(path, os.O_RDONLY, 0)
+// firstHeader returns the sequence and the file size in the first header of a file, which is not
+// verified. They are 0 if there is none.
+func (d Dir) firstHeader(name string) (h header, err error) {
+	f, err := d.FS.OpenFile(d.path(name), os.O_RDONLY, 0)
 	if err != nil {
-		return 0, err
+		return h, err
 	}
 	defer f.Close()
 	b := make([]byte, writeHeaderSize)
 	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
-		return 0, err
+		return h, err
 	}
-	if binary.BigEndian.Uint32(b) != magic {
-		return 0, nil
+	if binary.BigEndian.Uint32(b) == magic {
+		h.fileSize = int64(binary.BigEndian.Uint32(b[12:]))
+		h.sequence = binary.BigEndian.Uint64(b[16:])
 	}
-	return binary.BigEndian.Uint64(b[16:]), nil
+	return h, nil
 }
 
 // Read finds the entries that a recovery needs.
@@ -119,11 +119,11 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 	var last, settled uint64
 	runs := make([]Run, 0, len(names))
 	for _, name := range names {
-		first, err := firstSequence(d.FS, d.path(name))
+		first, err := d.firstHeader(name)
 		if err != nil {
 			return r, err
 		}
-		runs = append(runs, Run{Name: name, First: first})
+		runs = append(runs, Run{Name: name, First: first.sequence})
 	}
 	// The newest file comes first, because it tells which writes a recovery needs. Older files that
 	// have only others are not read.

@@ -37,10 +37,10 @@ func FuzzJournalGroups(f *testing.F) {
 	raw := make([]byte, 80)
 	b = e.append(b, len(raw))
 	copy(b[len(b)-len(raw):], raw)
-	one := endWrite(b, 7, 3, testID)
+	one := endWrite(b, header{7, 3, testID, 0})
 	f.Add(one)
-	f.Add(append(bytes.Clone(one), endWrite(extend(nil, writeHeaderSize), 8, 3, testID)...))
-	f.Add(append(bytes.Clone(one), endWrite(extend(nil, writeHeaderSize), 2, 1, testID)...))
+	f.Add(append(bytes.Clone(one), Encode(8, 3, testID)...))
+	f.Add(append(bytes.Clone(one), Encode(2, 1, testID)...))
 	blind.Fuzz(f, func(t testing.TB, b []byte) {
 		b = sealed(b)
 		fs := vfs.NewMem()

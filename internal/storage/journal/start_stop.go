@@ -97,11 +97,11 @@ func (j *Journal[L, E]) removeFiles() error {
 	}
 	var runs []Run
 	for _, name := range ls.Files {
-		first, err := firstSequence(j.o.FS, j.o.path(name))
+		first, err := j.o.firstHeader(name)
 		if err != nil {
 			return err
 		}
-		runs = append(runs, Run{Name: name, First: first})
+		runs = append(runs, Run{Name: name, First: first.sequence})
 	}
 	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(a.First, b.First) })
 	for _, x := range runs {

@@ -2,6 +2,7 @@ package secondreader
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"strings"
 )
@@ -41,7 +42,9 @@ func (c chain) last() journalWrite { return c.writes[len(c.writes)-1] }
 // readJournal is step 2 of the recovery.
 func (d *Directory) readJournal(directory ID, version2 bool) {
 	for _, marker := range d.names(".", `^millrace-needed-[0-9a-fA-F]{16}$`) {
-		d.JournalDamaged = d.JournalDamaged || (version2 && len(d.read(strings.Replace(marker, "needed", "journal", 1))) == 0)
+		b := d.read(strings.Replace(marker, "needed", "journal", 1))
+		truncated := len(b) < 48 || (string(b[:4]) == "MRjg" && int64(len(b)) < int64(binary.BigEndian.Uint32(b[12:])))
+		d.JournalDamaged = d.JournalDamaged || (version2 && truncated)
 	}
 	var chains []chain
 	var rests [][]byte
