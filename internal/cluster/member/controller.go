@@ -237,6 +237,7 @@ func (c *Controller) fence(id int32, why string) {
 // onNodeDied is called when the process of another node has ended, because its address refuses
 // connections. It runs on the goroutine of the link.
 func (c *Controller) onNodeDied(id int32) {
+	c.fenceAfterElection(id)
 	c.quorum.Died(id)
 	c.sessions.Lock()
 	c.sessions.Forget(id)

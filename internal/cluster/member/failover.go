@@ -3,6 +3,8 @@ package member
 import (
 	"sync"
 	"time"
+
+	"github.com/millrace/millrace/quorum"
 )
 
 const (
@@ -29,6 +31,37 @@ func (c *Client) FailoverPending() bool {
 // AfterFailover calls then on another goroutine when no failover is pending, and after
 // failoverWithin at the latest.
 func (c *Client) AfterFailover(then func()) { c.failover.add(c.FailoverPending, then) }
+
+// fenceAfterElection fences a dead controller as soon as this node has replaced it. Its partitions
+// would otherwise have no leader until the next refused connection.
+func (c *Controller) fenceAfterElection(dead int32) {
+	whenElected(c.id, dead, c.quorum.Leader, func() {
+		c.sessions.Lock()
+		returned := c.sessions.Has(dead) // a heartbeat or a registration has arrived meanwhile
+		c.sessions.Unlock()
+		if !returned {
+			c.onNodeDied(dead)
+		}
+	})
+}
+
+// whenElected calls then on another goroutine if the node dead leads the quorum now, and the node
+// self replaces it within failoverWithin.
+func whenElected(self, dead int32, leader func() int32, then func()) {
+	if leader() != dead {
+		return
+	}
+	electing := func() bool {
+		id := leader()
+		return id == dead || id == quorum.NoLeader
+	}
+	var election failoverWait
+	election.add(electing, func() {
+		if leader() == self {
+			then()
+		}
+	})
+}
 
 // failoverWait holds the calls that wait for a failover. One timer serves all of them, because all
 // clients of the lost broker ask at once.
