@@ -109,7 +109,8 @@ func (d *Assignment) checkTargetsRespond(s *ops.Snapshot) error {
 		for _, id := range without(row.To, row.From...) {
 			n := s.Node(id)
 			if n != nil && (n.Fenced || client.Is(n.Unreachable, client.Timeout)) {
-				return problem.New(problem.Failed, "broker_away", fmt.Sprintf("broker %d does not respond, so it cannot get a replica of %s", id, row.PartitionName),
+				return problem.New(problem.Failed, "broker_away",
+					fmt.Sprintf("broker %d does not respond, so it cannot get a replica of %s", id, row.PartitionName),
 					"check it with millrace cluster health, or leave it out of --to")
 			}
 		}
