@@ -97,7 +97,8 @@ type limits struct {
 	perAddress atomic.Pointer[perAddress]
 	// A request may arrive while the last transaction of its producer is ending. The coordinator
 	// holds it for at most txnPatience, because requests of other producers may wait behind it. The
-	// broker asks again for txnRetryFor, and then the client gets CONCURRENT_TRANSACTIONS.
+	// broker asks again for txnlink.RetryFor, and then the client gets CONCURRENT_TRANSACTIONS.
+	// InitProducerId is held for txnRetryFor.
 	txnPatience, txnRetryFor time.Duration
 }
 

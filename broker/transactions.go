@@ -48,6 +48,6 @@ func (h *brokerHalf) newTxnLink() *txnlink.Link {
 		Append:     h.markers.write,
 		Call:       h.member.Links.Call,
 		Unverified: h.limits.unverified.Load,
-		RetryFor:   h.limits.txnRetryFor,
+		RetryFor:   txnlink.RetryFor(h.config),
 	})
 }

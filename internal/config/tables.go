@@ -15,7 +15,7 @@ const (
 // field Support tells which settings have an effect.
 var Broker = []Setting{
 	{Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: "100", Min: 0, Max: maxInt,
-		Doc: "Longest pause between tries to add a partition to a transaction on behalf of the broker."},
+		Doc: "Longest wait of a produce request for the end of its producer's previous transaction. Unless it is set, the broker waits up to 5 s."},
 	{Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: "20", Min: 1, Max: maxInt,
 		Doc: "First pause between tries to add a partition to a transaction on behalf of the broker."},
 	{Name: "advertised.listeners", Type: List, Null: true, Update: PerBroker, Doc: "Addresses that clients are told to connect to; " +

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -34,6 +35,20 @@ type Options struct {
 	// RetryFor is how long a question is repeated while the producer's last transaction is ending.
 	// Afterwards the client gets CONCURRENT_TRANSACTIONS.
 	RetryFor time.Duration
+}
+
+// defaultRetryFor is below the request timeouts of all common clients.
+const defaultRetryFor = 5 * time.Second
+
+// RetryFor returns Options.RetryFor for the settings of a broker. Kafka's default of 100 ms applies only
+// if the operator has set it: the end of a transaction takes several round trips between brokers, and
+// franz-go pauses for seconds after CONCURRENT_TRANSACTIONS.
+func RetryFor(c *config.Config) time.Duration {
+	const name = "add.partitions.to.txn.retry.backoff.max.ms"
+	if c.Source(name) == config.Default {
+		return defaultRetryFor
+	}
+	return c.Duration(name)
 }
 
 // A Link connects the partitions and the transaction coordinator of one node with those of the

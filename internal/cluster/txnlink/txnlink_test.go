@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
@@ -166,5 +167,33 @@ func TestMarkersDoNotWaitForQuestions(t *testing.T) {
 	n.requests[1].answer(resp.Append(2, nil))
 	if want := map[int]wire.Code{0: wire.None, 1: wire.NetworkException}; !maps.Equal(got, want) {
 		t.Errorf("the coordinator gets %v, want %v", got, want)
+	}
+}
+
+func TestABatchOutwaitsTheLastTransactionOnALongPath(t *testing.T) {
+	for want, settings := range map[wire.Code][]string{
+		wire.None:                   nil,
+		wire.ConcurrentTransactions: {"add.partitions.to.txn.retry.backoff.max.ms=100"},
+	} {
+		c, err := config.Load("", settings)
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			const rtt = 80 * time.Millisecond
+			o, began := options(t, 1), time.Now()
+			o.RetryFor = RetryFor(c)
+			o.Decide = func(_ *Question, done func([]wire.Code)) {
+				time.Sleep(rtt)
+				code := wire.None
+				if time.Since(began) < 4*rtt {
+					code = wire.ConcurrentTransactions
+				}
+				done([]wire.Code{code})
+			}
+			if got := *verify(New(o), Adds); !slices.Equal(got, []wire.Code{want}) {
+				t.Errorf("with %v the client gets %v, want %v", settings, got, want)
+			}
+		})
 	}
 }
