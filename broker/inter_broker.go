@@ -27,10 +27,13 @@ func (h *brokerHalf) admitPeer(conn *netio.Conn, reply *netio.Reply) {
 	if rules := h.permissions.rules; rules != nil {
 		allowed, _ = rules.Allowed(im, who, meta.OpClusterAction, meta.ACLCluster, meta.ClusterName)
 	}
-	if allowed {
-		cl.node, cl.peer = true, true
-	} else {
+	switch err := member.CheckGreeting(reply.Frame, h.id, im.ClusterID()); {
+	case !allowed:
 		reply.Buf = fmt.Appendf(reply.Buf, "%.200s lacks ClusterAction on the cluster; add the principals of all brokers to super.users", who.Principal)
+	case err != nil:
+		reply.Buf = append(reply.Buf, err.Error()...)
+	default:
+		cl.node, cl.peer = true, true
 	}
 	reply.Send()
 }

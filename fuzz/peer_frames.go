@@ -29,7 +29,7 @@ func PeerFrame(t T, p []byte) {
 		t.Fatalf("%+v is written as %x, it was %x", h, again, p[:peer.HeaderSize])
 	}
 	body := p[peer.HeaderSize:]
-	if len(body) != h.Length || h.Kind == peer.Data || h.Kind == peer.Piece || h.Length == 0 {
+	if len(body) != h.Length || h.Kind == peer.Data || h.Kind == peer.Part || h.Kind == peer.Piece || h.Length == 0 {
 		return
 	}
 	n := len(body) - 4

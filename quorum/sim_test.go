@@ -64,6 +64,8 @@ type sim struct {
 }
 
 type simNode struct {
+	sent int // messages
+
 	s    *sim
 	at   int // index in sim.nodes
 	id   int32
@@ -208,6 +210,7 @@ func (n *simNode) Send(to int32, message []byte) {
 		return
 	}
 	s.checkVote(n, sent.message)
+	n.sent++
 	if int(to) >= len(s.nodes) {
 		s.violation("node %d sends something to node %d", n.id, to)
 		return

@@ -399,3 +399,17 @@ func TestMessagesAreChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIdleObserverGetsHalfOfTheHeartbeats(t *testing.T) {
+	s := calm(t, 3)
+	founders := func(im *meta.Image) ([]meta.Record, error) { return meta.WriteFounders(im, s.initialVoters), nil }
+	s.settled(func(im *meta.Image) bool { return im.NodeCount() > 0 }, founders, func() {})
+	follower, observer := s.follower(), s.add()
+	s.admit(observer, observer.newDisk(), func() {})
+	s.run(3000)
+	follower.sent, observer.sent = 0, 0
+	s.run(100 * defaultHeartbeat)
+	if follower.sent < 99 || observer.sent < 49 || observer.sent > 51 {
+		t.Errorf("a voter has responded to %d heartbeats, and an observer to %d", follower.sent, observer.sent)
+	}
+}

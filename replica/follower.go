@@ -82,7 +82,7 @@ type held struct {
 
 // maxHeld limits the bytes that a follower keeps while its log cannot take them. A leader that
 // respects the window stays below it.
-const maxHeld = 2*partitionWindow + peer.MaxData
+const maxHeld = burstWindow + 2*partitionWindow + peer.MaxData
 
 // ask subscribes with the current end of the log. Without a stream it does nothing: the start of a
 // stream calls it again.

@@ -22,7 +22,8 @@ type Receiver struct {
 	// leader is alive then, so a pause before the next connection can end.
 	More    chan struct{}
 	table   *Table
-	entries []peer.Entry // scratch of Receive
+	entries []peer.Entry   // scratch of Receive
+	parts   peer.Assembler // belongs to Receive
 
 	mu struct {
 		sync.Mutex
@@ -234,6 +235,8 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		return nil
 	case peer.Want, peer.Piece:
 		return r.table.receivePieceFrame(r, r.Leader, h, body)
+	case peer.Part:
+		return r.receivePart(h, body, now)
 	case peer.Marks:
 		var err error
 		if r.entries, err = peer.ParseEntries(r.entries[:0], h.Kind, body); err != nil {
@@ -272,6 +275,20 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		f.receive(h, body, now)
 	}
 	return nil
+}
+
+// receivePart confirms a part of a Data frame, and handles that frame after its last part.
+func (r *Receiver) receivePart(h *peer.Header, part []byte, now int64) error {
+	receipt := peer.ReceiptAt(now)
+	r.mu.Lock()
+	r.mu.out = receipt.Append(r.mu.out)
+	r.wakeLocked()
+	r.mu.Unlock()
+	body, err := r.parts.Add(h, part)
+	if body == nil {
+		return err
+	}
+	return r.Receive(h, body, now)
 }
 
 // refused subscribes again later. One of the two brokers lacks the newest image. The header has the

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
@@ -15,8 +16,10 @@ import (
 // Limits of the records that are sent ahead of a follower's acknowledgements. A larger batch is
 // sent alone.
 const (
-	streamWindow = 8 << 20 // bytes of all partitions of a stream
-	// partitionWindow limits the bytes of one partition.
+	streamWindow = 16 << 20 // bytes of all partitions of a stream
+	// One partition may use burstWindow of them, which a long path needs. Beyond that each partition is
+	// limited to partitionWindow, so that a few stalled ones do not stop the others.
+	burstWindow     = 8 << 20
 	partitionWindow = 1 << 20
 	maxAhead        = 1024 // frames of one partition
 
@@ -40,11 +43,14 @@ type SenderOptions struct {
 	// Interleave is for simulations. Next calls it after each read of a log, without its lock, at the
 	// point where a concurrent call of Receive matters most. It may be nil.
 	Interleave func()
+	// Clock returns the reading of a monotonic clock, with which the records for replicas that are catching
+	// up are paced. Without it they are sent like all others.
+	Clock func() time.Duration
 }
 
 // Sender is the leader's end of the stream that one follower has opened. It knows the partitions
 // that the follower has subscribed to, and the records on their way. It uses neither sockets nor
-// clocks: the owner of the connection passes incoming frames to Receive and sends the frames that
+// timers: the owner of the connection passes incoming frames to Receive and sends the frames that
 // Next returns. Receive and Next may run at the same time, but only one call of each.
 type Sender struct {
 	o       SenderOptions
@@ -60,7 +66,8 @@ type Sender struct {
 		// it.
 		due      []*subscription
 		marks    []peer.Entry
-		inFlight int
+		inFlight int // bytes without an acknowledgement, except those of copies
+		copies   copies
 		idle     bool // the last Next returned nothing
 		closed   bool
 	}
@@ -124,8 +131,9 @@ func (q *readyQueue) pop() *subscription {
 }
 
 type sent struct {
-	end   int64
-	bytes int
+	end    int64
+	bytes  int
+	window *int // the inFlight of the Sender or of its copies, whichever counts these bytes
 }
 
 // NewSender serves a follower that has identified itself.
@@ -158,6 +166,8 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 				return err
 			}
 		}
+	case peer.Receipt:
+		return s.receipt(h)
 	case peer.Nack:
 		s.refused(h, now)
 	case peer.Want, peer.Piece:
@@ -262,6 +272,12 @@ func (s *Sender) wakeLocked(wake *woken) {
 	}
 }
 
+func (s *Sender) wakeIfReadyLocked(wake *woken) {
+	if s.mu.ready.len() > 0 || s.copyIsNextLocked(false) {
+		s.wakeLocked(wake)
+	}
+}
+
 // notify makes Next look at a partition. The caller holds Partition.mu.
 func (s *Sender) notify(sub *subscription, wake *woken) {
 	s.mu.Lock()
@@ -302,9 +318,7 @@ func (s *Sender) Tick() {
 	}
 	clear(s.mu.due)
 	s.mu.due = s.mu.due[:0]
-	if s.mu.ready.len() > 0 {
-		s.wakeLocked(&wake)
-	}
+	s.wakeIfReadyLocked(&wake)
 	s.mu.Unlock()
 	wake.fire()
 }
@@ -320,7 +334,7 @@ func (s *Sender) acked(e *peer.Entry, buffered bool, now int64) error {
 	n := 0
 	for n < len(sub.ahead) && sub.ahead[n].end <= e.End {
 		sub.inFlight -= sub.ahead[n].bytes
-		s.mu.inFlight -= sub.ahead[n].bytes
+		*sub.ahead[n].window -= sub.ahead[n].bytes
 		n++
 	}
 	sub.ahead = slices.Delete(sub.ahead, 0, n)
@@ -328,9 +342,8 @@ func (s *Sender) acked(e *peer.Entry, buffered bool, now int64) error {
 		sub.blocked = false
 		s.queueLocked(sub)
 	}
-	if s.mu.ready.len() > 0 {
-		s.wakeLocked(&wake)
-	}
+	s.mu.copies.releaseIfDone()
+	s.wakeIfReadyLocked(&wake)
 	s.mu.Unlock()
 	wake.fire()
 	if !sub.acked(e.End, e.Other, buffered, now) {
@@ -367,9 +380,7 @@ func (s *Sender) drop(sub *subscription) {
 	var wake woken
 	s.mu.Lock()
 	s.dropLocked(sub)
-	if s.mu.ready.len() > 0 { // the window of the stream may have room again
-		s.wakeLocked(&wake)
-	}
+	s.wakeIfReadyLocked(&wake) // the window of the stream may have room again
 	s.mu.Unlock()
 	wake.fire()
 }
@@ -380,7 +391,13 @@ func (s *Sender) dropLocked(sub *subscription) {
 		delete(s.mu.handles, sub.handle)
 	}
 	sub.streaming = false
-	s.mu.inFlight -= sub.inFlight
+	for _, frame := range sub.ahead {
+		*frame.window -= frame.bytes
+	}
+	if s.mu.copies.sub == sub {
+		s.mu.copies.sub = nil
+	}
+	s.mu.copies.releaseIfDone()
 	sub.inFlight, sub.ahead = 0, nil
 }
 
@@ -398,100 +415,160 @@ func (s *Sender) Next(dst []byte, wait bool) (frames []byte, file vfs.Slice, mor
 		// arrive before the response to their subscription.
 		dst = append(dst, s.mu.out...)
 		s.mu.out = s.mu.out[:0]
-		if s.mu.ready.len() == 0 || s.mu.inFlight >= streamWindow {
+		ready := s.mu.ready.len() > 0 && s.mu.inFlight < streamWindow
+		copying := (wait || !ready) && s.copyIsNextLocked(ready)
+		if !ready && !copying {
 			break
 		}
-		if len(dst) >= together {
+		switch {
+		case len(dst) >= together:
 			return dst, vfs.Slice{}, false // the next call continues
-		}
-		sub := s.mu.ready.pop()
-		sub.queued = false
-		if !sub.streaming {
-			continue
-		}
-		if sub.blocked = sub.inFlight >= partitionWindow || len(sub.ahead) >= maxAhead; sub.blocked {
-			s.markLocked(sub)
-			continue
-		}
-		room := min(partitionWindow-sub.inFlight, streamWindow-s.mu.inFlight)
-		next := sub.next
-		alone := sub.inFlight == 0
-		if !wait {
-			room, alone = min(room, smallData), false
-		}
-		inFlight := sub.inFlight
-		s.mu.Unlock()
-		var h peer.Header
-		var slice vfs.Slice
-		var converted []byte
-		var err error
-		held, charged := s.table.throttle.holds(sub)
-		if charged {
-			room = min(room, together) // so that a rate is overdrawn by little
-		}
-		if !held {
-			h, slice, converted, err = sub.pull(next, room, alone, wait)
-		}
-		if s.o.Interleave != nil {
-			s.o.Interleave()
-		}
-		s.mu.Lock()
-		if !sub.streaming {
-			slice.Release()
-			continue
-		}
-		if held {
-			sub.blocked = true
-			s.markLocked(sub)
-			continue
-		}
-		if errors.Is(err, ErrWait) {
-			s.mu.Unlock()
-			sub.p.Log().WhenReady(func() { s.again(sub) })
-			s.mu.Lock()
-			continue
-		}
-		if !wait && (errors.Is(err, segment.ErrCold) || (err == nil && h.Length == 0 && next < sub.p.Log().LogEnd())) {
-			s.queueLocked(sub)
-			return dst, vfs.Slice{}, true
-		}
-		if err != nil {
-			s.failedLocked(sub, err)
-			continue
-		}
-		if h.Length == 0 {
-			// The next batch does not fit into the window yet. An acknowledgement during the read has
-			// made room, and it may have been the last one.
-			if sub.blocked = next < sub.p.Log().LogEnd(); sub.blocked && sub.inFlight < inFlight {
-				s.queueLocked(sub)
+		case copying && !wait:
+			more = true
+		case copying && s.mu.copies.sub != nil:
+			dst = s.appendPartLocked(dst)
+		default:
+			if sub := s.popLocked(copying); sub != nil {
+				dst, file, more = s.appendRecordsLocked(dst, sub, copying, wait)
 			}
-			s.markLocked(sub)
-			continue
 		}
-		sub.next = h.BaseOffset + int64(h.Detail)
-		sub.sentHighWatermark = h.HighWatermark
-		sub.sentLogStart = h.LogStart
-		sub.ahead = append(sub.ahead, sent{sub.next, h.Length})
-		sub.inFlight += h.Length
-		s.mu.inFlight += h.Length
-		if charged {
-			s.table.throttle.charge(sub, h.Length)
+		if more || file.Length > 0 {
+			return dst, file, more
 		}
-		s.queueLocked(sub) // behind the others: there may be more
-		if slice.Length > smallData {
-			return h.Append(dst), slice, false
-		}
-		before := len(dst)
-		if dst, err = appendSlice(append(h.Append(dst), converted...), slice); err != nil {
-			dst = dst[:before]
-			s.failedLocked(sub, err)
-		}
-		slice.Release()
 	}
 	dst = peer.AppendEntries(dst, peer.Marks, s.mu.marks)
 	s.mu.marks = s.mu.marks[:0]
 	s.mu.idle = len(dst) == 0
 	return dst, vfs.Slice{}, false
+}
+
+// popLocked takes the next subscription from the queue of the copies, or from the other one. It returns
+// nil if that subscription must not send now.
+func (s *Sender) popLocked(copying bool) *subscription {
+	queue := &s.mu.ready
+	if copying {
+		queue = &s.mu.copies.ready
+	}
+	sub := queue.pop()
+	sub.queued = false
+	switch {
+	case !sub.streaming, sub == s.mu.copies.sub: // The last part of its frame queues it again.
+		return nil
+	case !copying && sub.catchingUp() && s.pacesCopies():
+		sub.queued = true
+		s.mu.copies.ready.push(sub)
+		return nil
+	}
+	return sub
+}
+
+// roomLocked returns the size of the next frame of a subscription, and the counter of its window. With
+// alone the first batch may be larger. room is not positive if the window is full.
+func (s *Sender) roomLocked(sub *subscription, copying bool) (room int, alone bool, window *int) {
+	window, room = &s.mu.inFlight, partitionWindow
+	if copying {
+		window, room = &s.mu.copies.inFlight, s.mu.copies.pacer.PartSize()
+	}
+	// A copy that is not paced would only make the queues longer with a larger window.
+	if *window < burstWindow && (copying || !sub.catchingUp()) {
+		return room, true, window
+	}
+	return min(room, partitionWindow-sub.inFlight, streamWindow-*window), sub.inFlight == 0, window
+}
+
+// appendRecordsLocked appends the next frame of a subscription, if it has one. The results are those of
+// Next. The lock is released while the log is read.
+func (s *Sender) appendRecordsLocked(dst []byte, sub *subscription, copying, wait bool) (frames []byte, file vfs.Slice, more bool) {
+	room, alone, window := s.roomLocked(sub, copying)
+	if sub.blocked = room <= 0 || len(sub.ahead) >= maxAhead; sub.blocked {
+		s.markLocked(sub)
+		return dst, vfs.Slice{}, false
+	}
+	if !wait {
+		room, alone = min(room, smallData), false
+	}
+	next := sub.next
+	inFlight := sub.inFlight
+	s.mu.Unlock()
+	var h peer.Header
+	var slice vfs.Slice
+	var converted []byte
+	var err error
+	held, charged := s.table.throttle.holds(sub)
+	if charged {
+		room = min(room, together) // so that a rate is overdrawn by little
+	}
+	if !held {
+		h, slice, converted, err = sub.pull(next, room, alone, wait)
+	}
+	if s.o.Interleave != nil {
+		s.o.Interleave()
+	}
+	s.mu.Lock()
+	if !sub.streaming {
+		slice.Release()
+		return dst, vfs.Slice{}, false
+	}
+	if held {
+		sub.blocked = true
+		s.markLocked(sub)
+		return dst, vfs.Slice{}, false
+	}
+	if errors.Is(err, ErrWait) {
+		s.mu.Unlock()
+		sub.p.Log().WhenReady(func() { s.again(sub) })
+		s.mu.Lock()
+		return dst, vfs.Slice{}, false
+	}
+	if !wait && (errors.Is(err, segment.ErrCold) || (err == nil && h.Length == 0 && next < sub.p.Log().LogEnd())) {
+		s.queueLocked(sub)
+		return dst, vfs.Slice{}, true
+	}
+	if err != nil {
+		s.failedLocked(sub, err)
+		return dst, vfs.Slice{}, false
+	}
+	if h.Length == 0 {
+		// The next batch does not fit into the window yet. An acknowledgement during the read has
+		// made room, and it may have been the last one.
+		if sub.blocked = next < sub.p.Log().LogEnd(); sub.blocked && sub.inFlight < inFlight {
+			s.queueLocked(sub)
+		}
+		s.markLocked(sub)
+		return dst, vfs.Slice{}, false
+	}
+	sub.next = h.BaseOffset + int64(h.Detail)
+	sub.sentHighWatermark = h.HighWatermark
+	sub.sentLogStart = h.LogStart
+	sub.ahead = append(sub.ahead, sent{sub.next, h.Length, window})
+	sub.inFlight += h.Length
+	*window += h.Length
+	if charged {
+		s.table.throttle.charge(sub, h.Length)
+	}
+	if copying && h.Length > s.mu.copies.pacer.PartSize() {
+		s.splitLocked(sub, h, converted, slice)
+		return dst, vfs.Slice{}, false
+	}
+	if copying {
+		h = peer.PartOf(h, h.Length, true)
+	}
+	s.queueLocked(sub) // behind the others: there may be more
+	frames = append(h.Append(dst), converted...)
+	if slice.Length > smallData {
+		file = slice
+	} else {
+		frames, err = appendSlice(frames, slice)
+		slice.Release()
+	}
+	if err != nil {
+		s.failedLocked(sub, err)
+		return dst, vfs.Slice{}, false
+	}
+	if copying {
+		s.mu.copies.pacer.Sent(h.Length, s.o.Clock())
+	}
+	return frames, file, false
 }
 
 // markLocked sends a high watermark, or a start of the log, that no records carry.
@@ -529,7 +606,7 @@ func (s *Sender) failedLocked(sub *subscription, err error) {
 func (s *Sender) AwaitsAck() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.mu.inFlight > 0
+	return s.mu.inFlight+s.mu.copies.inFlight > 0
 }
 
 // Close ends the stream.
@@ -544,6 +621,7 @@ func (s *Sender) Close() {
 	}
 	clear(s.mu.handles)
 	s.mu.ready = readyQueue{}
+	s.mu.copies = copies{}
 	s.mu.due = nil
 	s.mu.marks = nil
 	s.mu.out = nil

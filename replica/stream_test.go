@@ -263,11 +263,11 @@ func TestDataIsPipelinedWithinTheWindow(t *testing.T) {
 		t.Errorf("%d frames were sent ahead of the first acknowledgement, want 3", frames)
 	}
 	for range 30 {
-		done = append(done, x.append(100_000))
+		done = append(done, x.append(400_000))
 	}
 	ahead = append(ahead, x.fromLeader()...)
-	if _, bytes := data(ahead); bytes > partitionWindow {
-		t.Errorf("%d bytes are on their way, the window is %d", bytes, partitionWindow)
+	if _, bytes := data(ahead); bytes < burstWindow || bytes > burstWindow+partitionWindow {
+		t.Errorf("%d bytes are on their way, the window is %d", bytes, burstWindow)
 	}
 	for i, d := range done {
 		if *d {

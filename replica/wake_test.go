@@ -44,7 +44,7 @@ func TestAcknowledgementDuringARead(t *testing.T) {
 func TestRefusalWakesAFullStream(t *testing.T) {
 	x := newPair(t)
 	x.apply(meta.PartitionRecord{TopicID: pairTopic, Number: 1, Partition: meta.Partition{Replicas: []int32{1, 2}, ISR: []int32{1, 2}, Leader: 1}})
-	x.apply(topicSetting("max.message.bytes", "10000000"))
+	x.apply(topicSetting("max.message.bytes", "20000000"))
 	x.connect()
 	x.settle()
 	x.append(streamWindow)

@@ -24,8 +24,13 @@ type Dialer struct {
 	// Plain reports whether a node that does not have TLS or logins yet is reached without them. nil:
 	// it is not.
 	Plain func() bool
-	// Greet makes nodecall.Greeting follow the login.
-	Greet bool
+	// Greeting returns the body of a nodecall.Greeting that follows the login. nil: none is sent.
+	Greeting func() []byte
+	// Verify asks a new connection which node it leads to, and returns ErrWrongNode for another than the
+	// expected one. It may be nil.
+	Verify func(net.Conn) error
+	// Resolver looks up host names. nil: each connection makes its own lookup.
+	Resolver *Resolver
 	// Reverse has connections that the other node has opened, for an address that cannot be reached. It may
 	// be nil.
 	Reverse *Reverse
@@ -33,6 +38,9 @@ type Dialer struct {
 	// goroutine may call it. It may be nil.
 	Failed func(*SetupError)
 }
+
+// ErrWrongNode means that an address leads to another node than the expected one.
+var ErrWrongNode = errors.New("peer: another node responds at this address")
 
 // SetupError is the failure of a TLS handshake or of a login at another node.
 type SetupError struct {
@@ -81,6 +89,7 @@ func (d *Dialer) Dial(
 	var failed *SetupError
 	if errors.As(err, &failed) && failed.unknownStep() && d.Plain != nil && d.Plain() {
 		older := Dialer{Reverse: d.Reverse} // the password of this node is not sent without the TLS that belongs to it
+		older.Resolver = d.Resolver
 		if failed.login {
 			older.TLS = d.TLS
 		}
@@ -92,7 +101,27 @@ func (d *Dialer) Dial(
 	if d.Reverse != nil && errors.As(err, &failed) && !failed.closed() && ctx.Err() == nil {
 		d.Reverse.Reached() // A refused login is no fault of the network.
 	}
-	return conn, err
+	if err != nil || d.Verify == nil {
+		return conn, err
+	}
+	if err = within(ctx, conn, d.Verify); err == nil {
+		return conn, nil
+	}
+	_ = closeNow(conn)
+	if d.Reverse != nil && errors.Is(err, ErrWrongNode) {
+		d.Reverse.preferOffers()
+	}
+	return nil, err
+}
+
+// within runs an exchange over a connection within the time limit of ctx.
+func within(ctx context.Context, conn net.Conn, exchange func(net.Conn) error) error {
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
+	err := exchange(conn)
+	if !stop() { // the connection cannot be used any more
+		return ctx.Err()
+	}
+	return err
 }
 
 // connect connects with TLS and a login, as far as d has them.
@@ -104,9 +133,9 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 	dialer := net.Dialer{Control: control}
 	var conn net.Conn
 	if d.Reverse != nil {
-		conn, err = d.Reverse.dial(ctx, &dialer, address)
+		conn, err = d.Reverse.dial(ctx, d.Resolver, &dialer, address)
 	} else {
-		conn, err = dialer.DialContext(ctx, "tcp", address)
+		conn, err = d.Resolver.dial(ctx, &dialer, address)
 	}
 	if err != nil {
 		return nil, err
@@ -136,18 +165,11 @@ func (d *Dialer) logIn(ctx context.Context, conn net.Conn, host string) (err err
 			return noLogin(err.Error())
 		}
 	}
-	if client == nil && !d.Greet {
-		return nil
-	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // ends reads and writes
 	if client != nil {
-		err = sasl.Login(conn, client)
+		err = within(ctx, conn, func(conn net.Conn) error { return sasl.Login(conn, client) })
 	}
-	if err == nil && d.Greet {
-		err = greet(conn)
-	}
-	if !stop() { // the connection cannot be used any more
-		return ctx.Err()
+	if err == nil && d.Greeting != nil {
+		err = within(ctx, conn, func(conn net.Conn) error { return greet(conn, d.Greeting()) })
 	}
 	return err
 }
@@ -155,8 +177,8 @@ func (d *Dialer) logIn(ctx context.Context, conn net.Conn, host string) (err err
 // maxRefusal is the longest response to a greeting, in bytes.
 const maxRefusal = 4096
 
-func greet(conn net.Conn) error {
-	refusal, err := nodecall.Exchange(conn, nodecall.Greeting, nil, maxRefusal)
+func greet(conn net.Conn, body []byte) error {
+	refusal, err := nodecall.Exchange(conn, nodecall.Greeting, body, maxRefusal)
 	if errors.As(err, new(*nodecall.SizeError)) {
 		return errors.New("the listener has another security protocol than that of this node")
 	}

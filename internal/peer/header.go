@@ -108,7 +108,7 @@ func (h *Header) check(length int64) error {
 		return bad("%s with the offsets %d, %d, %d", h.Kind, h.BaseOffset, h.HighWatermark, h.LogStart)
 	case h.Detail < 0 || h.LeaderEpoch < 0:
 		return bad("%s with leader epoch %d and detail %d", h.Kind, h.LeaderEpoch, h.Detail)
-	case h.Kind == Data && (h.Detail == 0 || h.BaseOffset+int64(h.Detail) < 0):
+	case h.Kind == Data && h.Detail == 0, (h.Kind == Data || h.Kind == Part) && h.BaseOffset+int64(h.Detail) < 0:
 		return bad("data of %d offsets from %d", h.Detail, h.BaseOffset)
 	}
 	return nil
@@ -121,7 +121,7 @@ func (h *Header) bodySize() (least, most int) {
 		return helloSize + sumSize, helloSize + maxClusterID + sumSize
 	case Subscribe:
 		return positionSize + sumSize, positionSize + sumSize
-	case Data:
+	case Data, Part:
 		return 1, MaxData
 	case Want:
 		return wantSize + sumSize, wantSize + sumSize

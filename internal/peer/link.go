@@ -181,23 +181,25 @@ func (l *Link) run() {
 	defer pause.Stop()
 	var refused *sasl.LoginError
 	var lookup *net.DNSError
-	for {
+	for backoff := redialAfter; ; backoff = min(2*backoff, redialAfter) {
 		select {
 		case <-l.ctx.Done():
 			return
 		case <-pause.C:
 		}
-		pause.Reset(redialAfter)
+		pause.Reset(backoff)
 		conn, err := l.o.Dialer.Dial(l.ctx, l.o.Address, dialTimeout, giveUpEarly)
 		switch {
 		case err == nil:
 			l.serve(conn)
 			pause.Reset(0) // reconnect at once
+			// A process that is ending may still accept that connection, and the failover waits for a refusal.
+			backoff = time.Millisecond
 		case errors.Is(err, syscall.ECONNREFUSED) && l.o.Refused != nil:
 			l.o.Refused()
 		case errors.As(err, &refused), errors.As(err, new(noLogin)):
 			pause.Reset(refusedPause)
-		case errors.As(err, &lookup):
+		case errors.As(err, &lookup), errors.Is(err, ErrWrongNode):
 			pause.Reset(lookupPause)
 		}
 	}

@@ -47,7 +47,9 @@ const (
 	Compacted
 	Want     // both: a request for a range of offsets; see piece.go
 	Piece    // both: the response to a Want
-	lastKind = Piece
+	Part     // leader: a part of a Data frame; see parts.go
+	Receipt  // follower: one more Part has arrived; BaseOffset is its clock in seconds
+	lastKind = Receipt
 )
 
 // AwaitsFlush is the Code of Subscribed and Data from a leader that counts only flushed records. The
@@ -58,7 +60,7 @@ const AwaitsFlush wire.Code = 1
 func (k Kind) String() string {
 	names := [...]string{
 		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
-		"want", "piece",
+		"want", "piece", "part", "receipt",
 	}
 	if int(k) < len(names) {
 		return names[k]

@@ -117,6 +117,13 @@ func (r *Reverse) block(silent bool) {
 	}
 }
 
+// preferOffers makes the next connections use offers, if the other node makes any.
+func (r *Reverse) preferOffers() {
+	if len(r.offer) > 0 {
+		r.block(false)
+	}
+}
+
 // ping reports whether the other node has an offer here, and echoes.
 func (r *Reverse) ping(ctx context.Context, b byte) bool {
 	select {
@@ -186,8 +193,17 @@ func (r *Reverse) take(ctx context.Context) *net.TCPConn {
 	return socketOf(conn)
 }
 
-// socketOf returns the socket below the TLS session of a connection. It is nil if there is none.
+// socketOf is socketBelow, but closes a connection without a socket.
 func socketOf(conn net.Conn) *net.TCPConn {
+	socket := socketBelow(conn)
+	if socket == nil {
+		_ = conn.Close()
+	}
+	return socket
+}
+
+// socketBelow returns the socket below the TLS session of a connection. It is nil if there is none.
+func socketBelow(conn net.Conn) *net.TCPConn {
 	for {
 		switch c := conn.(type) {
 		case *net.TCPConn:
@@ -195,7 +211,6 @@ func socketOf(conn net.Conn) *net.TCPConn {
 		case interface{ NetConn() net.Conn }:
 			conn = c.NetConn()
 		default:
-			_ = conn.Close()
 			return nil
 		}
 	}
@@ -203,7 +218,7 @@ func socketOf(conn net.Conn) *net.TCPConn {
 
 // dial returns a socket to the other node: a direct one if possible, and otherwise that of an offer.
 // Without either it returns the error of the direct attempt.
-func (r *Reverse) dial(ctx context.Context, dialer *net.Dialer, address string) (net.Conn, error) {
+func (r *Reverse) dial(ctx context.Context, resolver *Resolver, dialer *net.Dialer, address string) (net.Conn, error) {
 	take := func() net.Conn {
 		conn := r.take(ctx)
 		if conn == nil {
@@ -223,7 +238,7 @@ func (r *Reverse) dial(ctx context.Context, dialer *net.Dialer, address string) 
 	attempt, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go r.cancelForOffer(attempt, cancel)
-	conn, err := dialer.DialContext(attempt, "tcp", address)
+	conn, err := resolver.dial(attempt, dialer, address)
 	if err == nil {
 		return conn, nil
 	}

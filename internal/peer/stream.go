@@ -41,6 +41,7 @@ type Stream struct {
 // NewStream returns a stream that owns the connection.
 func NewStream(conn net.Conn) (*Stream, error) {
 	s := &Stream{liveness: liveness{created: time.Now()}}
+	tuneSocket(conn)
 	switch c := conn.(type) {
 	case *tls.Conn:
 		s.conn = c

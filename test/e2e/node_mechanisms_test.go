@@ -194,7 +194,10 @@ func (c *loginCluster) checkTokenIsNoNode(user string, password sasl.Secret) {
 		{withToken, c.inner[0], true, false},
 		{withToken, c.At.Controllers[0], false, false},
 	} {
-		d := peer.Dialer{Greet: test.greet, Login: func(context.Context, string) (sasl.Client, error) { return &test.login, nil }}
+		d := peer.Dialer{Login: func(context.Context, string) (sasl.Client, error) { return &test.login, nil }}
+		if test.greet {
+			d.Greeting = func() []byte { return nil }
+		}
 		conn, err := d.Dial(c.T.Context(), test.address, wait.Limit, nil)
 		if (err == nil) != test.admitted {
 			c.T.Errorf("row %d: %v", i, err)

@@ -105,8 +105,7 @@ func (l *locator) probe(address string) *quorum.Introduction {
 
 // sameCluster reports whether a node may belong to the cluster of this one.
 func (l *locator) sameCluster(who *quorum.Introduction) bool {
-	own := l.ownCluster()
-	return own == "" || who.ClusterID == "" || who.ClusterID == own
+	return mayBeSameCluster(l.ownCluster(), who.ClusterID)
 }
 
 // noteIntroduction takes the addresses in the response of a configured node as candidates.

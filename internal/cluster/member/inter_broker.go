@@ -93,7 +93,8 @@ func (ls *Links) connectBrokers(im *meta.Image, self int32, dialer func(listener
 		l, address := old[b.ID], net.JoinHostPort(e.Host, strconv.Itoa(e.Port))
 		if l == nil || l.address != address || l.listener != e.Name {
 			d := dialer(e.Name)
-			d.Greet = true
+			d.Greeting = func() []byte { return ls.greetingFor(b.ID) }
+			d.Resolver = ls.dialer.Resolver
 			l = &nodeLinks{address: address, listener: e.Name, dialer: &d}
 			l.openLanes()
 		}
@@ -132,9 +133,4 @@ func (m *Member) TakeStream(c *netio.Conn, r *netio.Reply) bool {
 	r.Discard()
 	m.role.acceptStream(c)
 	return true
-}
-
-// IsPeerGreeting reports whether a frame is nodecall.Greeting.
-func IsPeerGreeting(frame []byte) bool {
-	return len(frame) == 2 && nodecall.KeyOf(frame) == nodecall.KeyGreeting
 }

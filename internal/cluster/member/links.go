@@ -60,6 +60,7 @@ func (ls *Links) newControllerLinks(id int32, address string) *nodeLinks {
 	l := &nodeLinks{address: address, dialer: &dialer}
 	l.reverse = ls.newReverse(id, l)
 	dialer.Reverse = l.reverse
+	dialer.Verify = ls.expectNode(id, address)
 	l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: dialer, Refused: func() { ls.died(id) }})
 	l.lanes[nodecall.LaneRaft] = l.raft
 	l.openLanes()
@@ -174,7 +175,9 @@ func (ls *Links) dialStream(broker int32) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("broker %d: %w", broker, nodecall.ErrUnknownNode)
 	}
-	return askForStream(l.address, l.dialer)
+	dialer := *l.dialer
+	dialer.Verify = nil // The leader checks the first frame, which saves a round trip.
+	return askForStream(l.address, &dialer)
 }
 
 // Call sends a request to another node. It is a nodecall.Func.

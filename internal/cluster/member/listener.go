@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
+	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -87,6 +88,8 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 	switch {
 	case a.Time:
 		done(&controllerResponse{Time: l.m.o.Clock.Reading()})
+	case a.Who && inside && a.Brief:
+		done(&controllerResponse{Who: &quorum.Introduction{Node: l.m.id, ClusterID: l.m.ownCluster()}})
 	case a.Who && inside:
 		done(&controllerResponse{Who: l.m.locator.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case a.Who:

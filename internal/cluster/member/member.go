@@ -186,6 +186,7 @@ func New(o Options) *Member {
 	for _, v := range o.Config.Voters() {
 		n.named = append(n.named, v.Address())
 	}
+	n.o.Dialer.Resolver = new(peer.Resolver)
 	n.o.Dialer.Failed = func(err *peer.SetupError) {
 		n.lastSetupError.Store(err)
 		if o.Dialer.Failed != nil {

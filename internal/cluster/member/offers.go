@@ -70,7 +70,9 @@ func (m *Member) offerTo(ctx context.Context, id int32, l *nodeLinks) {
 
 // offerOnce makes one offer, and returns its socket when the other node takes it.
 func (m *Member) offerOnce(ctx context.Context, l *nodeLinks, own *offer) (socket *net.TCPConn, err error) {
-	conn, err := m.o.Dialer.Dial(ctx, l.address, offerWithin, nil)
+	direct := *l.dialer
+	direct.Reverse = nil
+	conn, err := direct.Dial(ctx, l.address, offerWithin, nil)
 	if err != nil {
 		return nil, err
 	}

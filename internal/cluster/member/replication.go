@@ -21,9 +21,10 @@ import (
 // at most, and each stream has one goroutine that reads and one that writes. So a log that is being
 // read delays no event loop.
 type replication struct {
-	o     replicationOptions
-	stop  chan struct{}
-	group sync.WaitGroup
+	o       replicationOptions
+	stop    chan struct{}
+	group   sync.WaitGroup
+	created time.Time
 
 	mu struct {
 		sync.Mutex
@@ -75,7 +76,7 @@ func newReplication(o replicationOptions) *replication {
 	if o.HasStreamLevel == nil {
 		o.HasStreamLevel = func() bool { return true }
 	}
-	r := &replication{o: o, stop: make(chan struct{})}
+	r := &replication{o: o, created: time.Now(), stop: make(chan struct{})}
 	r.mu.streams = map[*peer.Stream]bool{}
 	return r
 }
@@ -282,6 +283,7 @@ func (r *replication) serveOne(conn net.Conn) error {
 	sender = r.o.Table.NewSender(replica.SenderOptions{
 		Follower:    id.Follower,
 		BrokerEpoch: id.BrokerEpoch,
+		Clock:       func() time.Duration { return time.Since(r.created) },
 		Wake:        notify,
 		Later:       func() { marks.Reset(after) },
 	})

@@ -89,6 +89,8 @@ type details struct {
 	Replaces bool `json:",omitempty"`
 	// IfNamed limits Join to a node that the settings of the controller name.
 	IfNamed bool `json:",omitempty"`
+	// Brief limits the response to Who to the node and its cluster. Release 0.5.0 and earlier ones ignore it.
+	Brief bool `json:",omitempty"`
 	// Offer makes the connection of Who an offer. Unreachable is an address of the receiver of Who to which
 	// the sender cannot connect. Release 0.4.0 and earlier ones ignore both.
 	Offer       *offer `json:",omitempty"`

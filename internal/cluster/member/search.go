@@ -3,6 +3,7 @@ package member
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -37,7 +38,8 @@ type search struct {
 		sync.Mutex
 		me        quorum.Introduction
 		responses []*quorum.Introduction
-		seen      string // host of this node as another node sees it
+		dialedAt  []time.Time // see shouldRedial
+		seen      string      // host of this node as another node sees it
 	}
 }
 
@@ -50,6 +52,7 @@ func (s *search) open() {
 		ControllerOnly: s.controllerOnly}
 	for _, address := range s.named {
 		s.links = append(s.links, peer.Open(peer.LinkOptions{Address: address, Dialer: s.o.Dialer}))
+		s.mu.dialedAt = append(s.mu.dialedAt, time.Now())
 	}
 	s.mu.responses = make([]*quorum.Introduction, len(s.links))
 }
@@ -71,8 +74,45 @@ func (s *search) ask() {
 			if s.quorumOpen.Load() {
 				s.heard(a.Who, s.named[i])
 			}
+			if s.shouldRedial(i, a.Who) {
+				l.Reset()
+			}
 		})
 	}
+}
+
+// redialEvery is the shortest time between two new connections to an address that leads to the wrong node.
+const redialEvery = time.Second
+
+// shouldRedial reports whether the connection to the configured address with that index should be replaced,
+// because the name may have led to an outdated IP address.
+func (s *search) shouldRedial(i int, who *quorum.Introduction) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	twice := slices.ContainsFunc(s.mu.responses, func(a *quorum.Introduction) bool { return a != nil && a != who && a.Node == who.Node })
+	wrong := twice || s.namesAnother(i, who.Node) || !mayBeSameCluster(who.ClusterID, s.o.Metadata.ClusterID())
+	if !wrong || time.Since(s.mu.dialedAt[i]) < redialEvery {
+		return false
+	}
+	s.mu.dialedAt[i] = time.Now()
+	return true
+}
+
+// namesAnother reports whether the configured address with that index is the host name of another node
+// than id. An IP address, in contrast, belongs to the node that responds there.
+func (s *search) namesAnother(i int, id int32) (another bool) {
+	v := s.o.Config.Voters()[i]
+	if net.ParseIP(v.Host) != nil {
+		return false
+	}
+	if v.ID != config.AnyNode || !s.quorumOpen.Load() {
+		return v.ID != config.AnyNode && v.ID != id
+	}
+	s.image().EachNode(func(n *meta.Node) bool {
+		another = n.ID != id && addressOf(n).Address() == s.named[i]
+		return !another
+	})
+	return another
 }
 
 // store keeps the response from the configured address with that index. seen may be empty.
@@ -91,7 +131,7 @@ func (s *search) ownAddress() (at config.Voter, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, a := range s.mu.responses {
-		if a != nil && a.Incarnation == s.o.Incarnation {
+		if a != nil && a.Incarnation == s.o.Incarnation && !s.namesAnother(i, s.id) {
 			at = s.o.Config.Voters()[i]
 			at.ID = s.id
 			return at, true
