@@ -47,7 +47,8 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 		if err := d.markJournalDamaged(); err != nil {
 			return err
 		}
-		d.o.Log.Error("files of the journal are missing or truncated: the last records that were acknowledged may be lost", "path", d.o.Path, "files", ls.Missing)
+		d.o.Log.Error("files of the journal are missing or truncated: the last records that were acknowledged may be lost",
+			"path", d.o.Path, "files", ls.Missing)
 	}
 	old, err := d.journalFiles.Read(ls.Files)
 	if err != nil {
