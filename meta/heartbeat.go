@@ -1,6 +1,10 @@
 package meta
 
-import "github.com/millrace/millrace/wire"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/wire"
+)
 
 // Heartbeat is the regular report of a broker to the controller.
 type Heartbeat struct {
@@ -65,8 +69,9 @@ func BrokerHeartbeat(im *Image, s *Sessions, h *Heartbeat, rules *Rules) ([]Reco
 	case b.Fenced && (h.WantFence || !a.CaughtUp):
 		return nil, a, nil
 	case b.Fenced:
-		a.Fenced = false
-		return unfence(im, b, rules), a, nil
+		returning := s.readyToReturn(im, b)
+		a.Fenced = !contains(returning, b.ID)
+		return unfence(im, returning, rules), a, nil
 	case !h.WantShutdown && h.WantFence && !stopping:
 		a.Fenced = true
 		return fence(im, b, rules), a, nil
@@ -104,11 +109,20 @@ func fence(im *Image, b *Broker, rules *Rules) []Record {
 	return append(rs, BrokerFenceRecord{b.ID, b.Epoch, true})
 }
 
-// unfence lets a broker lead, beginning with the partitions that have no leader.
-func unfence(im *Image, b *Broker, rules *Rules) []Record {
-	leaderless := func(p *Partition) bool { return p.Leader == NoLeader && contains(p.Replicas, b.ID) }
-	return append([]Record{BrokerFenceRecord{b.ID, b.Epoch, false}}, im.sweep(rules, noLimit, leaderless, func(c *change) {
-		c.mayLead = func(id int32) bool { return id == b.ID || im.active(id) }
+// unfence lets brokers lead, beginning with the partitions that have no leader. Among several of them
+// the last leader comes first, because it may have kept serving without knowing of its fence.
+func unfence(im *Image, ids []int32, rules *Rules) (rs []Record) {
+	for _, id := range ids {
+		rs = append(rs, BrokerFenceRecord{id, im.Broker(id).Epoch, false})
+	}
+	returns := func(id int32) bool { return contains(ids, id) }
+	leaderless := func(p *Partition) bool { return p.Leader == NoLeader && slices.ContainsFunc(p.Replicas, returns) }
+	return append(rs, im.sweep(rules, noLimit, leaderless, func(c *change) {
+		c.mayLead = func(id int32) bool { return returns(id) || im.active(id) }
+		c.elr = c.eligible()
+		if last := c.was.LastKnownELR; len(ids) > 1 && len(last) > 0 && c.canLeadWell(last[0]) {
+			c.mayLead = func(id int32) bool { return id == last[0] }
+		}
 	})...)
 }
 

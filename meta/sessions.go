@@ -1,6 +1,9 @@
 package meta
 
-import "sync/atomic"
+import (
+	"maps"
+	"sync/atomic"
+)
 
 // Sessions records which brokers are alive: the time of the last heartbeat of each broker, and the
 // last metadata record that it has applied. None of this is in the metadata log.
@@ -14,6 +17,8 @@ type Sessions struct {
 	asked   int64 // time of the last call of Expired
 	brokers map[int32]*session
 	full    atomic.Pointer[FullDisks]
+	ended   map[int32]bool // brokers that have sent no heartbeat since Forget
+	shared  sharedSilence
 }
 
 type session struct {
@@ -38,7 +43,10 @@ const (
 // NewSessions returns Sessions without heartbeats. now is the present time. The session of a broker
 // expires after timeout without a heartbeat.
 func NewSessions(timeout, now int64) *Sessions {
-	return &Sessions{timeout: timeout, began: now, asked: now, brokers: map[int32]*session{}}
+	return &Sessions{
+		timeout: timeout, began: now, asked: now, brokers: map[int32]*session{}, ended: map[int32]bool{},
+		shared: sharedSilence{deadlines: map[int32]int64{}, returning: map[int32]bool{}},
+	}
 }
 
 // Touch records a heartbeat. It ignores a heartbeat of an earlier incarnation.
@@ -60,6 +68,8 @@ func (s *Sessions) Touch(im *Image, h *Heartbeat, now int64) {
 	x.offset = h.Offset
 	x.level = h.Level
 	x.expired = 0
+	delete(s.ended, b.ID)
+	delete(s.shared.deadlines, b.ID)
 	s.noteFull(b.ID, h.Full)
 }
 
@@ -73,12 +83,16 @@ func (s *Sessions) forgetOthers(im *Image) {
 			s.Forget(id)
 		}
 	}
+	maps.DeleteFunc(s.ended, func(id int32, _ bool) bool { return im.Broker(id) == nil })
 }
 
 // Forget ends the session of a broker whose process is known to have ended. Then its next
 // incarnation may register at once.
 func (s *Sessions) Forget(id int32) {
 	delete(s.brokers, id)
+	delete(s.shared.deadlines, id)
+	delete(s.shared.returning, id)
+	s.ended[id] = true
 	s.noteFull(id, nil)
 }
 
@@ -88,6 +102,19 @@ func (s *Sessions) Forget(id int32) {
 // If the last call is long ago, this node has just become controller or was suspended, and may have
 // missed heartbeats. Then every broker gets at least half of its timeout.
 func (s *Sessions) Expired(im *Image, now int64) (id int32, ok bool) {
+	s.excuseOwnPause(now)
+	im.EachBroker(func(b *Broker) bool {
+		if !b.Fenced {
+			id, ok = b.ID, s.expire(b, now)
+		}
+		return !ok
+	})
+	return id, ok
+}
+
+// excuseOwnPause gives every broker half of its timeout if the last look for expired sessions is
+// long ago.
+func (s *Sessions) excuseOwnPause(now int64) {
 	if now-s.asked > s.timeout/2 {
 		for _, x := range s.brokers {
 			x.contact = max(x.contact, now-x.timeout/2)
@@ -95,19 +122,27 @@ func (s *Sessions) Expired(im *Image, now int64) (id int32, ok bool) {
 		s.began = max(s.began, now-s.timeout/2)
 	}
 	s.asked = now
-	im.EachBroker(func(b *Broker) bool {
-		if b.Fenced {
-			return true
-		}
-		if x := s.brokers[b.ID]; x == nil || x.epoch != b.Epoch {
-			ok = now-s.began >= s.timeout
-		} else if ok = now-x.contact >= x.timeout; ok {
-			x.expired = now
-		}
-		id = b.ID
-		return !ok
-	})
-	return id, ok
+}
+
+// expire reports whether the session of a broker has expired, and notes the time if so.
+func (s *Sessions) expire(b *Broker, now int64) bool {
+	x := s.brokers[b.ID]
+	if x == nil || x.epoch != b.Epoch {
+		return now-s.began >= s.timeout
+	}
+	if now-x.contact < x.timeout {
+		return false
+	}
+	x.expired = now
+	return true
+}
+
+// lastContact returns the time from which the silence of a broker counts.
+func (s *Sessions) lastContact(b *Broker) int64 {
+	if x := s.brokers[b.ID]; x != nil && x.epoch == b.Epoch {
+		return x.contact
+	}
+	return s.began
 }
 
 // live reports whether this incarnation of the broker has a session that has not expired.

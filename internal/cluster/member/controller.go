@@ -154,14 +154,14 @@ func (c *Controller) tick() {
 		return
 	}
 	c.sessions.Lock()
-	id, ok := c.sessions.Expired(im, c.o.Now())
+	expired := c.sessions.AllExpired(im, c.o.Now())
 	raises := meta.RaiseLevel(im, c.sessions.Sessions) != nil
 	c.sessions.Unlock()
 	if raises {
 		c.raiseLevel()
 	}
-	if ok {
-		c.fence(id, "no heartbeat came in time")
+	if len(expired) > 0 {
+		c.fence("no heartbeat came in time", expired...)
 	}
 	c.reviewDemotions(im)
 	c.reviewHandovers(im)
@@ -217,19 +217,17 @@ func (c *Controller) initialDefaults(initialVoters []meta.Node) (rs []meta.Recor
 	return rs
 }
 
-// fence fences a broker, if this node is the controller.
-func (c *Controller) fence(id int32, why string) {
-	b := c.image().Broker(id)
-	if b == nil || b.Fenced {
-		return
-	}
-	var records []meta.Record // There are none if an earlier proposal has fenced the broker.
-	c.quorum.Propose(func(im *meta.Image, _ int64) (_ []meta.Record, err error) {
-		records, err = meta.FenceBroker(im, id, b.Epoch, c.Rules())
-		return records, err
+// fence fences brokers in one decision, if this node is the controller.
+func (c *Controller) fence(why string, brokers ...*meta.Broker) {
+	var records []meta.Record // There are none if an earlier proposal has fenced the brokers.
+	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		records = meta.FenceBrokers(im, brokers, c.Rules())
+		return records, nil
 	}, func(_ *meta.Image, err error) {
-		if err == nil && len(records) > 0 {
-			c.o.Log.Warn("a broker is fenced", "broker", id, "why", why)
+		for _, r := range records {
+			if fenced, ok := r.(meta.BrokerFenceRecord); ok && err == nil {
+				c.o.Log.Warn("a broker is fenced", "broker", fenced.ID, "why", why)
+			}
 		}
 	})
 }
@@ -242,8 +240,8 @@ func (c *Controller) onNodeDied(id int32) {
 	c.sessions.Lock()
 	c.sessions.Forget(id)
 	c.sessions.Unlock()
-	if c.quorum.Leader() == c.id {
-		c.fence(id, "its process has ended")
+	if b := c.image().Broker(id); b != nil && !b.Fenced && c.quorum.Leader() == c.id {
+		c.fence("its process has ended", b)
 	}
 }
 

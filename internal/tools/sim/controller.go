@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -250,19 +251,19 @@ func (c *controller) notice() {
 		return
 	}
 	c.commit("review of handovers", c.handovers.Review(c.newest(), c.w.now, &c.rules)...)
-	id, ok := c.gone()
-	if !ok {
-		id, ok = c.sessions.Expired(c.newest(), c.w.now)
+	if id, ok := c.gone(); ok {
+		c.fenceAll(c.newest().Broker(id))
+	} else {
+		c.fenceAll(c.sessions.AllExpired(c.newest(), c.w.now)...)
 	}
-	if !ok {
-		return
+}
+
+func (c *controller) fenceAll(brokers ...*meta.Broker) {
+	var what []string
+	for _, b := range brokers {
+		what = append(what, fmt.Sprintf("broker %d is fenced", b.ID))
 	}
-	rs, err := meta.FenceBroker(c.newest(), id, c.newest().Broker(id).Epoch, &c.rules)
-	if err != nil {
-		c.w.fail("controller: fence of broker %d: %v", id, err)
-		return
-	}
-	c.commit(fmt.Sprintf("broker %d is fenced", id), rs...)
+	c.commit(strings.Join(what, ", "), meta.FenceBrokers(c.newest(), brokers, &c.rules)...)
 }
 
 func (c *controller) gone() (id int32, ok bool) {
