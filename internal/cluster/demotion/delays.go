@@ -5,12 +5,23 @@ const (
 	// longDelay is the length from which one delay is evidence by itself. Linux retransmits a lost packet
 	// after 200 ms and a round trip, and that is no sickness.
 	longDelay = 240
+	// retransmitAfter is that timeout with the slack of the kernel's timers, and maxRoundTrip the largest
+	// round-trip time that is added to it.
+	retransmitAfter = 220
+	maxRoundTrip    = 200
 	// repeatWithin is the largest gap between the delays of one series.
 	repeatWithin = 3000
 	// A node's delays count as the noise of the cluster for noiseWithin, up to a number of maxNoise.
 	noiseWithin = 60_000
 	maxNoise    = 100
 )
+
+// longDelayAt returns longDelay for a follower with this round-trip time. One lost packet costs up to
+// three round trips: one in the timeout, one for the packet itself, and one for the data behind it,
+// because TCP restarts with a window of one packet.
+func longDelayAt(roundTrip int64) int64 {
+	return max(longDelay, retransmitAfter+3*min(roundTrip, maxRoundTrip))
+}
 
 // delays is the recent history of the delays of one node.
 type delays struct {

@@ -153,3 +153,23 @@ func TestOnlyABlockedLeaderIsReplacedWithoutAHandover(t *testing.T) {
 	c.report(s)
 	c.expect("1[1 2] 2[2 1] 1[1 2]")
 }
+
+func TestOneRetransmissionOnALongPathIsNoSickness(t *testing.T) {
+	for _, rtt := range []int64{20, 30, 40, 60, 80} {
+		for _, otherRTT := range []int64{2, rtt} {
+			for took, want := range map[int64]meta.DemotionStep{210 + 3*rtt: 0, 1200: meta.DemotedFromISRs} {
+				b, c := newBench(t), three(t, 2)
+				b.watch.o.Report = func(s Suspicion) {
+					c.now = b.now
+					s.Epoch = EpochOf(c.im, s.Node)
+					c.report(&s)
+				}
+				b.writeFor(5000, 1, otherRTT, rtt)
+				b.write(1, otherRTT, took)
+				if got := c.im.Demotion(3).Step; got != want {
+					t.Errorf("round trips of %d and %d ms, and one record in %d ms: step %d, want %d", otherRTT, rtt, took, got, want)
+				}
+			}
+		}
+	}
+}

@@ -34,6 +34,9 @@ type Suspicion struct {
 	Evidence string // one sentence for operators, without a full stop
 	// Late is the time in ms by which the node was late. 0 only says that a demoted node has not caught up.
 	Late int64
+	// RoundTrip is the shortest time in ms in which the follower has recently confirmed a record. It is 0
+	// if Late is a sum of delays, and below level 8.
+	RoundTrip int64 `json:",omitempty"`
 	// Blocked is a node's report that it cannot hand its partitions over, and asks for a failover.
 	Blocked bool `json:",omitempty"`
 }

@@ -46,6 +46,8 @@ type past struct {
 	epoch int64
 	mean       // its usual delay behind the other replicas
 	noise peak // its largest delay beyond that which has not made it suspect
+	// nearness is maxRoundTrip minus its fastest confirmation, so that a peak can hold that minimum.
+	nearness peak
 
 	// These fields have the delays since delaysFrom. They do not overlap, and the last ends at delaysTo.
 	delaysFrom, delaysTo int64
@@ -118,6 +120,19 @@ func (h *history) learn(p *past, late int64, awaited bool, now int64) {
 	if awaited || p.samples < enoughSamples {
 		p.add(min(late, farthest), now)
 	}
+}
+
+// noteConfirmation notes the time in which the node has confirmed a record.
+func (p *past) noteConfirmation(took, now int64) {
+	p.nearness.add(max(maxRoundTrip-took, 1), now/worstFor)
+}
+
+// roundTrip returns the fastest recent confirmation of the node, or 0 if there was none.
+func (p *past) roundTrip() int64 {
+	if nearness := max(p.nearness.current, p.nearness.previous); nearness > 0 {
+		return maxRoundTrip - nearness
+	}
+	return 0
 }
 
 // addDelay notes that the node alone was late between two times. It returns the number and the sum of

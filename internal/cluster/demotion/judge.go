@@ -106,7 +106,7 @@ func (j *Judge) demote(im *meta.Image, s *Suspicion, at Time, rules *meta.Rules)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if s.Step == meta.DemotedFromISRs && !j.convincedLocked(im, s.Node, at.Now) {
+	if s.Step == meta.DemotedFromISRs && !j.convincedLocked(im, s, at.Now) {
 		return nil, nil
 	}
 	most := max(1, (im.BrokerCount()-1)/2)
@@ -131,8 +131,8 @@ func (j *Judge) demote(im *meta.Image, s *Suspicion, at Time, rules *meta.Rules)
 
 // convincedLocked reports whether the delays that leaders have seen of a follower justify its demotion.
 // The network may cause these. The evidence for the second step has passed its own test already.
-func (j *Judge) convincedLocked(im *meta.Image, node int32, now int64) bool {
-	long := int64(longDelay)
+func (j *Judge) convincedLocked(im *meta.Image, s *Suspicion, now int64) bool {
+	node, long := s.Node, longDelayAt(s.RoundTrip)
 	if at, known := j.demotedAt[node]; known && now-at < max(leastRest, restPerPartition*int64(im.PartitionCount())) {
 		long = stopped
 	}

@@ -290,6 +290,7 @@ func (w *Watch) assessLocked(r *Replica, began, others, now int64) {
 	h, rules := &w.history, w.rulesFor(r)
 	late := max(r.took-others, 0)
 	past := h.of(r)
+	past.noteConfirmation(r.took, now)
 	switch {
 	case late < slightlyLate || past.samples < enoughSamples || late < h.limit(r, slightlyLate, others, now):
 		h.learn(past, late, r.Awaited, now)
@@ -324,7 +325,8 @@ func (w *Watch) rulesFor(r *Replica) *rules {
 func (w *Watch) reportLocked(r *Replica, late, others int64, count int, now int64) {
 	r.reported = true
 	past := w.history.of(r)
-	turnsLong := late >= longDelay && past.reportedLate < longDelay // the Judge waits for this report
+	long := longDelayAt(past.roundTrip())
+	turnsLong := late >= long && past.reportedLate < long // the Judge waits for this report
 	if past.reportedAt > 0 && now-past.reportedAt < reportEvery && !turnsLong {
 		return
 	}
@@ -337,6 +339,8 @@ func (w *Watch) reportLocked(r *Replica, late, others int64, count int, now int6
 	}
 	if count > 1 {
 		s.Evidence += fmt.Sprintf("; that is the sum of %d delays within %d ms", count, delaysWithin)
+	} else {
+		s.RoundTrip = past.roundTrip()
 	}
 	w.o.Report(s)
 }

@@ -66,6 +66,9 @@ func (c *Client) Suspect(s demotion.Suspicion) {
 	if s.Epoch == 0 {
 		s.Epoch = demotion.EpochOf(c.image(), s.Node)
 	}
+	if c.image().Level() < meta.HandoverLevel {
+		s.RoundTrip = 0
+	}
 	all := &c.suspicions
 	all.mu.Lock()
 	defer all.mu.Unlock()
