@@ -8,14 +8,13 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Times in heartbeats.
 const (
-	// overtakenBeats is the age of a write from which a leader hands over, if the other voters have
-	// committed entries without it.
+	// overtakenBeats is the age of a write, in heartbeats, from which a leader hands over, if the other
+	// voters have committed entries without it.
 	overtakenBeats = 4
-	// resignBeats is the time between two attempts of a sick leader to hand over. A failed attempt
-	// delays decisions for the time of an election.
-	resignBeats = 5 * electionBeats
+	// resignTimeouts is the number of election timeouts between two attempts of a sick leader to hand
+	// over. A failed attempt delays decisions for one such timeout.
+	resignTimeouts = 5
 )
 
 // resign hands the leadership to the active voter with the longest log. A demoted voter gets it only
@@ -62,7 +61,7 @@ func (v *voter) handOverIfSick() bool {
 		return false
 	}
 	v.resigning = true
-	v.resignAt = v.now + resignBeats*v.heartbeat
+	v.resignAt = v.now + resignTimeouts*v.election()
 	v.raft.TransferLeader(next)
 	if match == v.last || b != nil {
 		// Raft sends this message with its next work, and the caller may block before that. The entries
@@ -83,7 +82,7 @@ func (v *voter) handingOver() bool {
 // the well ones have had their turn. It must lead if only its log is complete, and then hands over.
 func (v *voter) electionDue() int64 {
 	if v.isDemoted(v.id) && slices.ContainsFunc(v.voterIDs(), func(id uint64) bool { return !v.isDemoted(id) }) {
-		return v.due + v.election()
+		return v.due + v.backoff
 	}
 	return v.due
 }

@@ -95,8 +95,12 @@ type Options struct {
 	// node then votes without the responses of all other voters.
 	TrustCopy bool
 
-	// Heartbeat is the interval of the leader's heartbeats. An election follows after 6 to 12
-	// missed ones. 0: 75 ms.
+	// LeaderTimeout is the silence after which a voter gives up its leader, and a leader its majority.
+	// ElectionTimeout is the time for which a candidate waits for votes. A random time below
+	// ElectionBackoff follows both, before the next election. 0 stands for 6 heartbeats in each.
+	LeaderTimeout, ElectionTimeout, ElectionBackoff time.Duration
+
+	// Heartbeat is the interval of the leader's heartbeats. 0: 75 ms.
 	Heartbeat       time.Duration
 	SnapshotBytes   int64 // a snapshot is written after so many bytes of records; 0: 4 MiB
 	SnapshotRecords int64 // a snapshot is also written after so many records; 0: 100,000
@@ -141,6 +145,8 @@ func (o *Options) validate() error {
 		return errors.New("quorum: a node with a Transport must be able to find its quorum")
 	case o.Heartbeat < time.Millisecond:
 		return fmt.Errorf("quorum: Heartbeat is %s, at least 1ms is needed", o.Heartbeat)
+	case min(o.LeaderTimeout, o.ElectionTimeout, o.ElectionBackoff) < 0:
+		return errors.New("quorum: LeaderTimeout, ElectionTimeout and ElectionBackoff must not be negative")
 	}
 	return nil
 }

@@ -176,7 +176,7 @@ func (v *voter) startRaft(committed uint64) error {
 	d.hard = &raftpb.HardState{Term: new(b.term), Vote: new(b.vote), Commit: new(committed)}
 	v.raft, err = raft.NewRawNode(&raft.Config{
 		ID:                        v.id,
-		ElectionTick:              electionBeats,
+		ElectionTick:              int((v.election() + v.heartbeat - 1) / v.heartbeat),
 		HeartbeatTick:             1,
 		Storage:                   d,
 		Applied:                   committed,
@@ -198,7 +198,7 @@ func (v *voter) startRaft(committed uint64) error {
 	if err != nil {
 		return err
 	}
-	v.resetElectionTimer()
+	v.awaitFirstLeader()
 	if only {
 		v.due = v.now // there is no leader to wait for
 	}

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Times for voters that are near each other. A leader counts as lost after 6 heartbeats without a
+// Defaults for voters that are near each other. A leader counts as lost after 6 heartbeats without a
 // message. A voter then waits for a random time, at most twice as long in total, before it calls an
 // election. That is less than the session of a broker, so it does not delay a failover. A shorter
 // time would let voters on a busy machine elect one leader after the other. The end of a process is
@@ -40,14 +41,35 @@ type timers struct {
 	sentAt    map[uint64]int64 // time at which a snapshot was sent to each voter, by Raft id
 
 	observersTicked int64 // value of ticked at the last heartbeat for the observers
+
+	leaderTimeout, voteTimeout, backoff int64 // see Options.LeaderTimeout
 }
 
-func (t *timers) election() int64 { return t.heartbeat * electionBeats }
+func newTimers(o *Options) timers {
+	t := timers{heartbeat: o.Heartbeat.Milliseconds(), random: o.Rand, sentAt: map[uint64]int64{}}
+	usual := electionBeats * t.heartbeat
+	t.leaderTimeout = max(cmp.Or(o.LeaderTimeout.Milliseconds(), usual), 2*t.heartbeat)
+	t.voteTimeout = cmp.Or(o.ElectionTimeout.Milliseconds(), usual)
+	t.backoff = cmp.Or(o.ElectionBackoff.Milliseconds(), usual)
+	return t
+}
+
+// election returns the election timeout in Raft's sense: the silence after which a leader is lost.
+func (t *timers) election() int64 { return t.leaderTimeout }
 
 // resetElectionTimer begins a new wait for the leader, with a random length.
-func (t *timers) resetElectionTimer() {
+func (t *timers) resetElectionTimer() { t.campaignAfter(t.leaderTimeout) }
+
+// awaitVotes begins the wait for the result of an election.
+func (t *timers) awaitVotes() { t.campaignAfter(t.voteTimeout) }
+
+// awaitFirstLeader begins the wait of a voter that starts. Long timeouts need not delay a start,
+// because voters that have a leader reject the pre-vote.
+func (t *timers) awaitFirstLeader() { t.campaignAfter(electionBeats * t.heartbeat) }
+
+func (t *timers) campaignAfter(ms int64) {
 	t.heard = t.now
-	t.due = t.now + t.election() + int64(t.random()%uint64(t.election()))
+	t.due = t.now + ms + int64(t.random()%uint64(t.backoff))
 }
 
 // tick tells the voter the time in ms, from a clock that never goes back. A leader makes up for
@@ -104,7 +126,7 @@ func (v *voter) tickLeader() {
 		v.observersTicked = v.ticked
 	}
 	if v.raft.BasicStatus().RaftState != raft.StateLeader {
-		v.resetElectionTimer()
+		v.awaitVotes()
 		return
 	}
 	v.checkSnapshots()
@@ -141,7 +163,7 @@ func (v *voter) checkSnapshots() {
 }
 
 func (v *voter) campaign() {
-	v.resetElectionTimer()
+	v.awaitVotes()
 	if err := v.raft.Campaign(); err != nil {
 		v.die(fmt.Errorf("election: %w", err))
 	}
@@ -175,10 +197,12 @@ func (v *voter) step(m *raftpb.Message) {
 		v.noteContact(m)
 	}
 	switch {
+	case after.GetTerm() != before.GetTerm() && after.Lead == raft.None:
+		v.awaitVotes()
 	case after.GetTerm() != before.GetTerm():
 		v.resetElectionTimer()
 	case m.GetType() == raftpb.MsgVote && after.GetVote() == m.GetFrom() && before.GetVote() != m.GetFrom():
-		v.resetElectionTimer()
+		v.awaitVotes()
 	case after.Lead == m.GetFrom() && m.GetTerm() == after.GetTerm():
 		switch m.GetType() {
 		case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:

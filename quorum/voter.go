@@ -87,7 +87,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 		sole:           o.Transport == nil,
 		environment:    env,
 		unknownMembers: map[uint64]wire.UUID{},
-		timers:         timers{heartbeat: o.Heartbeat.Milliseconds(), random: o.Rand, sentAt: map[uint64]int64{}},
+		timers:         newTimers(o),
 	}
 	v.disk = &disk{
 		log:          metadataLog(o.Dir),

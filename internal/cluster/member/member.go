@@ -236,6 +236,7 @@ func (m *Member) Open() (err error) {
 
 		Heartbeat: m.o.RaftHeartbeat,
 	}
+	setElectionTimeouts(&o, m.o.Config)
 	if !m.alone {
 		if err = errors.Join(m.checkPlaceOfTakeOver(), m.readRefetchMark()); err != nil {
 			return err
