@@ -383,6 +383,9 @@ func (s *fetch) read(block bool) (wait int, cold, ready bool) {
 			ready = true
 		}
 		part.err = part.p.Read(&o, &part.got)
+		if part.p.Isolated() {
+			part.err = refuseAtLogEnd(o.Offset, &part.got, part.err)
+		}
 		part.aborted = part.aborted[:0]
 		if part.err == nil && s.committed && part.got.Slice.Length > 0 {
 			if part.aborted, part.err = part.p.AbortedIn(part.aborted, o.Offset, &part.got); part.err != nil {

@@ -20,6 +20,7 @@ import (
 //   - Right after the loss of another broker the response waits until its partitions have new
 //     leaders, for half a second at most. A client asks at that moment, and franz-go would use the
 //     old leader for five more seconds.
+//   - A broker that has heard of its fence only from other nodes leaves itself out (isolation.go).
 //   - A broker without an advertised address has the address that the client has used to reach it.
 //   - Every broker accepts every admin request, so the controller in the response is the broker
 //     that responds.
@@ -32,6 +33,10 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 	}
 	if code := checkMetadata(req, c.header.Version); code != wire.None {
 		c.respond(func(dst []byte) []byte { return refuseMetadata(req, code).Append(c.header.Version, dst) })
+		return
+	}
+	if n.broker.sendsElsewhere(c.conn, len(req.Topics) > 0) {
+		c.reply.Abort(errIsolated)
 		return
 	}
 	missing := n.missingTopics(c, req)
@@ -185,13 +190,14 @@ type metadataBuilder struct {
 }
 
 func (b *metadataBuilder) brokers() {
+	replaced := b.node.broker.registration.Replaced()
 	b.image.EachBroker(func(br *meta.Broker) bool {
-		if !br.Fenced && b.addBroker(br) {
+		if !br.Fenced && (!replaced || br.ID != b.node.id) && b.addBroker(br) {
 			b.alive, b.dirs = append(b.alive, br.ID), append(b.dirs, br.Directories)
 		}
 		return true
 	})
-	if self := b.image.Broker(b.node.id); len(b.alive) > 0 || self == nil || self.ShutdownOffset == 0 {
+	if self := b.image.Broker(b.node.id); len(b.alive) > 0 || self == nil || (self.ShutdownOffset == 0 && !replaced) {
 		return
 	}
 	// All brokers are fenced while the whole cluster stops. After an empty list librdkafka would
@@ -307,7 +313,7 @@ func (b *metadataBuilder) degraded(p *meta.Partition, ap *wire.MetadataResponseP
 	switch {
 	case p.Leader != meta.NoLeader && unreachable(p.Leader):
 		ap.ErrorCode, ap.LeaderID = wire.LeaderNotAvailable, meta.NoLeader
-		if br := b.image.Broker(p.Leader); b.version >= 6 && br != nil && !br.Fenced {
+		if br := b.image.Broker(p.Leader); b.version >= 6 && br != nil && !br.Fenced && br.ID != b.node.id {
 			ap.ErrorCode = wire.ListenerNotFound
 		}
 	case b.version == 0 && slices.ContainsFunc(p.Replicas, unreachable):

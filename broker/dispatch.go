@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/cluster/forward"
@@ -89,6 +90,8 @@ type client struct {
 	// id and host are those of the last heartbeat, as groups store them.
 	id, host string
 	software string // name and version from ApiVersions, for client telemetry
+
+	refusedInIsolation atomic.Bool // see isolation.go
 }
 
 var errUnsupported = errors.New("the broker does not serve this API key or version")
@@ -109,7 +112,7 @@ func attachClient(c *netio.Conn, m *metrics) *client {
 func (n *Node) Frame(conn *netio.Conn, reply *netio.Reply) {
 	switch cl := conn.Context.(*client); {
 	case cl.peer:
-		if !n.controller.member.TakeStream(conn, reply) {
+		if !n.controller.member.TakeStream(conn, reply) && !member.AnswerProbe(reply) {
 			n.controller.Frame(conn, reply)
 		}
 	case n.broker.registration.Stale():

@@ -37,6 +37,7 @@ func (h *brokerHalf) openReports() {
 		Scrub:       h.scrubber.Begin,
 		Demote:      h.member.Client.Demote,
 		DemotionLag: h.registration.DemotionLag,
+		BrokenPaths: h.member.Controller.ReportedPaths,
 		Traffic:     View{h}.reportTraffic,
 		Clients:     func(ctx context.Context) []observe.Client { return reportClients(ctx, h.server, h.id) },
 		Groups:      h.lags.report,

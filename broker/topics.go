@@ -62,7 +62,7 @@ func (h *brokerHalf) leaderOf(t *replica.Topic, index int32, conn *netio.Conn) (
 		return leader, false
 	}
 	p := mt.Partition(index)
-	if p == nil {
+	if p == nil || h.noteIsolatedRefusal(t, index, conn) {
 		return leader, false
 	}
 	leader.id, leader.epoch = p.Leader, p.LeaderEpoch

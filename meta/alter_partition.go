@@ -65,6 +65,9 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 			// The earlier change of this request has raised the partition epoch.
 			code = wire.InvalidUpdateVersion
 		}
+		if code == wire.None && ask.addsAcross(rules.Paths, t.Partition(ask.Partition)) {
+			code = wire.IneligibleReplica
+		}
 		if code != wire.None {
 			results[i].Code = code
 			continue
@@ -77,7 +80,7 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 			c.isr = p.ISR
 		}
 		if ask.HandsOver {
-			c.full = rules.Full
+			c.useReports(rules)
 			c.completeHandover()
 		}
 		if r, ok := c.record(); ok {
@@ -99,6 +102,12 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 
 func (c *ISRChange) has(id int32) bool {
 	return slices.ContainsFunc(c.ISR, func(m Member) bool { return m.ID == id })
+}
+
+// addsAcross reports whether the change adds a replica to which the leader's path is broken. Such a
+// replica can catch up if the path drops only large packets, but would stall the next large batch.
+func (c *ISRChange) addsAcross(broken BrokenPaths, p *Partition) bool {
+	return slices.ContainsFunc(c.ISR, func(m Member) bool { return broken.between(p.Leader, m.ID) && !contains(p.ISR, m.ID) })
 }
 
 // checkISRChange returns the reason for which the change is refused, or None. The order of the

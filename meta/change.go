@@ -40,6 +40,7 @@ type change struct {
 	was    *Partition
 	rules  TopicRules
 	full   FullDisks
+	paths  BrokenPaths
 
 	replicas, isr    []int32
 	adding, removing []int32
@@ -76,6 +77,9 @@ func newChange(im *Image, t *Topic, number int32, rules TopicRules) *change {
 	}
 	return c
 }
+
+// useReports gives the election the facts that brokers have reported in their heartbeats.
+func (c *change) useReports(rules *Rules) { c.full, c.paths = rules.Full, rules.Paths }
 
 // record returns the record that makes the change. ok is false if nothing changes.
 func (c *change) record() (r PartitionChangeRecord, ok bool) {

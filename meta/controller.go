@@ -25,6 +25,8 @@ type Rules struct {
 	Topics func(im *Image) func(*Topic) TopicRules
 	// Full lists the disks that refuse producers. Elections prefer replicas on other disks.
 	Full FullDisks
+	// Paths lists the broken network paths. Elections prefer replicas that reach all others.
+	Paths BrokenPaths
 	// IgnoresCase means that a log directory cannot hold two topics whose names differ only in case.
 	IgnoresCase bool
 

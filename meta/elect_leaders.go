@@ -44,7 +44,7 @@ func ElectLeaders(im *Image, kind ElectionType, topics []TopicPartitions, rules 
 	ruled := rules.topics(im)
 	elect := func(of topicPartition) PartitionResult {
 		result := PartitionResult{Topic: of.topic, Partition: of.partition}
-		rs, result.Code, result.Message = electLeader(im, kind, of, ruled, rules.Full, rs)
+		rs, result.Code, result.Message = electLeader(im, kind, of, ruled, rules, rs)
 		return result
 	}
 	if topics == nil {
@@ -80,7 +80,7 @@ type topicPartition struct {
 	partition int32
 }
 
-func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*Topic) TopicRules, full FullDisks, rs []Record) ([]Record, wire.Code, string) {
+func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*Topic) TopicRules, rules *Rules, rs []Record) ([]Record, wire.Code, string) {
 	t := im.TopicByName(of.topic)
 	if t == nil {
 		return rs, wire.UnknownTopicOrPartition, fmt.Sprintf("No such topic as %s", of.topic)
@@ -93,7 +93,8 @@ func electLeader(im *Image, kind ElectionType, of topicPartition, topics func(*T
 		return rs, wire.ElectionNotNeeded, wire.ElectionNotNeeded.Message()
 	}
 	c := newChange(im, t, of.partition, topics(t))
-	c.election, c.full = preferred, full
+	c.election = preferred
+	c.useReports(rules)
 	if kind == UncleanElection {
 		c.election = unclean
 		c.comparison.Unclean = UncleanByRequest

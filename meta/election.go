@@ -83,5 +83,7 @@ func (c *change) canLeadWithRoom(id int32) bool {
 	return c.canLeadCleanly(id) && !c.full.holds(c.was, id)
 }
 
-// canLeadWell is canLeadWithRoom for a replica whose node is not demoted.
-func (c *change) canLeadWell(id int32) bool { return c.canLeadWithRoom(id) && !c.im.demoted(id) }
+// canLeadWell is canLeadWithRoom for a replica whose node is not demoted, and reaches the other replicas.
+func (c *change) canLeadWell(id int32) bool {
+	return c.canLeadWithRoom(id) && !c.im.demoted(id) && !c.paths.separates(id, c.replicas)
+}

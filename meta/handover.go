@@ -193,7 +193,7 @@ func (hs *Handovers) Review(im *Image, now int64, rules *Rules) []Record {
 		if im.stopping(h.Leader) {
 			t := im.TopicByID(h.TopicID)
 			c := newChange(im, t, h.Partition, topics(t))
-			c.full = rules.Full
+			c.useReports(rules)
 			c.completeHandover()
 			r, _ = c.record()
 		}

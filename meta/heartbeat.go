@@ -24,6 +24,8 @@ type Heartbeat struct {
 	Damaged []Replica `json:",omitempty"`
 	// SentAt is the time in ms on the broker's monotonic clock. It is 0 below level 8.
 	SentAt int64 `json:",omitempty"`
+	// Unreachable lists the nodes that do not respond to the broker's probes. It is empty below level 8.
+	Unreachable []int32 `json:",omitempty"`
 }
 
 // Replica names a replica of the broker, with the leader epoch that the broker knows.

@@ -112,7 +112,7 @@ func (e *LogEnds) Decide(im *Image, broker int32, brokerEpoch int64, ends []LogE
 		seen[key] = true
 		e.store(key, &report{LogEnd: end, broker: broker, brokerEpoch: brokerEpoch, first: now, last: now})
 		c := newChange(im, t, end.Partition, topics(t))
-		c.full = rules.Full
+		c.useReports(rules)
 		x := &contest{change: c, reports: e.validReports(c), now: now, patience: e.patience}
 		if !x.decide() {
 			continue

@@ -19,6 +19,8 @@ type Sessions struct {
 	full    atomic.Pointer[FullDisks]
 	ended   map[int32]bool // brokers that have sent no heartbeat since Forget
 	shared  sharedSilence
+
+	pathsWorkedAt int64 // the last time at which BrokenPaths found none
 }
 
 type session struct {
@@ -30,6 +32,9 @@ type session struct {
 	// expired is the time at which Expired returned the broker. 0 means that it has not, or that
 	// the broker has sent a heartbeat since.
 	expired int64
+
+	steadySince int64   // end of the last gap between heartbeats that was as long as a session
+	unreachable []int32 // Heartbeat.Unreachable
 }
 
 // A broker that returns within flapWithin after its fence was slow, not dead. Its session timeout
@@ -58,12 +63,16 @@ func (s *Sessions) Touch(im *Image, h *Heartbeat, now int64) {
 	x := s.brokers[b.ID]
 	if x == nil || x.epoch != b.Epoch {
 		s.forgetOthers(im)
-		x = &session{epoch: b.Epoch, timeout: s.timeout}
+		x = &session{epoch: b.Epoch, timeout: s.timeout, steadySince: now}
 		s.brokers[b.ID] = x
 	}
 	if x.expired > 0 && now-x.expired < flapWithin {
 		x.timeout = max(x.timeout, min(2*x.timeout, flapTimeout))
 	}
+	if now-x.contact >= s.timeout {
+		x.steadySince = now
+	}
+	x.unreachable = h.Unreachable
 	x.contact = now
 	x.offset = h.Offset
 	x.level = h.Level

@@ -25,7 +25,7 @@ func (im *Image) sweep(rules *Rules, limit int, concerns func(p *Partition) bool
 				of, known = topics(t), true
 			}
 			c := newChange(im, t, int32(i), of)
-			c.full = rules.Full
+			c.useReports(rules)
 			want(c)
 			if r, ok := c.record(); ok {
 				rs = append(rs, r)

@@ -138,7 +138,7 @@ func (p *Partition) recallLocked(c *config.TopicConfig, now int64) {
 	for i := range l.followers {
 		f := &l.followers[i]
 		if now > 0 {
-			f.lagging = now-f.caughtUp > p.table.o.LagMax
+			f.lagging = now-f.caughtUp > p.table.o.LagMax || p.table.cannotReach(f.id)
 		}
 		// The end of a demotion does not end the wait, because the follower is not back in the ISR yet.
 		returning := f.recalled && f.isEligible(im) && !im.Offline(m, f.id)

@@ -75,6 +75,7 @@ func (p *Partition) tick(now int64) {
 	}
 	lagMax := p.tickHandoverLocked(c, now, &wake)
 	stay := l.tick(now, p.Log().LogEnd(), c, lagMax, o.AskMax)
+	l.holdOut(p.table.Reach().Unreachable)
 	p.recallLocked(c, now)
 	p.reportBehindLocked(c)
 	switch {

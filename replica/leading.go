@@ -61,10 +61,11 @@ type follower struct {
 	refused bool // the controller has refused it as a member of the ISR since the last Tick
 	copying bool // the follower has asked for records in this leader epoch: see keepFrom
 	// recalled is set while the high watermark waits for a demoted follower outside the ISR, and
-	// lagging if it was behind for LagMax at the last Tick. See recallLocked.
+	// lagging if it was unreachable or behind for LagMax at the last Tick. See recallLocked.
 	recalled, lagging bool
 	// damagedAt is the offset of the last batch from this broker that it found damaged, or -1.
-	damagedAt int64
+	damagedAt      int64
+	progressAtTick int64 // its progress at the last Tick
 }
 
 // progress returns the offset below which the replica counts as having the records. On a durable

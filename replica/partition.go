@@ -111,10 +111,11 @@ var unplaced = meta.Partition{Leader: meta.NoLeader}
 // Flags of Partition.role. They share a word with the leader epoch, so that readers load both at
 // once without a lock.
 const (
-	roleLeads   = 1 << iota // this broker is the leader
-	roleFollows             // another broker is the leader
-	roleRemoved             // the topic was deleted, or the replica was taken from this broker
-	roleBits    = iota
+	roleLeads    = 1 << iota // this broker is the leader
+	roleFollows              // another broker is the leader
+	roleRemoved              // the topic was deleted, or the replica was taken from this broker
+	roleIsolated             // see Isolated
+	roleBits     = iota
 )
 
 func (p *Partition) setRoleLocked(leaderEpoch int32, flags int64) {
@@ -199,6 +200,8 @@ func (p *Partition) writableLocked(c *config.TopicConfig, all bool) (flush bool,
 	case p.mu.cutting:
 		// This broker was a follower until now, and its log is still being cut.
 		err = wire.NotLeaderOrFollower
+	case p.Isolated():
+		err = p.isolationError()
 	case p.refusesProducersLocked(c):
 		err = wire.NotEnoughReplicas
 	case all && !p.hasMinISRLocked(c) && !p.awaitsRecalledLocked(c):

@@ -101,6 +101,7 @@ type Table struct {
 	isrChanges isrChanges
 	unready    unready
 	removals   removals
+	reach      reachability
 
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
@@ -383,7 +384,9 @@ func (t *Table) Tick(now int64) {
 	all := append([]*Partition(nil), t.replicated...)
 	t.mu.Unlock()
 	var damaged []meta.Replica
+	found := new(reachFindings)
 	for _, p := range all {
+		p.tickReach(found)
 		p.tick(now)
 		counted := ((p.needsCopy() || p.Log().Unreachable()) && p.replaceDamaged(t.o.NodeID)) || p.isOutdatedAndCounted(t.o.NodeID)
 		if counted && len(damaged) < maxDamaged {
@@ -391,6 +394,7 @@ func (t *Table) Tick(now int64) {
 		}
 	}
 	t.damaged.Store(&damaged)
+	t.reach.found.Store(found)
 	t.logEndsChanged()
 	t.tickRepairs()
 }

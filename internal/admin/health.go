@@ -15,9 +15,13 @@ func (s *Server) livez(w http.ResponseWriter, _ *http.Request) { respond(w, http
 // readyz tells a load balancer whether to send clients to this broker. With the parameter cluster
 // a ready broker describes its cluster to callers on this machine. The health check of a container
 // asks for that, because it has no login for the client listeners. With the parameter in-sync
-// the broker must also have caught up since its start, and must not lag after a demotion.
+// the broker must also have caught up since its start, and must not lag after a demotion. With the
+// parameter connected it must not be isolated from its cluster.
 func (s *Server) readyz(w http.ResponseWriter, r *http.Request) {
 	why := s.unready()
+	if why == "" && r.URL.Query().Has("connected") {
+		why = s.isolated()
+	}
 	if why == "" && r.URL.Query().Has("in-sync") {
 		why = s.catchingUp()
 	}
@@ -60,6 +64,15 @@ func (s *Server) unready() string {
 		return "starting: the log directory is being opened, or the node waits for its cluster"
 	}
 	return v.Unready()
+}
+
+// isolated is no part of plain readiness, because an isolated broker may be the last survivor, and its
+// committed records should then stay within the reach of clients.
+func (s *Server) isolated() string {
+	if why := s.view.Load().Isolation(); why != "" {
+		return "isolated: " + why
+	}
+	return ""
 }
 
 // catchingUp returns what a broker that serves still lacks after its start, or "". A rolling

@@ -43,6 +43,7 @@ const (
 	KeyStream     int16 = 0x7263
 	KeyForwarded  int16 = 0x7264
 	KeyGreeting   int16 = 0x7265
+	KeyProbe      int16 = 0x7270
 	KeyBackup     int16 = 32001
 	KeyReport     int16 = 32002
 	KeySchemas    int16 = 32010
@@ -64,6 +65,8 @@ var (
 	// Greeting identifies a broker on a listener for clients. A response that is not empty is the text of
 	// a refusal.
 	Greeting = bare(KeyGreeting, NoLane)
+	// Probe tests the network path to a node, from level 8 on. Its body and its response are padding.
+	Probe = bare(KeyProbe, NoLane)
 	// Backup reads the metadata of a cluster (package backupapi).
 	Backup = API{Header: wire.Header{Key: KeyBackup, CorrelationID: 1}}
 	// Losses lists and accepts the lost records of a broker (package lossapi).

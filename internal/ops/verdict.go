@@ -13,7 +13,7 @@ import (
 // is a function in this list, and a trace in testdata. `cluster health`, `doctor` and the console then
 // show it.
 var checks = []func(*Snapshot) Result{
-	checkController, checkReachable, checkUnlisted, checkFenced, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
+	checkController, checkReachable, checkUnlisted, checkFenced, checkPaths, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkTruncations, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
 	checkScrub, checkLimits,
 }

@@ -45,6 +45,7 @@ type Broker struct {
 	replication  *replication
 	replicaWatch *demotion.Watch // nil on a node that runs alone
 	controller   controllerChange
+	prober       *prober
 
 	paused      atomic.Bool // no heartbeats are sent
 	heardLeader atomic.Bool // the controller has responded to a heartbeat since the last look
@@ -69,6 +70,7 @@ type Broker struct {
 func (m *Member) AddBroker(o BrokerOptions) (*Broker, *replica.Table) {
 	br := &Broker{local: m.local, options: o, start: m.start, client: m.Client, address: m.locator.address, mayLeave: make(chan struct{})}
 	br.session = deadline.Milliseconds(br.o.Config.Int64("broker.session.timeout.ms"))
+	br.prober = newProber(br.id, br.session)
 	p := &o.Partitions
 	if !br.alone {
 		p.LagMax, p.AskMax = br.o.Config.Int64("replica.lag.time.max.ms"), alterWithin
@@ -117,7 +119,11 @@ func (br *Broker) unfencedIn(im *meta.Image) bool {
 func (br *Broker) started() bool              { return br.start.epoch.Load() >= 0 && br.unfencedIn(br.image()) }
 func (br *Broker) lostContact() bool          { return !br.heardLeader.Swap(false) }
 func (br *Broker) acceptStream(c *netio.Conn) { c.Detach(br.replication.accept) }
-func (br *Broker) closeStreams()              { br.replication.close() }
+
+func (br *Broker) closeStreams() {
+	br.prober.close()
+	br.replication.close()
+}
 
 // DirectoryFailed tells the controller that a log directory of this node has failed.
 func (br *Broker) DirectoryFailed() {

@@ -33,6 +33,7 @@ type Controller struct {
 	elections        elections
 	uncleanElections atomic.Int64
 
+	paths     brokenPaths
 	judge     demotion.Judge
 	reviewing atomic.Bool // a proposal of reviewDemotions is open
 
@@ -163,6 +164,7 @@ func (c *Controller) tick() {
 	if len(expired) > 0 {
 		c.fence("no heartbeat came in time", expired...)
 	}
+	c.reviewPaths(im)
 	c.reviewDemotions(im)
 	c.reviewHandovers(im)
 	c.elections.hold(c, im, time.Now())

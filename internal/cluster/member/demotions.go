@@ -42,7 +42,7 @@ func (br *Broker) newWatch() *demotion.Watch {
 	return demotion.NewWatch(demotion.WatchOptions{
 		Self:   br.id,
 		Now:    br.o.Now,
-		Report: br.client.Suspect,
+		Report: br.suspectIfReachable,
 		Later: func(ms int64) {
 			after := time.Duration(ms+1) * time.Millisecond // the clock of the watch has whole ms
 			if timer == nil {

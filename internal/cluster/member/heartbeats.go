@@ -3,6 +3,7 @@ package member
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/reach"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 	"github.com/millrace/millrace/wire"
@@ -38,13 +39,14 @@ func (br *Broker) tick(count int, leader int32) {
 }
 
 func (br *Broker) tickRegistered(count int, leader int32) {
+	reachChanged := br.checkReach()
 	br.sendHeartbeats(func(voter int32) bool { return getsHeartbeat(voter, leader, count, br.session) })
 	br.repeatCordons()
 	br.noteDemotion()
 	br.table.Refill(br.o.Now())
 	br.replicaWatch.Enable(br.demotes())
 	br.replicaWatch.Look()
-	if br.controller.isRecent(leader) || count%ticksEvery == 0 {
+	if br.controller.isRecent(leader) || count%ticksEvery == 0 || reachChanged {
 		br.table.Tick(br.o.Now())
 		br.measureLag()
 	}
@@ -63,33 +65,38 @@ func getsHeartbeat(voter, leader int32, count int, session time.Duration) bool {
 // controller matters.
 func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 	if br.paused.Load() || br.watch.noHeartbeats.Load() {
+		br.prober.with((*reach.Monitor).SkippedHeartbeat)
 		return // without heartbeats, the broker loses its leaderships
 	}
 	request := &controllerRequest{details: details{Cluster: br.o.Metadata.ClusterID()}, Heartbeat: &meta.Heartbeat{
 		Broker: br.id, Epoch: br.start.epoch.Load(), Offset: br.image().Index(), WantShutdown: br.leaving.Load(),
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
-		WantFence: br.Stale(),
+		WantFence: br.Stale() || br.Replaced(),
 	}}
 	if br.image().Level() >= meta.HandoverLevel {
 		request.Heartbeat.SentAt = br.o.Now()
 	}
-	message, onResponse := request.encode(), br.onHeartbeatResponse
-	br.client.controller.decideRequest(request, onResponse)
+	if br.image().Level() >= meta.PathLevel {
+		request.Heartbeat.Unreachable = br.table.Reach().Unreachable
+	}
+	message := request.encode()
+	br.client.controller.decideRequest(request, func(b *controllerResponse) { br.onHeartbeatResponse(br.id, b) })
 	br.image().EachNode(func(other *meta.Node) bool {
 		if l := br.client.links.to(other.ID); l != nil && other.Votes && to(other.ID) {
-			askOver(l.ask, message, onResponse)
+			askOver(l.ask, message, func(b *controllerResponse) { br.onHeartbeatResponse(other.ID, b) })
 		}
 		return true
 	})
 }
 
 // onHeartbeatResponse handles the response to a heartbeat.
-func (br *Broker) onHeartbeatResponse(b *controllerResponse) {
+func (br *Broker) onHeartbeatResponse(from int32, b *controllerResponse) {
 	if b.Code == wire.BrokerIDNotRegistered {
 		br.onRemoved()
 	}
 	if b.Code == wire.None {
 		br.heardLeader.Store(true)
+		br.prober.with(func(m *reach.Monitor) { m.ControllerAnswered(from) })
 		br.noteNewest(b.Index)
 	}
 	if b.Code == wire.None && b.Heartbeat != nil && b.Heartbeat.ShutDown && br.leaving.Load() {

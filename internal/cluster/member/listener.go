@@ -61,6 +61,8 @@ func (l controllerListener) Frame(c *netio.Conn, r *netio.Reply) {
 		} else if refusal := l.m.acceptOffer(a, c, r); refusal != nil {
 			respond(refusal)
 		}
+	case nodecall.KeyProbe:
+		AnswerProbe(r)
 	case nodecall.KeyStream:
 		if less := l.m.o.LessProtected; less != nil && less() {
 			r.Abort(ErrLessProtected)

@@ -24,6 +24,7 @@ func (c *Controller) Rules() *meta.Rules {
 		},
 		Topics:      c.topicsUnder,
 		Full:        c.sessions.FullDisks(),
+		Paths:       c.paths.load(),
 		IgnoresCase: slices.ContainsFunc(c.o.All, (*engine.Dir).IgnoresCase),
 		CheckBroker: c.o.Config.CheckDynamic,
 		ListConfig: func(kind meta.ResourceType, name string) (def string, list, known bool) {

@@ -39,6 +39,7 @@ type Clients struct {
 type standing struct {
 	Stuck    bool `json:",omitempty"` // the responding broker stands still, too
 	Replaced bool `json:",omitempty"` // see staleness.Standing
+	Fenced   bool `json:",omitempty"` // the asking broker is fenced; false below level 8
 }
 
 // heardStanding is the last response of another broker.
@@ -317,10 +318,14 @@ func (br *Broker) askStanding(id int32, heard map[int32]*heardStanding) {
 	}
 }
 
-// standingOf responds to the question of a broker that stands still.
+// standingOf responds to the question of a broker that stands still or has lost the controller.
 func (n *local) standingOf(id int32) *controllerResponse {
 	im := n.image()
-	return &controllerResponse{Index: im.Index(), Standing: &standing{Stuck: n.standsStill.Load(), Replaced: standingIn(im, id).Replaced}}
+	s := &standing{Stuck: n.standsStill.Load(), Replaced: standingIn(im, id).Replaced}
+	if b := im.Broker(id); b != nil && im.Level() >= meta.PathLevel {
+		s.Fenced = b.Fenced
+	}
+	return &controllerResponse{Index: im.Index(), Standing: s}
 }
 
 // raftTransport is the quorum.Transport of a node.

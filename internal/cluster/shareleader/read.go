@@ -56,6 +56,9 @@ func (p *partition) lookLocked(got *replica.ReadResult) (e extent, ok bool) {
 			}
 			p.dropLocked(err)
 			return extent{}, false
+		case next >= got.Bound && p.log.Isolated():
+			p.dropLocked(wire.NotLeaderOrFollower)
+			return extent{}, false
 		case next < got.LogStart:
 			p.state.SkipTo(got.LogStart)
 		case !room || next >= got.Bound: // the start of a group may also lie behind the end of the log

@@ -139,6 +139,8 @@ type Node struct {
 	// DemotionLagMs says how far this node is behind its leaders, from its demotion until it is back in
 	// the ISRs. Releases up to 0.5.0 leave it out.
 	DemotionLagMs int64 `json:"demotion_lag_ms,omitempty"`
+	// BrokenPaths has the broken network paths that this node has found, or has heard of as a voter.
+	BrokenPaths []Path `json:"broken_paths,omitempty"`
 	// Truncations has records of this node that their leaders lack, until an operator accepts the loss.
 	Truncations []Truncation `json:"truncations,omitempty"`
 	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
@@ -246,4 +248,10 @@ type Flow struct {
 type LagPoint struct {
 	At  int64 `json:"at"` // ms since 1970
 	Lag int64 `json:"lag"`
+}
+
+// Path says that the broker From cannot reach the node To.
+type Path struct {
+	From int32 `json:"from"`
+	To   int32 `json:"to"`
 }

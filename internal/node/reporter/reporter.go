@@ -41,6 +41,8 @@ type Options struct {
 	Demote   func(order demotion.Order, done func(error))
 	// DemotionLag returns observe.Node.DemotionLagMs.
 	DemotionLag func() int64
+	// BrokenPaths returns the broken network paths that this node knows.
+	BrokenPaths func() meta.BrokenPaths
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)
@@ -209,6 +211,9 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 	}
 	for i := range r.Nodes {
 		p.addDemotions(&r.Nodes[i])
+		for _, path := range p.o.BrokenPaths() {
+			r.Nodes[i].BrokenPaths = append(r.Nodes[i].BrokenPaths, observe.Path(path))
+		}
 	}
 	if q.Slow {
 		r.Slow, r.Pauses = p.o.Recorder.Slow(q.Since), p.o.Recorder.Pauses(q.Since)

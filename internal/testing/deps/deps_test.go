@@ -82,7 +82,7 @@ var packages = []rule{
 	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter internal/cluster/barrier replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},
 	{5, "internal/cluster/deadletter", "replica share meta"},
-	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward internal/cluster/demotion"},
+	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward internal/cluster/demotion internal/cluster/reach"},
 	{5, "internal/cluster/barrier", "replica"},
 	{5, "internal/node/backupapi", "meta"},
 	{5, "internal/node/losses", "internal/node/lossapi internal/node/observe replica engine segment meta"},
@@ -103,7 +103,7 @@ var packages = []rule{
 	{5, "internal/node/scrub", "replica engine meta internal/node/observe"},
 	{5, "internal/node/upkeep", "replica engine"},
 	{5, "internal/cluster/coord", "replica group share txn engine meta"},
-	{4, "replica", "engine internal/storage/batchcheck segment index meta internal/peer internal/cluster/demotion"},
+	{4, "replica", "engine internal/storage/batchcheck segment index meta internal/peer internal/cluster/demotion internal/cluster/reach"},
 	{4, "quorum", "meta engine internal/peer"},
 	{4, "internal/storage/inspect", "engine segment index"},
 	{4, "internal/security/identity", "engine internal/security/join"},
@@ -120,6 +120,7 @@ var packages = []rule{
 	{2, "share", ""},
 	{2, "internal/cluster/balance", ""},
 	{2, "internal/cluster/demotion", "meta"},
+	{2, "internal/cluster/reach", "meta"},
 	{2, "internal/cluster/forward", "meta"},
 	{2, "internal/storage/remote", "meta index internal/storage/logstate"},
 	{2, "internal/storage/kraft", "meta"},
@@ -270,7 +271,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/journal", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/cluster/reach", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/journal", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue
