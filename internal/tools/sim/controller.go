@@ -219,7 +219,7 @@ func (c *controller) heartbeat(n *node) {
 	if !n.runs() || n.known == nil {
 		return
 	}
-	h := meta.Heartbeat{Broker: n.id, Epoch: n.epoch, Offset: n.known.Index()}
+	h := meta.Heartbeat{Broker: n.id, Epoch: n.epoch, Offset: n.known.Index(), Unreachable: n.table.Reach().Unreachable}
 	if c.w.hasOutages() {
 		h.Damaged = n.table.Damaged()
 	}

@@ -71,7 +71,23 @@ func (d *demotions) step() {
 		s := d.reports[0]
 		d.reports = d.reports[1:]
 		d.decide(&s)
+	case x >= 997:
+		d.avoidCuts()
 	}
+}
+
+// avoidCuts tells the controller of the links that are cut at this moment. Its reaction may shrink an ISR
+// or replace a running leader, and must lose no record.
+func (d *demotions) avoidCuts() {
+	w, rules := d.w, d.w.controller.rules
+	for _, from := range w.nodes {
+		for _, to := range w.nodes {
+			if from != to && w.cut[from.id][to.id] {
+				rules.Paths = append(rules.Paths, meta.Path{From: from.id, To: to.id})
+			}
+		}
+	}
+	w.controller.commit("broken paths", meta.AvoidBrokenPaths(w.controller.newest(), &rules)...)
 }
 
 // decide gives a suspicion to the judge.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -129,7 +130,7 @@ func (n *node) start() {
 	}
 	n.watch = n.w.demotions.newWatch(n)
 	n.table = replica.NewTable(replica.Options{
-		Dirs: engine.Dirs{dir}, NodeID: n.id, Go: later, Log: log, LagMax: lagMax, Remote: remote, Watch: n.watch,
+		Dirs: engine.Dirs{dir}, NodeID: n.id, Go: later, Log: log, LagMax: cmp.Or(n.w.policy.lagMax, lagMax), Remote: remote, Watch: n.watch,
 		Config: func(set map[string]string) (config.TopicConfig, error) {
 			t, err := c.TopicConfig(set)
 			t.SegmentBytes = 4096 // so that logs roll; a direct write needs a whole block

@@ -161,6 +161,8 @@ type world struct {
 
 // policy has the conditions that a seed chooses for the whole run.
 type policy struct {
+	lagMax int64 // replica.lag.time.max.ms; 0: the constant lagMax
+
 	// durability is the mode of the topic. With fsync a power cut must remove nothing. In other
 	// modes the other candidates have the records that one of them loses.
 	durability string
