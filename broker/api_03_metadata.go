@@ -35,7 +35,7 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 		c.respond(func(dst []byte) []byte { return refuseMetadata(req, code).Append(c.header.Version, dst) })
 		return
 	}
-	if n.broker.sendsElsewhere(c.conn, len(req.Topics) > 0) {
+	if n.broker.sendsElsewhere(c.conn) {
 		c.reply.Abort(errIsolated)
 		return
 	}
@@ -280,7 +280,7 @@ func (b *metadataBuilder) topic(t *meta.Topic) {
 }
 
 func (b *metadataBuilder) partition(ap *wire.MetadataResponsePartition, t *meta.Topic, index int32) {
-	p := &t.Partitions[index]
+	p := b.node.broker.registration.Successors().Update(t, index)
 	ap.Index = index
 	ap.LeaderID = p.Leader
 	ap.LeaderEpoch = p.LeaderEpoch

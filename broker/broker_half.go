@@ -83,8 +83,6 @@ type brokerHalf struct {
 	cleaner  *upkeep.Cleaner
 	scrubber *scrub.Scrubber
 	stopping atomic.Bool // fetches do not park any more
-
-	deflectsUntil atomic.Int64 // ms; see isolation.go
 }
 
 // limits has settings that are needed too often to be looked up each time.

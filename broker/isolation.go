@@ -10,17 +10,12 @@ import (
 )
 
 // An isolated broker still has the metadata from before its isolation, which would lead a refused client
-// straight back. So its refusals name no leader, and it closes the connection if that client then asks
-// it for metadata. The client tries another broker first. If there is none, it gets the metadata over a
-// new connection, and can go on reading.
-
-// Some clients, such as franz-go, ask for metadata over another connection than the refused one, and
-// then keep the response for seconds. So after the first refusal the broker closes each connection that
-// asks about named topics, for deflectFor ms. It does that once in deflectEvery ms at most.
-const (
-	deflectFor   = 2000
-	deflectEvery = 30_000
-)
+// straight back. So its refusals name no leader unless it has heard of a successor, and it closes the
+// connection if that client then asks it for metadata.
+//
+// The client tries another broker first. If there is none, it gets the metadata over a new connection,
+// and can go on reading. A new connection must not be closed, because franz-go takes that for missing
+// authentication and fails its records.
 
 var errIsolated = errors.New("this broker is isolated, and the client should ask another one for metadata")
 
@@ -38,7 +33,7 @@ func refuseAtLogEnd(offset int64, got *replica.ReadResult, err error) error {
 }
 
 // noteIsolatedRefusal reports whether a partition that has refused a client is isolated.
-func (h *brokerHalf) noteIsolatedRefusal(t *replica.Topic, index int32, conn *netio.Conn) bool {
+func noteIsolatedRefusal(t *replica.Topic, index int32, conn *netio.Conn) bool {
 	p, _ := t.Partition(index)
 	if p == nil || !p.Isolated() {
 		return false
@@ -46,18 +41,11 @@ func (h *brokerHalf) noteIsolatedRefusal(t *replica.Topic, index int32, conn *ne
 	if cl, ok := conn.Context.(*client); ok {
 		cl.refusedInIsolation.Store(true)
 	}
-	if now, until := h.now(), h.deflectsUntil.Load(); until == 0 || now-until > deflectEvery {
-		h.deflectsUntil.Store(now + deflectFor)
-	}
 	return true
 }
 
 // sendsElsewhere reports whether a request for metadata should close its connection.
-func (h *brokerHalf) sendsElsewhere(conn *netio.Conn, namesTopics bool) bool {
+func (h *brokerHalf) sendsElsewhere(conn *netio.Conn) bool {
 	cl, ok := conn.Context.(*client)
-	refused := ok && cl.refusedInIsolation.Swap(false)
-	if h.table.Reach().Isolation == reach.Connected {
-		return false
-	}
-	return refused || (namesTopics && h.now() < h.deflectsUntil.Load())
+	return ok && cl.refusedInIsolation.Swap(false) && h.table.Reach().Isolation != reach.Connected
 }

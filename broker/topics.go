@@ -61,8 +61,8 @@ func (h *brokerHalf) leaderOf(t *replica.Topic, index int32, conn *netio.Conn) (
 	if mt == nil {
 		return leader, false
 	}
-	p := mt.Partition(index)
-	if p == nil || h.noteIsolatedRefusal(t, index, conn) {
+	p := h.registration.Successors().Update(mt, index)
+	if p == nil || (p == mt.Partition(index) && noteIsolatedRefusal(t, index, conn)) {
 		return leader, false
 	}
 	leader.id, leader.epoch = p.Leader, p.LeaderEpoch

@@ -46,6 +46,7 @@ type Broker struct {
 	replicaWatch *demotion.Watch // nil on a node that runs alone
 	controller   controllerChange
 	prober       *prober
+	successors   successors
 
 	paused      atomic.Bool // no heartbeats are sent
 	heardLeader atomic.Bool // the controller has responded to a heartbeat since the last look

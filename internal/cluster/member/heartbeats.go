@@ -71,7 +71,7 @@ func (br *Broker) sendHeartbeats(to func(voter int32) bool) {
 	request := &controllerRequest{details: details{Cluster: br.o.Metadata.ClusterID()}, Heartbeat: &meta.Heartbeat{
 		Broker: br.id, Epoch: br.start.epoch.Load(), Offset: br.image().Index(), WantShutdown: br.leaving.Load(),
 		Failed: br.o.Dirs.Failed(), Damaged: br.table.Damaged(), Full: br.o.Dirs.NearlyFull(), Level: meta.NewestLevel,
-		WantFence: br.Stale() || br.Replaced(),
+		WantFence: br.Stale() || br.table.Reach().WantsFence,
 	}}
 	if br.image().Level() >= meta.HandoverLevel {
 		request.Heartbeat.SentAt = br.o.Now()

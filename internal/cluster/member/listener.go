@@ -98,6 +98,8 @@ func (l controllerListener) decide(a *controllerRequest, c *netio.Conn, done fun
 		done(&controllerResponse{Who: l.m.locator.search.introduction(), Seen: c.RemoteAddr().Addr().Unmap().String()})
 	case !inside:
 		done(refusedResponse(errNoQuorum))
+	case a.Leaders != nil:
+		done(&controllerResponse{Leaders: a.Leaders.AnswerFrom(l.m.image())})
 	case a.Standing != nil:
 		done(l.m.standingOf(*a.Standing))
 	case a.Admit != nil:

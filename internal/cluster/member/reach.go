@@ -68,8 +68,9 @@ func (p *prober) probe(id int32, l *nodeLinks, padded bool, timeout time.Duratio
 	}
 }
 
-// ask asks another node whether the broker self has been replaced.
-func (p *prober) ask(id int32, l *nodeLinks, self int32) {
+// askIfReplaced asks another node whether this broker has been replaced.
+func (br *Broker) askIfReplaced(id int32, l *nodeLinks) {
+	p := br.prober
 	p.mu.Lock()
 	outstanding := p.asking[id]
 	p.asking[id] = true
@@ -77,12 +78,15 @@ func (p *prober) ask(id int32, l *nodeLinks, self int32) {
 	if outstanding {
 		return
 	}
-	askOver(l.ask, (&controllerRequest{Standing: &self}).encode(), func(b *controllerResponse) {
+	askOver(l.ask, (&controllerRequest{Standing: &br.id}).encode(), func(b *controllerResponse) {
 		p.mu.Lock()
-		defer p.mu.Unlock()
 		delete(p.asking, id)
 		if b.Standing != nil {
-			p.monitor.NodeAnswered(b.Index, b.Standing.Fenced && b.Standing.Replaced)
+			p.monitor.NodeAnswered(b.Index, false)
+		}
+		p.mu.Unlock()
+		if b.Standing != nil && b.Standing.Fenced && b.Standing.Replaced {
+			br.onReplaced(l, b.Index)
 		}
 	})
 }
@@ -113,7 +117,7 @@ func (br *Broker) checkReach() (changed bool) {
 	}
 	for _, id := range work.Ask {
 		if l := br.client.links.to(id); l != nil {
-			p.ask(id, l, br.id)
+			br.askIfReplaced(id, l)
 		}
 	}
 	was := br.table.Reach()
@@ -163,7 +167,7 @@ func (br *Broker) Isolation() string {
 	case br.controllerOnly && br.quorum.Leader() == quorum.NoLeader:
 		return "this controller knows no leader of the metadata quorum"
 	case state.Isolation == reach.Replaced:
-		return "this broker gets no metadata from the controller, and other brokers take over"
+		return "this broker gets no metadata from the controller, and other brokers have taken over"
 	case state.Isolation == reach.Alone:
 		return "this broker reaches no other node"
 	case br.table.IsolatedPartitions() > 0:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/cluster/reach"
 	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
@@ -62,6 +63,8 @@ type controllerRequest struct {
 	FirstUsers []meta.ScramUpsertion `json:",omitempty"`
 	// Standing asks any node about this broker, which stands still. Nodes know it from level 7 on.
 	Standing *int32 `json:",omitempty"`
+	// Leaders asks any node for the leaders in its image. Nodes know it from level 8 on.
+	Leaders reach.Question `json:",omitempty"`
 	// A request with Who asks a node for its identity. It gets a response even before there is a
 	// quorum.
 	Who bool `json:",omitempty"`
@@ -115,6 +118,7 @@ type controllerResponse struct {
 	Altered   []wire.Code           `json:",omitempty"` // results of Alter.Changes
 	Who       *quorum.Introduction  `json:",omitempty"`
 	Standing  *standing             `json:",omitempty"`
+	Leaders   reach.Answer          `json:",omitempty"`
 	Time      walltime.Reading      `json:",omitzero"`
 	Seen      string                `json:",omitempty"` // host from which the request came
 }

@@ -47,11 +47,14 @@ const (
 type State struct {
 	Isolation   Isolation
 	Unreachable []int32 // unfenced nodes to which the path is broken, in ascending order
+	// WantsFence is set if the broker must not lead although its heartbeats may arrive, as over a path
+	// that drops the larger packets with metadata.
+	WantsFence bool
 }
 
 // Equal reports whether two states are the same.
 func (s State) Equal(other State) bool {
-	return s.Isolation == other.Isolation && slices.Equal(s.Unreachable, other.Unreachable)
+	return s.Isolation == other.Isolation && s.WantsFence == other.WantsFence && slices.Equal(s.Unreachable, other.Unreachable)
 }
 
 // Signs has the observations of the broker for a look.
@@ -140,18 +143,18 @@ func (m *Monitor) Look(im *meta.Image, signs Signs, now int64) (s State, w Work)
 	}
 	suspects = slices.DeleteFunc(suspects, func(id int32) bool { return id == m.self })
 	w.Probe, s.Unreachable = m.paths.look(im, suspects, m.clock, m.ProbeTimeout())
-	s.Isolation = m.isolation(im, signs, s.Unreachable)
+	s.Isolation = m.isolation(im)
+	lacksMetadata := signs.MetadataBehind >= suspectAfter && slices.Contains(s.Unreachable, m.controller)
+	s.WantsFence = lacksMetadata || s.Isolation == Replaced
 	return s, w
 }
 
-func (m *Monitor) isolation(im *meta.Image, signs Signs, unreachable []int32) Isolation {
+func (m *Monitor) isolation(im *meta.Image) Isolation {
 	limit := max(isolatedAfter, m.session)
 	silence := m.clock - m.controllerAt
 	switch {
 	case m.replacedIndex > im.Index() && m.clock-m.anyNodeAt < limit:
 		return Replaced
-	case silence < suspectAfter && signs.MetadataBehind >= suspectAfter && slices.Contains(unreachable, m.controller):
-		return Replaced // the path carries heartbeats, but not the larger packets with metadata
 	case m.clock-m.anyNodeAt >= limit:
 		return Alone
 	case silence >= limit:

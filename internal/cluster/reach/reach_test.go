@@ -10,12 +10,13 @@ import (
 // bench is broker 1 of three, whose controller is node 3.
 type bench struct {
 	*testing.T
-	monitor *Monitor
-	im      *meta.Image
-	now     int64
-	signs   Signs
-	state   State
-	sent    int
+	monitor    *Monitor
+	im         *meta.Image
+	now        int64
+	signs      Signs
+	state      State
+	sent       int
+	wantsFence bool
 
 	small, large []int32 // nodes that respond to heartbeats and questions, and to probes
 }
@@ -57,7 +58,7 @@ func (b *bench) expectAfter(ms int64, isolation Isolation, unreachable ...int32)
 			b.monitor.ControllerAnswered(3)
 		}
 	}
-	if want := (State{isolation, unreachable}); !b.state.Equal(want) {
+	if want := (State{isolation, unreachable, b.wantsFence || isolation == Replaced}); !b.state.Equal(want) {
 		b.Fatalf("at %d ms the state is %+v, want %+v", b.now, b.state, want)
 	}
 }
@@ -107,10 +108,11 @@ func TestABrokerIsReplacedUntilItHasTheNewerImage(t *testing.T) {
 	b.expectAfter(100, Connected)
 }
 
-func TestAPathThatCarriesOnlyHeartbeatsIsolates(t *testing.T) {
+func TestAPathThatCarriesOnlyHeartbeatsLeadsToAFence(t *testing.T) {
 	b := newBench(t)
 	b.signs.MetadataBehind = suspectAfter
 	b.expectAfter(10_000, Connected)
 	b.large = nil
-	b.expectAfter(restAfterAnswer+brokenAfter, Replaced, 3)
+	b.wantsFence = true
+	b.expectAfter(restAfterAnswer+brokenAfter, Connected, 3)
 }
