@@ -40,6 +40,7 @@ type (
 	ReportDirectory     = observe.Directory
 	ReportRefusal       = observe.Refusal
 	ReportDemotion      = observe.Demotion
+	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder
 	DemotionResult      = observe.DemotionResult
 	ReportScrub         = observe.Scrub

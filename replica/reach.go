@@ -12,7 +12,14 @@ import (
 // This file connects the partitions with package reach. Each Tick finds the brokers with which
 // replication has stalled, and isolates the partitions that another broker may have taken over.
 
-// reachability is the part of a Table for that.
+type (
+	// ReachState says which nodes a broker reaches.
+	ReachState = reach.State
+	// Isolation says how far a broker is cut off from its cluster.
+	Isolation = reach.Isolation
+)
+
+// reachability is the part of a Table that knows the state of the network.
 type reachability struct {
 	state atomic.Pointer[reach.State] // nil before the first SetReach
 	found atomic.Pointer[reachFindings]

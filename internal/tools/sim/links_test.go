@@ -221,7 +221,8 @@ func (r *linkRun) probe(n *node) {
 		}
 	}
 	for _, id := range work.Ask {
-		if other := r.node(id); r.connected(n.id, id, 1) {
+		if r.connected(n.id, id, 1) {
+			other := r.node(id)
 			m.NodeAnswered(other.image.Index(), other.image.Broker(n.id).Fenced && other.view().Leader != meta.NoLeader)
 		}
 	}
