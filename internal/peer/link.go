@@ -187,7 +187,7 @@ func (l *Link) run() {
 			return
 		case <-pause.C:
 		}
-		pause.Reset(backoff)
+		pause.Reset(untilNext(backoff))
 		conn, err := l.o.Dialer.Dial(l.ctx, l.o.Address, dialTimeout, giveUpEarly)
 		switch {
 		case err == nil:

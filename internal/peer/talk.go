@@ -15,7 +15,7 @@ type Next func(dst []byte, wait bool) (frames []byte, file vfs.Slice, more bool)
 // has frames again. Talk sends a Heartbeat when there is nothing else, and calls tick every
 // HeartbeatEvery unless it is nil.
 func (s *Stream) Talk(next Next, wake, stop <-chan struct{}, tick func()) error {
-	timer := time.NewTicker(HeartbeatEvery)
+	timer := time.NewTimer(untilNext(HeartbeatEvery))
 	defer timer.Stop()
 	for {
 		if err := s.sendAll(next); err != nil {
@@ -26,6 +26,7 @@ func (s *Stream) Talk(next Next, wake, stop <-chan struct{}, tick func()) error 
 			return nil
 		case <-wake:
 		case <-timer.C:
+			timer.Reset(untilNext(HeartbeatEvery))
 			if tick != nil {
 				tick()
 			}
@@ -34,6 +35,13 @@ func (s *Stream) Talk(next Next, wake, stop <-chan struct{}, tick func()) error 
 			}
 		}
 	}
+}
+
+// untilNext returns the time until the clock reaches the next multiple of period. The timers of all
+// connections then expire together, and wake the process once instead of once for each.
+func untilNext(period time.Duration) time.Duration {
+	now := time.Now()
+	return period - now.Sub(now.Truncate(period))
 }
 
 // sendHeartbeat sends a heartbeat if one is due. None is due after a visit, which may have sent only a

@@ -497,7 +497,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a broker that starts ignores old images", simulator, "replica/replica.go",
 		"registered: o.Incarnation.IsZero()",
 		"registered: true"},
-	{"an acknowledgement during a read wakes the sender", simulator, "replica/sender.go",
+	{"an acknowledgement during a read wakes the sender", "replica TestAcknowledgementDuringARead", "replica/sender.go",
 		"sub.blocked && sub.inFlight < inFlight {",
 		"sub.blocked && inFlight < 0 {"},
 	{"compaction: a removal ends the subscriptions below it", "replica TestRemovalDuringASubscription", "replica/sender.go",
