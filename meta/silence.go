@@ -49,11 +49,16 @@ func (s *Sessions) AllExpired(im *Image, now int64) (expired []*Broker) {
 }
 
 // noteSharedSilence extends the sessions of the silent brokers if these are the majority. It looks
-// before any session expires, because the last heartbeats have arrived at different times.
+// before any session expires, because the last heartbeats have arrived at different times. A
+// broker whose session has just expired still counts, because a fault may reach the brokers in turn.
 func (s *Sessions) noteSharedSilence(im *Image, now int64) {
 	var silent []int32
-	running, deadline := 0, now+sharedSilenceTimeout
+	var running, justFenced int
+	deadline := now+sharedSilenceTimeout
 	im.EachBroker(func(b *Broker) bool {
+		if x := s.brokers[b.ID]; b.Fenced && x != nil && x.expired > 0 && now-x.expired < s.timeout/2 {
+			justFenced++
+		}
 		if b.Fenced || s.ended[b.ID] {
 			return true
 		}
@@ -64,7 +69,7 @@ func (s *Sessions) noteSharedSilence(im *Image, now int64) {
 		}
 		return true
 	})
-	if len(silent) < 2 || 2*len(silent) <= running {
+	if count := len(silent) + justFenced; count < 2 || 2*count <= running+justFenced {
 		return
 	}
 	for _, id := range silent {

@@ -94,3 +94,17 @@ func TestAnEndedProcessIsNoPartOfASharedSilence(t *testing.T) {
 	s.hear(100)
 	s.expectLeaders("2 2 3", "1")
 }
+
+func TestAJustFencedBrokerCountsTowardsASharedSilence(t *testing.T) {
+	s := newSilence(t)
+	s.hear(500, 1, 2)
+	s.hear(8900, 1)
+	s.expectLeaders("1 2 1", "3")
+	s.hear(100, 1)
+	s.expectLeaders("1 1 1", "3", "2")
+
+	s = newSilence(t)
+	s.hear(1000, 1, 2)
+	s.hear(1000, 1) // a silence that begins after the fence is a separate failure
+	s.expectLeaders("1 1 1", "3", "2")
+}
