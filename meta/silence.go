@@ -54,7 +54,7 @@ func (s *Sessions) AllExpired(im *Image, now int64) (expired []*Broker) {
 func (s *Sessions) noteSharedSilence(im *Image, now int64) {
 	var silent []int32
 	var running, justFenced int
-	deadline := now+sharedSilenceTimeout
+	deadline := now + sharedSilenceTimeout
 	im.EachBroker(func(b *Broker) bool {
 		if x := s.brokers[b.ID]; b.Fenced && x != nil && x.expired > 0 && now-x.expired < s.timeout/2 {
 			justFenced++

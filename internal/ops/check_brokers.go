@@ -70,7 +70,7 @@ func checkFenced(s *Snapshot) Result {
 		r.add(Finding{
 			Severity: Degraded,
 			Text:     countAndList(ids, "broker", "fenced"),
-			Remedy:   fmt.Sprintf("start the broker; if it is gone for good, run millrace cluster decommission %d", ids[0]),
+			Remedy:   fmt.Sprintf("start the broker, or check its network if it runs; if it is gone for good, run millrace cluster decommission %d", ids[0]),
 			Detail:   "the controller gets no heartbeats from broker " + text.JoinNumbers(ids),
 			Headline: oneOrCount(ids, "broker", "is down", "are down"),
 		})

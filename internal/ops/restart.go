@@ -30,6 +30,7 @@ type StopEffects struct {
 	unseen      error                  // set if the lists may be incomplete
 	allUp       bool                   // each node has responded
 	demoted     []int32                // other nodes that a demotion keeps out of the ISRs
+	broken      nodePairs              // broken network paths
 }
 
 // CheckStop finds the effects of stopping a node. It repeats the check for the time wait, until the
@@ -76,7 +77,9 @@ func checkStopOnce(ctx context.Context, cl *client.Cluster, id int32) (*StopEffe
 	}); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return len(p.ISR) < len(p.Replicas) }) {
+	// The reports also name broken paths, which nothing else reveals while they carry no replication.
+	looksHealthy := len(s.Running()) == len(s.Nodes) && len(s.Outdated) == 0
+	if looksHealthy || slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return len(p.ISR) < len(p.Replicas) }) {
 		s.readDemotions(ctx, cl)
 	}
 	d := s.effectsOfStop(id)
@@ -114,12 +117,15 @@ func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 	// Kafka also omits a broker that lacks the listener of the command. Only its replicas show it.
 	hasReplicas := slices.ContainsFunc(s.Partitions, func(p client.PartitionState) bool { return slices.Contains(p.Replicas, id) })
 	d.controller = s.Node(id) == nil && !hasReplicas
+	d.broken = s.brokenPaths()
 	if running, down := s.OtherVoters(id); s.Votes(id) && 2*len(running) <= len(s.Quorum.Voters) {
 		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: %d of %s would run", len(running), text.Counted(len(s.Quorum.Voters), "voter"))
 		d.fewVoters = len(s.Quorum.Voters) < 3
 		if len(down) > 0 {
 			d.Quorum += fmt.Sprintf(" (down: %s)", text.JoinNumbers(down))
 		}
+	} else if s.Votes(id) && 2*d.broken.mostReached(running) <= len(s.Quorum.Voters) {
+		d.Quorum = fmt.Sprintf("the metadata quorum would lose its majority: the voters %s do not reach each other", text.JoinNumbers(running))
 	}
 	lagging := s.laggingDemoted()
 	for i := range s.Partitions {
@@ -135,7 +141,7 @@ func (s *Snapshot) effectsOfStop(id int32) *StopEffects {
 		switch {
 		case len(stay) == 0:
 			d.Offline = append(d.Offline, p.PartitionName)
-		case len(stay) < s.MinISR[p.Topic]:
+		case d.broken.mostReached(stay) < s.MinISR[p.Topic]:
 			d.UnderMinISR = append(d.UnderMinISR, p.PartitionName)
 		case hasRoom(id) && !slices.ContainsFunc(stay, hasRoom):
 			d.DiskFull = append(d.DiskFull, p.PartitionName)
@@ -205,6 +211,9 @@ func (d *StopEffects) remedy() string {
 	}
 	if needs == nil && len(d.DiskFull) > 0 {
 		return "free some space on the disks that millrace cluster health names"
+	}
+	if needs == nil && len(d.broken) > 0 {
+		return fmt.Sprintf("fix the broken network path between node %d and node %d first; --wait 10m repeats the check", d.broken[0][0], d.broken[0][1])
 	}
 	if needs == nil && d.demoted != nil {
 		return fmt.Sprintf("node %s is demoted because it is slow: fix or restart it first; --wait 10m repeats the check", text.JoinNumbers(d.demoted))

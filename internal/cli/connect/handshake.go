@@ -173,5 +173,6 @@ func Unreachable(brokers []string, err error) error {
 		return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err),
 			"check that it is a Kafka listener without TLS; a node with a frozen disk resets connections, too, so name other nodes with -b")
 	}
-	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err), "check that it is a Kafka listener without TLS")
+	return cli.NewFailure(cli.ExitFailed, "unreachable", fmt.Sprintf("cannot connect to %s: %v", at, err),
+		"check that it is a Kafka listener without TLS; a broker that gets no metadata closes connections, too, so see its log")
 }

@@ -264,8 +264,9 @@ func (c *Controller) decideHeartbeat(h *meta.Heartbeat, b *controllerResponse, d
 		if err := meta.CheckNotRemoved(im, h.Broker, h.Epoch); err != nil {
 			return nil, err
 		}
-		rs, resp, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, c.withFenceLocked(im, h), c.Rules())
-		b.Heartbeat = &resp
+		checked, exempt := c.withFenceLocked(im, h)
+		rs, resp, err := meta.BrokerHeartbeat(im, c.sessions.Sessions, checked, c.Rules())
+		b.Heartbeat, b.Exempt = &resp, exempt
 		return rs, err
 	}, done)
 }

@@ -97,7 +97,7 @@ func (br *Broker) onHeartbeatResponse(from int32, b *controllerResponse) {
 	if b.Code == wire.None {
 		br.heardLeader.Store(true)
 		br.prober.with(func(m *reach.Monitor) { m.ControllerAnswered(from) })
-		br.noteNewest(b.Index)
+		br.noteNewest(b.Index, b.Exempt)
 	}
 	if b.Code == wire.None && b.Heartbeat != nil && b.Heartbeat.ShutDown && br.leaving.Load() {
 		br.leaveOne.Do(func() { close(br.mayLeave) })

@@ -43,6 +43,8 @@ type nodeLinks struct {
 	stopOffers func()
 	offers     sync.WaitGroup
 
+	outage outage
+
 	mu          sync.Mutex
 	offersEnded bool
 	lanes       [nodecall.Lanes]*peer.Link // A lazy lane is nil before its first use.
@@ -61,7 +63,10 @@ func (ls *Links) newControllerLinks(id int32, address string) *nodeLinks {
 	l.reverse = ls.newReverse(id, l)
 	dialer.Reverse = l.reverse
 	dialer.Verify = ls.expectNode(id, address)
-	l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: dialer, Refused: func() { ls.died(id) }})
+	l.raft = peer.Open(peer.LinkOptions{Address: address, Dialer: dialer, Refused: func() {
+		l.outage.noteRefusal(time.Now())
+		ls.died(id)
+	}})
 	l.lanes[nodecall.LaneRaft] = l.raft
 	l.openLanes()
 	ls.beginOffers(id, l)

@@ -101,6 +101,6 @@ func (c *Controller) warnOfLoneWitnesses(im *meta.Image, records []meta.Record) 
 	if count > 0 {
 		slices.Sort(absent)
 		c.o.Log.Warn("restarted replicas lead, although no second replica has confirmed their logs", "partitions", count,
-			"absentBrokers", slices.Compact(absent), "remedy", "start these brokers")
+			"absentBrokers", slices.Compact(absent), "remedy", "start these brokers, or check their network paths to the controller if they run")
 	}
 }

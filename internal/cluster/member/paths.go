@@ -3,8 +3,10 @@ package member
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
 )
 
 // brokenPaths is the controller's state for the network paths that brokers report as broken.
@@ -53,9 +55,23 @@ func (c *Controller) reviewPaths(im *meta.Image) {
 }
 
 // ReportedPaths returns the broken paths that this node has found, and on a voter also those in the
-// heartbeats of other brokers.
-func (c *Controller) ReportedPaths() meta.BrokenPaths {
+// heartbeats of other brokers. It includes the serving brokers to which this node cannot connect.
+func (c *Controller) ReportedPaths() []meta.Path {
+	im, now := c.image(), time.Now()
 	c.sessions.Lock()
-	defer c.sessions.Unlock()
-	return c.sessions.ReportedPaths(c.image(), c.o.Now())
+	paths := c.sessions.ReportedPaths(im, c.o.Now())
+	c.sessions.Unlock()
+	im.EachBroker(func(b *meta.Broker) bool {
+		l, path := c.links.toBroker(b.ID), meta.Path{From: c.id, To: b.ID}
+		if l != nil && !b.Fenced && l.outage.reportable(now) && !l.ask.Connected() && !slices.Contains(paths, path) {
+			paths = append(paths, path)
+		}
+		return true
+	})
+	// A refusal means that the process has ended. The exception is a broker that a controller leaves
+	// unfenced, for which the refusal comes from a firewall.
+	return slices.DeleteFunc(paths, func(p meta.Path) bool {
+		l := c.links.to(p.To)
+		return l != nil && l.outage.refused(now) && (im.Broker(p.To) == nil || c.quorum.Leader() == quorum.NoLeader)
+	})
 }

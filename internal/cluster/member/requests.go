@@ -121,6 +121,8 @@ type controllerResponse struct {
 	Leaders   reach.Answer          `json:",omitempty"`
 	Time      walltime.Reading      `json:",omitzero"`
 	Seen      string                `json:",omitempty"` // host from which the request came
+	// Exempt tells the sender of a heartbeat to keep serving without metadata. It is set from level 8 on.
+	Exempt bool `json:",omitempty"`
 }
 
 func refusedResponse(err error) *controllerResponse {

@@ -49,6 +49,7 @@ func (m *Member) logUnreachable(leader int32) {
 		began, known := u.since[l]
 		if !known {
 			began = now
+			l.outage.setSince(now)
 		}
 		if !began.IsZero() && now.Sub(began) >= unreachableAfter {
 			began = time.Time{}
@@ -59,6 +60,11 @@ func (m *Member) logUnreachable(leader int32) {
 			}
 		}
 		since[l] = began
+	}
+	for l := range u.since {
+		if _, lasts := since[l]; !lasts {
+			l.outage.setSince(time.Time{})
+		}
 	}
 	u.since = since
 	if leader == quorum.NoLeader && !m.mayVote() && m.image().NodeCount() == 0 {

@@ -17,6 +17,8 @@ type Watch struct {
 	heardAt int64 // time of the last heartbeat, in ms
 	waited  int64 // ms for which the broker has been behind without progress
 	needed  int64 // index that ends the staleness; 0 while the broker is not stale
+
+	exemptUntil int64 // end of the exemption from the fence, in ms
 }
 
 // Note records a heartbeat. applied and newest are the indexes of the images of the broker and of the

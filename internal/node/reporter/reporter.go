@@ -42,7 +42,7 @@ type Options struct {
 	// DemotionLag returns observe.Node.DemotionLagMs.
 	DemotionLag func() int64
 	// BrokenPaths returns the broken network paths that this node knows.
-	BrokenPaths func() meta.BrokenPaths
+	BrokenPaths func() []meta.Path
 
 	// These funcs supply the parts of this node's report.
 	Traffic   func(q *observe.Query, r *observe.Report)

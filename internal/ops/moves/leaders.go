@@ -67,7 +67,8 @@ func Elect(ctx context.Context, cl *client.Cluster, topics client.Selection, dry
 func electionRefusal(r kadm.ElectLeadersResult) string {
 	// Kafka's standard message names no cause, but that of a cancelled handover does.
 	if errors.Is(r.Err, kerr.PreferredLeaderNotAvailable) && !strings.Contains(r.ErrMessage, "hand over") {
-		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down or demoted, its disk is full, or the replica is not in sync"
+		return "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down or demoted, " +
+			"a network path to it is broken, its disk is full, or the replica is not in sync"
 	}
 	return client.KafkaError(r.Err, r.ErrMessage)
 }

@@ -13,7 +13,7 @@ func TestElectionRefusals(t *testing.T) {
 		want string
 	}{
 		{kerr.PreferredLeaderNotAvailable, "PREFERRED_LEADER_NOT_AVAILABLE: the broker of the preferred replica is down or demoted, " +
-			"its disk is full, or the replica is not in sync"},
+			"a network path to it is broken, its disk is full, or the replica is not in sync"},
 		{kerr.UnknownTopicOrPartition, "UNKNOWN_TOPIC_OR_PARTITION: gone"},
 	} {
 		if got := electionRefusal(kadm.ElectLeadersResult{Err: c.err, ErrMessage: "gone"}); got != c.want {
