@@ -72,7 +72,7 @@ type JournalStats struct {
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	s := d.journal.Stats()
-	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, threshold.Bytes(writepath.MostJournaled), s.Submitted}
+	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, threshold.Bytes(writepath.MostJournaled) * d.slowFactor(), s.Submitted}
 }
 
 // leaveJournal makes the journal forget a log, before its records are removed or replaced. The

@@ -60,7 +60,19 @@ func (l *Log) SharesFlush() bool {
 			return !writepath.KeepsBypassing(bytes, o.journal.previous, latency)
 		}
 	}
-	return !writepath.Bypasses(bytes, writepath.ManyLogs)
+	return !l.files.dir.bypasses(bytes, writepath.ManyLogs)
+}
+
+// bypasses is writepath.Bypasses for the present state of the disk, which small commits need not ask.
+func (d *Dir) bypasses(bytes int64, logs int) bool {
+	return writepath.Bypasses(bytes, logs) && writepath.Bypasses(bytes/d.slowFactor(), logs)
+}
+
+func (d *Dir) slowFactor() int64 {
+	if latency, behind := d.disk.Behind(); behind {
+		return writepath.SlowFactor(latency)
+	}
+	return 1
 }
 
 // KeepsBypassing is for a directory in which several logs are syncing their own files. now tells whether
@@ -132,7 +144,7 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 			break
 		}
 	}
-	takes := first >= 0 && !writepath.Bypasses(bytes, part.Logs)
+	takes := first >= 0 && !l.files.dir.bypasses(bytes, part.Logs)
 	l.mu.Unlock()
 	if !takes {
 		return taken{}, false

@@ -23,3 +23,21 @@ func TestTheFirstJournalFileWaitsForNoTurn(t *testing.T) {
 	d.journal.Grow()
 	wait.For(t, "the first file", func() bool { return d.journal.Usage().Size > 0 })
 }
+
+func TestASlowDiskThatIsBehindJournalsLargerCommits(t *testing.T) {
+	for _, x := range []struct {
+		fastest, last int64 // durations of commits in ns
+		journaled     bool
+	}{{2e6, 2e6, false}, {1e6, 1e9, false}, {2e6, 1e9, true}} {
+		w := memWorld(t).open()
+		l := w.d.Log("t", testID, 0, Config{Durable: true})
+		w.commitOne(l)
+		w.mustAppend(l, batch(1, 200<<10, w.now), 1)
+		w.d.disk = iosched.New(func() int64 { return 1 })
+		w.d.disk.Committed(1, x.fastest, true)
+		w.d.disk.Committed(1, x.last, true)
+		if l.SharesFlush() != x.journaled {
+			t.Errorf("want %+v", x)
+		}
+	}
+}

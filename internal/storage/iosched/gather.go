@@ -2,7 +2,7 @@ package iosched
 
 import "sync"
 
-// gathering groups the direct writes that run at the same time. The first one to end closes its group,
+// gathering groups the writes that run at the same time. The first one to end closes its group,
 // so later writes cannot keep the group waiting.
 type gathering struct {
 	mu      sync.Mutex

@@ -24,6 +24,16 @@ func Bypasses(bytes int64, logs int) bool {
 	return bytes > threshold.Bytes(min(int64(logs)*perSharingLog, MostJournaled))
 }
 
+// SlowFactor multiplies the limits of Bypasses and KeepsBypassing while a disk with this latency in ns is
+// behind. A slow disk has few IOPS, so the requests of the file system's own journal make an fsync dearer.
+// With the plain limits, partitions that bypass the journal after a stall would never catch up.
+func SlowFactor(latency int64) int64 {
+	if latency >= 1.5e6 {
+		return 2
+	}
+	return 1
+}
+
 // LeastBypass is the size of a commit below which a log always returns to the journal.
 const LeastBypass = 32 << 10
 
@@ -35,7 +45,7 @@ const LeastBypass = 32 << 10
 // between large and small commits.
 func KeepsBypassing(bytes, previous, latency int64) bool {
 	limit := min(max(latency*(64<<10)/1e6, LeastBypass), MostJournaled)
-	return max(bytes, (bytes+previous)/2) > threshold.Bytes(limit)
+	return max(bytes, (bytes+previous)/2) > threshold.Bytes(limit)*SlowFactor(latency)
 }
 
 // Buffered is the size in bytes from which a batch is worth a place in the buffers, where it takes

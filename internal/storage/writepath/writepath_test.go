@@ -8,7 +8,7 @@ func TestWhenALogBypassesTheJournal(t *testing.T) {
 			t.Errorf("the limit for %d logs is not %d", logs, limit)
 		}
 	}
-	for latency, limit := range map[int64]int64{100e3: 32 << 10, 1e6: 64 << 10, 10e6: 128 << 10} {
+	for latency, limit := range map[int64]int64{100e3: 32 << 10, 1e6: 64 << 10, 10e6: 256 << 10} {
 		if KeepsBypassing(limit, 0, latency) || !KeepsBypassing(limit+1, 0, latency) || !KeepsBypassing(2, 2*limit, latency) {
 			t.Errorf("the limit for a latency of %d ns is not %d", latency, limit)
 		}
