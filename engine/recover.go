@@ -224,6 +224,9 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 		whole = max(whole, rc.files.dir.oldRecoveryPoints[rc.files.dirName])
 	}
 	tail := rc.slot.recordCopy().tail()
+	// A failed attempt to open the log as a clean one may have rebuilt the index without checking the
+	// order of the batches.
+	wasClean := rc.slot.recordCopy().clean
 	redo := journal.Reader{Dir: rc.redo.journalDir(rc.files)}
 	defer redo.Close()
 	verifiedEpoch := int32(record.NoLeaderEpoch) // an entry of format 0 or 1 does not lower it
@@ -244,7 +247,7 @@ func (rc *recovery) recoverSegments(o *opened, ls listing, i int, mark, from int
 			Contiguous:     tail.known && !unmarked,
 			ContiguousFrom: max(tail.from, verified),
 			Replay:         min(max(from, base), verified),
-			DistrustIndex:  !cached,
+			DistrustIndex:  !cached || wasClean,
 			CutWithoutCopy: true,
 			// In fsync mode recovered records count as durable. The previous process may have died
 			// after a failed sync, before it could note that.
