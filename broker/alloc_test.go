@@ -47,7 +47,9 @@ func (x *exchange) round() []byte {
 	return x.reply[4 : 4+size]
 }
 
-func measuredRounds() int { return effort.Pick(250, 1000) }
+// measuredRounds is small, so that a measurement fits between two runs of the periodic work even on a
+// busy machine.
+func measuredRounds() int { return effort.Pick(100, 1000) }
 
 // allocations returns the allocations of the whole process per round. The client allocates nothing.
 // Background work may allocate now and then, so the least of several measurements counts.
