@@ -43,6 +43,9 @@ type timers struct {
 	observersTicked int64 // value of ticked at the last heartbeat for the observers
 
 	leaderTimeout, voteTimeout, backoff int64 // see Options.LeaderTimeout
+	// startLimit shortens these times until the voter has seen its first leader, because the elections of
+	// a start often fail only for voters that are not up yet. It doubles with each wait. 0: no limit.
+	startLimit int64
 }
 
 func newTimers(o *Options) timers {
@@ -58,18 +61,29 @@ func newTimers(o *Options) timers {
 func (t *timers) election() int64 { return t.leaderTimeout }
 
 // resetElectionTimer begins a new wait for the leader, with a random length.
-func (t *timers) resetElectionTimer() { t.campaignAfter(t.leaderTimeout) }
+func (t *timers) resetElectionTimer() {
+	t.startLimit = 0
+	t.campaignAfter(t.leaderTimeout)
+}
 
 // awaitVotes begins the wait for the result of an election.
 func (t *timers) awaitVotes() { t.campaignAfter(t.voteTimeout) }
 
 // awaitFirstLeader begins the wait of a voter that starts. Long timeouts need not delay a start,
 // because voters that have a leader reject the pre-vote.
-func (t *timers) awaitFirstLeader() { t.campaignAfter(electionBeats * t.heartbeat) }
+func (t *timers) awaitFirstLeader() {
+	t.startLimit = electionBeats * t.heartbeat
+	t.campaignAfter(t.startLimit)
+}
 
 func (t *timers) campaignAfter(ms int64) {
 	t.heard = t.now
-	t.due = t.now + ms + int64(t.random()%uint64(t.backoff))
+	backoff := t.backoff
+	if t.startLimit > 0 {
+		ms, backoff = min(ms, t.startLimit), min(backoff, t.startLimit)
+		t.startLimit = 2 * max(ms, backoff)
+	}
+	t.due = t.now + ms + int64(t.random()%uint64(backoff))
 }
 
 // tick tells the voter the time in ms, from a clock that never goes back. A leader makes up for
@@ -117,6 +131,7 @@ func (v *voter) next() int64 {
 }
 
 func (v *voter) tickLeader() {
+	v.startLimit = 0
 	v.ticked = max(v.ticked, v.now-3*v.election())
 	for v.ticked+v.heartbeat <= v.now && v.raft.BasicStatus().RaftState == raft.StateLeader {
 		v.ticked += v.heartbeat
