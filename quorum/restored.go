@@ -197,7 +197,7 @@ func (v *voter) leaveTerm(term uint64) {
 	if err := v.raft.Step(&raftpb.Message{Type: raftpb.MsgForgetLeader.Enum(), Term: new(term + 1)}); err != nil {
 		v.die(fmt.Errorf("recovery: %w", err))
 	}
-	v.resetElectionTimer()
+	v.campaignAfter(v.leaderTimeout)
 }
 
 // remember implements Quorum.Remember.

@@ -110,7 +110,7 @@ func (v *voter) tick(now int64) {
 		case v.votes() && (v.recovery == nil || v.mayElect(v.lastEntry())):
 			v.campaign()
 		default:
-			v.resetElectionTimer() // an observer or a restored voter continues to wait
+			v.campaignAfter(v.leaderTimeout) // an observer or a restored voter continues to wait
 		}
 	}
 }
