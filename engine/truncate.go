@@ -262,10 +262,29 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 func (l *Log) markGapDurable() error {
 	err := l.flush()
 	if err == nil {
-		err = l.note(noteForce)
+		if err = l.note(noteForce); isFull(err) {
+			err = l.noteDurableMark()
+		}
+	}
+	if isFull(err) { // without the mark, a power cut would lose the records that are appended next
+		return l.files.dir.fail(err)
 	}
 	if err != nil {
-		return unlessFull(err)
+		return err
 	}
 	return l.files.dir.syncTable()
+}
+
+// noteDurableMark raises only the marks in the table, for a disk that has no room for the small
+// files of a note. A recovery rebuilds those files from the batches.
+func (l *Log) noteDurableMark() error {
+	l.slot.mu.Lock()
+	defer l.slot.mu.Unlock()
+	r := &l.slot.record
+	r.durable = l.offsets.syncedTo.Load()
+	r.written = max(r.written, r.durable)
+	if err := l.files.dir.withReserve(func() error { return l.slot.write(l.files.dir.table) }); err != nil {
+		return l.files.fail(err)
+	}
+	return nil
 }
