@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/wire"
@@ -42,6 +43,11 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 				return 0, err
 			}
 		}
+		if n > 0 && !hasCopy && !o.hasProducersFile(o.list.segments[n].Base()) {
+			// A crash has interrupted the roll, and a recovery may be unable to use a later file.
+			// The deletion continues after a failure, because it must be able to free a full disk.
+			_, _ = o.keepProducers(n, l.offsets.logStart.Load())
+		}
 		return n, l.deleteSegments(o, n, now)
 	}
 	defer func() { err = cmp.Or(err, l.refreshProvisional()) }()
@@ -73,12 +79,18 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 	if err != nil {
 		return 0, err
 	}
-	if hasCopy { // so that keepProducers need not read the segments
-		_ = l.saveAfterRollIfCurrent(r) // afterRoll repeats it, and reports an error
-	}
+	// With the files of the roll, keepProducers need not read the segments.
+	_ = l.saveAfterRollIfCurrent(r) // afterRoll repeats it, and reports an error
 	n, err = deleteFirst(n)
 	l.afterRoll(r)
 	return n, err
+}
+
+// hasProducersFile reports whether our file or Kafka's snapshot has the producers at offset.
+func (o *opened) hasProducersFile(offset int64) bool {
+	o.slot.mu.Lock()
+	defer o.slot.mu.Unlock()
+	return slices.Contains(o.producerFiles.sidecars, offset) || slices.Contains(o.producerFiles.snapshots, offset)
 }
 
 // nothingToRetain decides for closed logs whether retention has work, without opening them. The
