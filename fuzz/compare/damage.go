@@ -175,7 +175,10 @@ func (w *world) compareDamaged(p *partition, want *secondreader.Log) {
 				w.t.Fatalf("a fetch of %s at offset %d returns the damaged batch %x", p.dirName(), b.Base(), served)
 			}
 		}
-		if isOrdered && !want.ReachesIntoNextSegment && !bytes.HasPrefix(content, b) {
+		isAlternative := slices.ContainsFunc(want.Alternatives, func(other secondreader.Batch) bool {
+			return other.Base() == b.Base() && bytes.HasPrefix(content, other)
+		})
+		if isOrdered && !want.ReachesIntoNextSegment && !isAlternative && !bytes.HasPrefix(content, b) {
 			w.t.Fatalf("a fetch of %s at offset %d returns\n%x without an error, but the second reader finds\n%x", p.dirName(), b.Base(), content, b)
 		}
 	}

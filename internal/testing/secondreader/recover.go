@@ -43,6 +43,9 @@ type Log struct {
 	// ReachesIntoNextSegment means that this damage includes a batch whose offsets belong to a later
 	// segment, where no reader looks for it.
 	ReachesIntoNextSegment bool
+	// Alternatives are the batches that were refused only for a leader epoch below the mark. A start
+	// may not know that epoch, and may then take them instead of the batches at their offsets.
+	Alternatives []Batch
 
 	inherited []transaction // transactions that began before the first segment
 }
@@ -368,6 +371,7 @@ func (r *recovery) isAcceptable(b Batch, base int64) bool {
 	for _, earlier := range r.log.Batches {
 		if b.Magic() == 2 && b.LeaderEpoch() < earlier.LeaderEpoch() {
 			r.log.HasUnseenDamage, r.mayAcceptMore = true, true // a start may not know the epochs below the mark
+			r.log.Alternatives = append(r.log.Alternatives, b)
 			return false
 		}
 	}
