@@ -70,7 +70,7 @@ func explanations() explanationTable {
 		{in: "share-records.", at: `.*(closed session|lost connection): .*AcquiredRecords\[(9\]\.LastOffset|12\])`,
 			why: "A share fetch joins neighbouring records that are delivered again into one range."},
 		{in: "share-committed", at: `.*and their marker: .*(AcquiredRecords\[[45]\]|batch\[\d\])`,
-			why: "The markers of transactions are not delivered to share groups. With Kafka the client acknowledges them as gaps."},
+			why: "The transaction markers are not delivered to share groups. With Kafka the client acknowledges them as gaps."},
 		{in: "streams-life.", at: `.*: EndpointInformationEpoch|.*b joins: PartitionsByUserEndpoint(\[0\])?`,
 			why: "The epoch of the endpoints in a streams group is a hash of them. Kafka's counter restarts after a failover and misses the first member."},
 		{in: "streams-life.", at: `.*one member: .*\.NumPartitions`, kafka: "0",
