@@ -11,7 +11,7 @@ import (
 )
 
 // terminal opens a pseudo terminal. The process under test gets the far end.
-func terminal(t *testing.T) (near, far *os.File) {
+func terminal(t testing.TB) (near, far *os.File) {
 	near, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Skip(err)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -153,9 +154,10 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exits":    exits,
-			"until":    until,
-			"waitfile": func(ts *testscript.TestScript, _ bool, args []string) { waitForFile(testOf(ts), ts.MkAbs(args[0])) },
+			"exits":      exits,
+			"onterminal": onTerminal,
+			"until":      until,
+			"waitfile":   func(ts *testscript.TestScript, _ bool, args []string) { waitForFile(testOf(ts), ts.MkAbs(args[0])) },
 			"ports": func(ts *testscript.TestScript, _ bool, args []string) {
 				var p launch.Ports
 				ts.Check(json.Unmarshal([]byte(ts.ReadFile(args[0])), &p))
@@ -232,4 +234,18 @@ func until(ts *testscript.TestScript, _ bool, args []string) {
 		}
 		return nil
 	})
+}
+
+// onTerminal runs a shell command with a terminal at $TTY, and stores what that shows in the file screen.
+// The ttyout of testscript may lack the last output, because it closes the terminal before reading it all.
+func onTerminal(ts *testscript.TestScript, _ bool, args []string) {
+	near, far := terminal(testOf(ts))
+	shown := make(chan []byte, 1)
+	go func() {
+		b, _ := io.ReadAll(near) // it ends with EIO when the other end is closed
+		shown <- b
+	}()
+	ts.Setenv("TTY", far.Name())
+	ts.Check(errors.Join(ts.Exec("sh", "-c", args[0]), far.Close()))
+	ts.Check(os.WriteFile(ts.MkAbs("screen"), <-shown, 0o644))
 }
