@@ -46,9 +46,7 @@ func (s *Snapshot) readDemotions(ctx context.Context, cl *client.Cluster) {
 	defer cancel()
 	observer := cl.Observer()
 	defer observer.Close()
-	if report, err := observer.Ask(ctx, observe.Query{Nodes: true}); err == nil {
-		s.Reported = report.Nodes
-	}
+	s.setReport(observer.Ask(ctx, observe.Query{Nodes: true}))
 }
 
 func checkDemotions(s *Snapshot) Result {

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 )
 
@@ -98,8 +99,20 @@ func checkStopOnce(ctx context.Context, cl *client.Cluster, id int32) (*StopEffe
 	if d.Safe {
 		unknown = fmt.Sprintf("it is unknown whether node %d can be stopped", id)
 	}
-	d.unseen, d.allUp = problem.NoVerdict(unknown, s.Gaps.Topics, s.Gaps.MinISR), len(s.Running()) == len(s.Nodes)
+	d.unseen = problem.NoVerdict(unknown, s.Gaps.Topics, s.Gaps.MinISR, s.missingReports(id))
+	d.allUp = len(s.Running()) == len(s.Nodes)
 	return d, nil
+}
+
+// missingReports returns why demotions and broken paths are unknown, or nil. The report of the node
+// that stops is not needed, because a restart may be the remedy for its silence.
+func (s *Snapshot) missingReports(stopping int32) error {
+	for _, id := range s.Running() {
+		if id != stopping && !slices.ContainsFunc(s.Reported, func(n observe.Node) bool { return n.ID == id }) {
+			return s.Gaps.Reports
+		}
+	}
+	return nil
 }
 
 // mayPassLater reports whether the check has not passed, and waiting can change that. While a node is

@@ -170,3 +170,16 @@ func TestAStopCountsNoVoterThatStoresNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestAStopNeedsTheReportsOfTheOtherNodes(t *testing.T) {
+	s := surveyOf(3, nil)
+	s.setReport(&observe.Report{Nodes: []observe.Node{{ID: 1}, {ID: 2}}, Silent: []int32{3}}, nil)
+	if other, silent := s.missingReports(1), s.missingReports(3); other == nil || silent != nil {
+		t.Errorf("the stop of another node gives %v, and that of the silent one %v", other, silent)
+	}
+	kafka := surveyOf(3, nil)
+	kafka.setReport(nil, client.ErrNoReports)
+	if err := kafka.missingReports(1); err != nil {
+		t.Error(err)
+	}
+}
