@@ -166,6 +166,8 @@ func (v View) Node() NodeStats {
 		s.Journal.Groups += j.Groups
 		s.Journal.Bytes += j.Bytes
 		s.Journal.Submitted += j.Submitted
+		s.Journal.Waits += j.Waits
+		s.Journal.Size += j.Size
 		s.Journal.Budget = min(cmp.Or(s.Journal.Budget, j.Budget), j.Budget)
 		remembered, evicted, refused := dir.ProducerCounts()
 		s.Producers.Remembered += remembered

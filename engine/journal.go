@@ -67,12 +67,14 @@ type JournalStats struct {
 	Budget int64  // most new bytes of one log that a write takes
 	// Submitted is the part of Groups for which no thread has waited.
 	Submitted uint64
+	Waits     uint64 // times that backpressure has held a log back, because the journal was full
+	Size      int64  // bytes of the files
 }
 
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	s := d.journal.Stats()
-	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, threshold.Bytes(writepath.MostJournaled) * d.slowFactor(), s.Submitted}
+	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, threshold.Bytes(writepath.MostJournaled) * d.slowFactor(), s.Submitted, s.Waits, s.Size}
 }
 
 // leaveJournal makes the journal forget a log, before its records are removed or replaced. The

@@ -135,6 +135,9 @@ func TestAFullJournalHoldsCommitsBack(t *testing.T) {
 		if !w.d.AwaitRoom(func() { retries++ }) {
 			t.Fatal("the log has to sync its own files")
 		}
+		if s := w.d.JournalStats(); s.Waits != 1 || s.Size < int64(s.Bytes) {
+			t.Errorf("a full journal has %+v", s)
+		}
 		w.mem().SetHook(func(op, _ string) error {
 			if strings.HasPrefix(op, "sync") {
 				return failure

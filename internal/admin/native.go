@@ -61,6 +61,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 	out.counter("millrace_journal_async_flushes_total", "Flushes of the journal through Linux AIO, which a light load uses where it is allowed.",
 		float64(n.Journal.Submitted))
 	out.counter("millrace_journal_written_bytes_total", "Bytes written to the journal.", float64(n.Journal.Bytes))
+	out.gauge("millrace_journal_size_bytes", "Size of the journal's files, which grows with the load.", float64(n.Journal.Size))
+	out.counter("millrace_journal_backpressure_total", "Times that a partition has waited for room in a full journal.", float64(n.Journal.Waits))
 	out.gauge("millrace_journal_budget_bytes", "The most new bytes of a partition that a flush of the journal takes; more bypass it.",
 		float64(n.Journal.Budget))
 	out.gauge("millrace_page_cache_budget_bytes", "The budget for records in memory, from millrace.page.cache.bytes; 0 if it is switched off.",

@@ -100,6 +100,7 @@ func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.checkpointing && !j.wanted.Load()) {
 		return false
 	}
+	j.waits.Add(1)
 	j.stalled = append(j.stalled, retry)
 	if len(j.free) > 0 {
 		j.resume()
@@ -181,6 +182,7 @@ func (j *Journal[L, E]) want() {
 			j.unable(err)
 			return
 		}
+		j.size.Add(f.size)
 		j.free = append(j.free, f)
 	})
 }
@@ -200,6 +202,7 @@ func (j *Journal[L, E]) make() (f *file[L], err error) {
 		}
 		return nil, j.o.Fail(fmt.Errorf("journal: %w", err))
 	}
+	j.size.Add(f.size)
 	return f, nil
 }
 

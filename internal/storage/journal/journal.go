@@ -114,6 +114,8 @@ type Journal[L comparable, E any] struct {
 	queue   atomic.Pointer[vfs.Queue] // the queue of the last StartCommit
 
 	writes, bytes, voids, synced, submits atomic.Uint64 // see Stats
+	waits                                 atomic.Uint64
+	size                                  atomic.Int64
 	begun, ended                          atomic.Uint64 // see Flushes
 }
 
@@ -146,11 +148,13 @@ type Stats struct {
 	Voids     uint64 // writes with a void entry
 	Synced    uint64 // logs that checkpoints have synced
 	Submitted uint64 // writes of StartCommit
+	Waits     uint64 // times that a log has waited for room
+	Size      int64  // bytes of the files that were made
 }
 
 // Stats returns the counters. It does not wait for a write.
 func (j *Journal[L, E]) Stats() Stats {
-	return Stats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.submits.Load()}
+	return Stats{j.writes.Load(), j.bytes.Load(), j.voids.Load(), j.synced.Load(), j.submits.Load(), j.waits.Load(), j.size.Load()}
 }
 
 // Flushes returns the number of writes that have ended, with any result, and whether one is running.
