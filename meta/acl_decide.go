@@ -192,6 +192,7 @@ func (e *edit) changeACL(r ACLRecord, offset int64) error {
 	}
 	if r.Remove {
 		e.acls = e.acls.remove(r.ACL)
+		e.linkedACLs = e.linkedACLs.remove(r.ACL)
 	} else {
 		e.acls = e.acls.put(r.ACL, struct{}{})
 	}

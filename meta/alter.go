@@ -76,7 +76,12 @@ func AlterConfigs(im *Image, changes []ResourceChange, self int32, rules *Rules)
 			continue
 		}
 		rs, result := alterResource(im, c, self, rules, &room)
-		records = append(records, rs...)
+		if result.Code == wire.None {
+			result = checkCopiedSettings(im, c.Resource, rs)
+		}
+		if result.Code == wire.None {
+			records = append(records, rs...)
+		}
 		results = append(results, result)
 	}
 	return append(records, followSettings(im, records, rules)...), results

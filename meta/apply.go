@@ -143,6 +143,14 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		e.putFormerList(r.List)
 	case BucketMarkRecord:
 		e.remote.mark = r.Name
+	case ClusterLink:
+		e.links = e.links.put(r.Name, &r)
+	case RemoveClusterLinkRecord:
+		return e.removeClusterLink(r.Name)
+	case TopicCopyRecord:
+		return e.setTopicCopy(r)
+	case LinkedACLRecord:
+		return e.linkACL(r)
 	default:
 		return fmt.Errorf("unknown type of record: %T", r)
 	}
@@ -306,6 +314,7 @@ func (e *edit) removeTopic(r RemoveTopicRecord) error {
 	if key, ok := collisionKey(t.Name); ok {
 		e.collisionKeys = e.collisionKeys.remove(key)
 	}
+	e.retireCopy(t)
 	e.partitions -= len(t.Partitions)
 	e.configBytes -= settingsSize(t.Config)
 	if t.Tiered() || e.remote.lists.count > 0 {

@@ -213,10 +213,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendUUIDs(dst, b.Directories)
 		}
 		if version >= 2 {
-			dst = binary.AppendUvarint(appendString(dst, b.InterBroker), uint64(len(b.Defaults)))
-			for _, name := range slices.Sorted(maps.Keys(b.Defaults)) {
-				dst = appendString(appendString(dst, name), b.Defaults[name])
-			}
+			dst = appendString(dst, b.InterBroker)
+			dst = appendSettings(dst, b.Defaults)
 			dst = appendUUIDs(dst, b.Cordoned)
 		}
 	case ControllerRegistrationRecord:
@@ -279,12 +277,7 @@ func AppendRecord(dst []byte, r Record) []byte {
 	case ForwardedRecord:
 		dst = r.append(dst)
 	case ACLRecord:
-		a := &r.ACL
-		dst = append(dst, byte(a.Resource), byte(a.Pattern))
-		dst = appendString(dst, a.Name)
-		dst = appendString(dst, a.Principal)
-		dst = appendString(dst, a.Host)
-		dst = append(dst, byte(a.Operation), byte(a.Permission))
+		dst = appendACL(dst, &r.ACL)
 		dst = appendFlag(dst, r.Remove)
 	case QuotaRecord:
 		for _, name := range []QuotaName{r.Entity.User, r.Entity.ClientID, r.Entity.IP} {
@@ -313,6 +306,14 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = r.List.append(dst)
 	case BucketMarkRecord:
 		dst = appendString(dst, r.Name)
+	case ClusterLink:
+		dst = r.append(dst)
+	case RemoveClusterLinkRecord:
+		dst = appendString(dst, r.Name)
+	case TopicCopyRecord:
+		dst = r.append(dst)
+	case LinkedACLRecord:
+		dst = appendACL(appendString(dst, r.Link), &r.ACL)
 	default:
 		panic(fmt.Sprintf("meta: %T has no encoding", r))
 	}
@@ -321,6 +322,22 @@ func AppendRecord(dst []byte, r Record) []byte {
 
 func appendString(dst []byte, s string) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
+}
+
+func appendACL(dst []byte, a *ACL) []byte {
+	dst = append(dst, byte(a.Resource), byte(a.Pattern))
+	dst = appendString(dst, a.Name)
+	dst = appendString(dst, a.Principal)
+	dst = appendString(dst, a.Host)
+	return append(dst, byte(a.Operation), byte(a.Permission))
+}
+
+func appendSettings(dst []byte, m map[string]string) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(m)))
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		dst = appendString(appendString(dst, name), m[name])
+	}
+	return dst
 }
 
 func appendBytes(dst, b []byte) []byte {

@@ -270,6 +270,8 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.ID = t.ID
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
+			case t.holdsFence():
+				r.Code, r.Message = wire.PolicyViolation, fenceInPlace
 			default:
 				r.ID = t.ID
 				ids[t.ID] = -1
@@ -291,6 +293,8 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.Named = true
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
+			case t.holdsFence():
+				r.Code, r.Message = wire.PolicyViolation, fenceInPlace
 			default:
 				r.Name, r.Named = t.Name, true
 				records = append(records, RemoveTopicRecord{t.ID})

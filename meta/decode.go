@@ -129,8 +129,7 @@ func (d *decoder) record(k kind, version byte) Record {
 	case kindForwarded:
 		return d.forwarded()
 	case kindACL:
-		return ACLRecord{ACL{Resource: ACLResource(d.byte()), Pattern: ACLPattern(d.byte()), Name: d.string(), Principal: d.string(), Host: d.string(),
-			Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}, d.flag()}
+		return ACLRecord{d.acl(), d.flag()}
 	case kindQuota:
 		return QuotaRecord{QuotaEntity{User: d.quotaName(), ClientID: d.quotaName(), IP: d.quotaName()}, d.string(), d.float64(), d.flag()}
 	case kindRemoteList:
@@ -151,6 +150,14 @@ func (d *decoder) record(k kind, version byte) Record {
 		return FormerListRecord{d.remoteList()}
 	case kindBucketMark:
 		return BucketMarkRecord{d.string()}
+	case kindClusterLink:
+		return d.clusterLink()
+	case kindRemoveClusterLink:
+		return RemoveClusterLinkRecord{d.string()}
+	case kindTopicCopy:
+		return d.topicCopy()
+	case kindLinkedACL:
+		return LinkedACLRecord{d.string(), d.acl()}
 	}
 	d.fail(fmt.Errorf("meta: this build does not know records of kind %d", k))
 	return nil
@@ -241,6 +248,11 @@ func (d *decoder) float64() float64 {
 		return 0
 	}
 	return f
+}
+
+func (d *decoder) acl() ACL {
+	return ACL{Resource: ACLResource(d.byte()), Pattern: ACLPattern(d.byte()), Name: d.string(), Principal: d.string(), Host: d.string(),
+		Operation: ACLOperation(d.byte()), Permission: ACLPermission(d.byte())}
 }
 
 func (d *decoder) quotaName() QuotaName {

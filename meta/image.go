@@ -56,6 +56,8 @@ type Image struct {
 	topicsChanged int64
 	remote        remoteState
 	forwarded     map[int32][]ForwardedRecord // see Forwarded
+	links         sorted[string, *ClusterLink]
+	linkedACLs    sorted[ACL, string] // the name of the link that has created an ACL
 }
 
 // Topic is one topic. It is immutable.
@@ -65,6 +67,8 @@ type Topic struct {
 	// Config holds the settings that differ from those of the broker. It is nil if there are none.
 	Config     map[string]string
 	Partitions []Partition // partitions by partition number
+	// Copy is nil unless a cluster link has created the topic.
+	Copy *TopicCopy `json:",omitempty"`
 }
 
 // Partition is the state of one partition. It is immutable. Partitions with the same replicas share

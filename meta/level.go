@@ -16,7 +16,8 @@ import "github.com/millrace/millrace/wire"
 //	   tokens, subscriptions to the metrics of clients, changed listeners, cordons of directories
 //	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
 //	   the comparison of logs after restarts
-//	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies
+//	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies,
+//	   cluster links
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
@@ -49,6 +50,8 @@ const (
 	// StreamLevel is the level from which idle connections between nodes are nearly silent, leaders pace
 	// the copies of replicas, and a broker's greeting names the broker that it expects.
 	StreamLevel int16 = 8
+	// LinkLevel is the level from which a cluster can have links to other clusters.
+	LinkLevel int16 = 8
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

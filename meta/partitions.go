@@ -35,6 +35,7 @@ func CreatePartitions(im *Image, topics []MorePartitions, rand Rand) ([]Record, 
 	for i := range topics {
 		t := &topics[i]
 		var result TopicResult
+		topic := im.TopicByName(t.Name)
 		switch n := times[t.Name]; {
 		case n == 0: // the result covers both occurrences
 			continue
@@ -43,6 +44,8 @@ func CreatePartitions(im *Image, topics []MorePartitions, rand Rand) ([]Record, 
 			result = refuse(wire.InvalidRequest, "Duplicate topic name.")
 		case more > MaxPartitionsPerRequest:
 			result = refuse(wire.PolicyViolation, "Excessively large number of additional partitions per request.")
+		case topic != nil && topic.Copy.ReadOnly():
+			result = refuse(wire.PolicyViolation, readOnlyCopy, t.Name, topic.Copy.Link, "the number of partitions")
 		default:
 			var rs []Record
 			rs, result = createPartitions(im, t, &pool, rand)
@@ -86,6 +89,9 @@ func createPartitions(im *Image, t *MorePartitions, pool *listPool, rand Rand) (
 	}
 	records := make([]Record, len(placed))
 	for i, p := range placed {
+		if topic.Copy != nil {
+			p.LeaderEpoch = topic.Copy.OwnFrom
+		}
 		records[i] = PartitionRecord{TopicID: topic.ID, Number: int32(have + i), Partition: p}
 	}
 	return records, TopicResult{ID: topic.ID, Partitions: t.Count, ReplicationFactor: int16(factor)}

@@ -126,6 +126,14 @@ func Describe(r Record) string {
 		return "former " + r.List.String()
 	case BucketMarkRecord:
 		return fmt.Sprintf("bucket mark %q", r.Name)
+	case ClusterLink:
+		return r.describe()
+	case RemoveClusterLinkRecord:
+		return fmt.Sprintf("remove link %q", r.Name)
+	case TopicCopyRecord:
+		return r.describe()
+	case LinkedACLRecord:
+		return fmt.Sprintf("link %q has created acl %s", r.Link, &r.ACL)
 	}
 	return fmt.Sprintf("%T", r)
 }
@@ -176,6 +184,7 @@ func (im *Image) String() string {
 	im.eachDemotion(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.remote.eachRecord(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.eachForwarded(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
+	im.eachLinkRecord(func(r Record) { fmt.Fprintln(&b, Describe(r)) })
 	im.EachACL(func(a *ACL) bool {
 		fmt.Fprintf(&b, "acl %s\n", a)
 		return true

@@ -64,7 +64,7 @@ func (im *Image) NeedsBucketFolder() (needs bool) {
 		return id == SharedID
 	}
 	im.EachTopic(func(t *Topic) bool {
-		needs = len(t.Partitions) > 0 && t.Partitions[0].LeaderEpoch >= RestoreEpochs
+		needs = t.Copy == nil && len(t.Partitions) > 0 && t.Partitions[0].LeaderEpoch >= RestoreEpochs
 		return !needs
 	})
 	return needs

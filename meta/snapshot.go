@@ -111,6 +111,7 @@ func (im *Image) eachRecord(f func(Record)) {
 	im.eachDemotion(f)
 	im.remote.eachRecord(f)
 	im.eachForwarded(f)
+	im.eachLinkRecord(f)
 }
 
 func eachSetting(r Resource, m map[string]string, f func(Record)) {

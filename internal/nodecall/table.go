@@ -38,16 +38,17 @@ func (l Lane) Lazy() bool { return l >= LaneReports }
 
 // Kafka has no APIs with these keys. Each request has only the version 0.
 const (
-	KeyRaft       int16 = 0x7261
-	KeyController int16 = 0x7262
-	KeyStream     int16 = 0x7263
-	KeyForwarded  int16 = 0x7264
-	KeyGreeting   int16 = 0x7265
-	KeyProbe      int16 = 0x7270
-	KeyBackup     int16 = 32001
-	KeyReport     int16 = 32002
-	KeySchemas    int16 = 32010
-	KeyLosses     int16 = 32040
+	KeyRaft         int16 = 0x7261
+	KeyController   int16 = 0x7262
+	KeyStream       int16 = 0x7263
+	KeyForwarded    int16 = 0x7264
+	KeyGreeting     int16 = 0x7265
+	KeyProbe        int16 = 0x7270
+	KeyBackup       int16 = 32001
+	KeyReport       int16 = 32002
+	KeySchemas      int16 = 32010
+	KeyLosses       int16 = 32040
+	KeyClusterLinks int16 = 32050
 )
 
 // These are the requests that Kafka lacks.
@@ -71,6 +72,8 @@ var (
 	Backup = API{Header: wire.Header{Key: KeyBackup, CorrelationID: 1}}
 	// Losses lists and accepts the lost records of a broker (package lossapi).
 	Losses = API{Header: wire.Header{Key: KeyLosses, CorrelationID: 1}}
+	// ClusterLinks reads and changes the links to other clusters (package linkapi).
+	ClusterLinks = API{Header: wire.Header{Key: KeyClusterLinks, CorrelationID: 1}}
 	// Report asks for a report of package observe, from level 3 on.
 	Report = kafka(KeyReport, 0, LaneReports)
 )

@@ -183,6 +183,12 @@ func (c *Client) ChangeRemote(change *meta.RemoteChange, done func(error)) {
 	c.askController(&controllerRequest{Remote: change}, func(b *controllerResponse) { done(b.err()) })
 }
 
+// ChangeLink asks the controller for a change of a cluster link. done is called with the results of
+// meta.ChangeLink when this node has the decision.
+func (c *Client) ChangeLink(change *meta.LinkChange, done func(reasons map[string]string, err error)) {
+	c.askController(&controllerRequest{Link: change}, func(b *controllerResponse) { done(b.Reasons, b.err()) })
+}
+
 // ReportDirectories tells the controller in which directories replicas of this broker are. done is
 // called when this node has the decision, or when no controller was found in time.
 func (c *Client) ReportDirectories(found []meta.Found, done func()) {

@@ -104,6 +104,11 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 		c.decideLogEnds(a.LogEnds, decided)
 	case a.Remote != nil:
 		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.ChangeRemote(im, a.Remote) }, decided)
+	case a.Link != nil:
+		once(func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
+			rs, b.Reasons, err = meta.ChangeLink(im, a.Link, c.Rules(), Random64)
+			return rs, err
+		}, decided)
 	case a.Found != nil:
 		once(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 			return meta.MoveReplicas(im, a.From, a.Found, c.Rules())

@@ -38,6 +38,8 @@ type controllerRequest struct {
 	Schemas string `json:",omitempty"`
 	// Remote is a change of the lists of segments in the bucket. Nodes know it from level 4 on.
 	Remote *meta.RemoteChange `json:",omitempty"`
+	// Link is a change of a cluster link. Nodes know it from level 8 on.
+	Link *meta.LinkChange `json:",omitempty"`
 	// Controller registers a node with only the controller role. Nodes know it from level 6 on.
 	Controller *meta.Controller `json:",omitempty"`
 	// Found has the replicas on the broker From that lie in another log directory than the image

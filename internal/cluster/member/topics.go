@@ -15,9 +15,15 @@ func (c *Controller) decideTopics(propose forward.Propose, names []string, b *co
 	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		var topics []meta.NewTopic
 		for _, name := range names {
-			if im.TopicByName(name) == nil {
-				topics = append(topics, meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1})
+			if im.TopicByName(name) != nil {
+				continue
 			}
+			if l := im.LinkSelecting(name); l != nil {
+				b.Codes[name] = wire.UnknownTopicOrPartition
+				c.warnOfName("The link " + l.Name + " selects the name " + name + ". Create the topic at the source, or here with `millrace topic create`.")
+				continue
+			}
+			topics = append(topics, meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1})
 		}
 		rs, results := meta.CreateTopics(im, topics, c.Rules(), Random64)
 		for _, r := range results {

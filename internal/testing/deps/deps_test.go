@@ -84,6 +84,7 @@ var packages = []rule{
 	{5, "internal/cluster/deadletter", "replica share meta"},
 	{5, "internal/cluster/member", "replica quorum engine meta netio internal/peer internal/cluster/forward internal/cluster/demotion internal/cluster/reach"},
 	{5, "internal/cluster/barrier", "replica"},
+	{4, "internal/node/linkapi", "meta"},
 	{5, "internal/node/backupapi", "meta"},
 	{5, "internal/node/losses", "internal/node/lossapi internal/node/observe replica engine segment meta"},
 	{1, "internal/node/lossapi", ""},
