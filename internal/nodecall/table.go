@@ -28,6 +28,11 @@ const (
 	// LaneElections has the forwarded requests whose responses wait for leader elections. Those need
 	// requests on LaneControl, and the responses of one lane arrive in order.
 	LaneElections
+	// Cluster links have three lanes, because a report comes from memory, while group offsets wait
+	// for replicas and a probe waits for another cluster.
+	LaneLinkReports
+	LaneLinkOffsets
+	LaneLinkProbes
 
 	// Lanes is the size of a table that is indexed by lane.
 	Lanes
@@ -80,6 +85,9 @@ var (
 
 // Schemas is a request of package schemaleader on one of its lanes, from level 5 on.
 func Schemas(lane Lane) API { return kafka(KeySchemas, 0, lane) }
+
+// ClusterLinkPart is a request of package clusterlink on one of its lanes, from level 8 on.
+func ClusterLinkPart(lane Lane) API { return kafka(KeyClusterLinks, 0, lane) }
 
 // These are the requests of Kafka that brokers send to each other.
 var (

@@ -24,6 +24,7 @@ type Link struct {
 	// Skipped lists the selected topics that are not copied.
 	Skipped []Skipped `json:"skipped,omitempty"`
 	// Problems need an operator, and Notes do not. Each is a sentence with its cause and remedy.
+	// A link without Problems is healthy: they also cover its topics and its ages.
 	Problems []string `json:"problems,omitempty"`
 	Notes    []string `json:"notes,omitempty"`
 }
@@ -47,10 +48,11 @@ type Topic struct {
 type Partition struct {
 	Number int32 `json:"number"`
 	// State is the state that the leader has applied. It is empty if no leader has reported.
-	State      meta.CopyState `json:"state"`
-	LogStart   int64          `json:"log_start"`
-	LastStable int64          `json:"last_stable"`
-	LogEnd     int64          `json:"log_end"`
+	State         meta.CopyState `json:"state"`
+	LogStart      int64          `json:"log_start"`
+	LastStable    int64          `json:"last_stable"`
+	HighWatermark int64          `json:"high_watermark"`
+	LogEnd        int64          `json:"log_end"`
 	// Pending says why the offsets prove nothing yet: the leader has not fetched, a follower has not
 	// taken a reset of the log, or a comparison with the source is due.
 	Pending string `json:"pending,omitempty"`

@@ -145,6 +145,8 @@ type Node struct {
 	Truncations []Truncation `json:"truncations,omitempty"`
 	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
 	Clocks []Clock `json:"clocks,omitempty"`
+	// Links has the cluster links. Releases up to 0.5.0 leave it out.
+	Links []Link `json:"links,omitempty"`
 	// Produce and Fetch have the times of requests, without the wait of a fetch for records.
 	Produce metric.Counts `json:"produce"`
 	Fetch   metric.Counts `json:"fetch"`
