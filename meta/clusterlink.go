@@ -53,8 +53,8 @@ const (
 	Stopped    CopyState = "stopped"     // the source contradicts it
 )
 
-// copyStates gives each state its number in a record.
-var copyStates = []CopyState{Copying, Following, Promoting, Promoted, FailedOver, Returned, Stopped}
+// CopyStates lists all states. The index of a state is its number in a record.
+var CopyStates = []CopyState{Copying, Following, Promoting, Promoted, FailedOver, Returned, Stopped}
 
 // TopicCopy describes a topic that a link has created. It is immutable, and its methods accept nil.
 type TopicCopy struct {

@@ -51,7 +51,7 @@ func (r *TopicCopyRecord) append(dst []byte) []byte {
 	dst = appendString(dst, c.Link)
 	dst = append(dst, c.SourceID[:]...)
 	dst = binary.AppendVarint(dst, int64(c.OwnFrom))
-	dst = append(dst, byte(slices.Index(copyStates, c.State)))
+	dst = append(dst, byte(slices.Index(CopyStates, c.State)))
 	dst = appendString(dst, c.Reason)
 	dst = appendVarints(dst, c.CurrentAt, c.Attempt)
 	dst = appendFlag(dst, c.Fenced)
@@ -74,11 +74,11 @@ func (d *decoder) topicCopy() TopicCopyRecord {
 
 func (d *decoder) copyState() CopyState {
 	number := int(d.byte())
-	if number >= len(copyStates) {
+	if number >= len(CopyStates) {
 		d.fail(errRange)
 		return ""
 	}
-	return copyStates[number]
+	return CopyStates[number]
 }
 
 func (r *TopicCopyRecord) describe() string {

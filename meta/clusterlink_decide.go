@@ -98,12 +98,21 @@ func deleteLink(im *Image, l *ClusterLink) ([]Record, error) {
 	return []Record{RemoveClusterLinkRecord{l.Name}}, nil
 }
 
+// CheckLinkLevel returns a *Refusal unless all nodes know cluster links.
+func (im *Image) CheckLinkLevel() error {
+	if im.ReachableLevel() < LinkLevel {
+		return refused(wire.UnsupportedVersion, "Cluster links can be used when all nodes run Millrace 0.6.0 or later. Upgrade the other nodes first.")
+	}
+	return nil
+}
+
 // Check returns a *Refusal if the cluster cannot have a link with this definition. SourceCluster
 // may still be empty.
 func (l *ClusterLink) Check(im *Image, rules *Rules) error {
+	if err := im.CheckLinkLevel(); err != nil {
+		return err
+	}
 	switch {
-	case im.ReachableLevel() < LinkLevel:
-		return refused(wire.UnsupportedVersion, "Cluster links can be used when all nodes run Millrace 0.6.0 or later. Upgrade the other nodes first.")
 	case !regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}$`).MatchString(l.Name): // it becomes the name of a file
 		return refused(wire.InvalidRequest, "%.80q is not a valid name for a link. Use up to 64 letters, digits, '.', '_' and '-', "+
 			"and begin with a letter or a digit.", l.Name)
