@@ -21,7 +21,7 @@ func (t Target) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, e
 	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 	defer cancel()
 	client, err := t.open(ctx, options)
-	if err != nil && t.Security.chooseMechanism(ctx, t.Brokers, err) {
+	if err != nil && chooseMechanism(ctx, t.Security, t.Brokers, err) {
 		return t.open(ctx, options)
 	}
 	return client, err

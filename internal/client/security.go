@@ -2,114 +2,49 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
-	"time"
+	"slices"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	franz "github.com/twmb/franz-go/pkg/sasl"
-	"github.com/twmb/franz-go/pkg/sasl/oauth"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/millrace/millrace/internal/security/certs"
-	"github.com/millrace/millrace/internal/security/kerberos"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
 // Security says how to connect. The zero value connects without TLS and without a login.
-type Security struct {
-	TLS       *certs.Outgoing // nil: no TLS
-	Login     bool
-	Mechanism string // "": the best one that the broker offers
-	User      string
-	Secret    sasl.Secret // password or token
-	// Kerberos has the tickets of GSSAPI, which all connections share. It is nil for other mechanisms.
-	Kerberos *kerberos.Initiator
-	// Delegated says that User and Secret are the id and the HMAC of a delegation token.
-	Delegated bool
+type Security = clientlogin.Security
+
+// chooseMechanism is called after a client has failed. It returns true if the broker does not offer
+// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It
+// chooses PLAIN, which sends the password itself, only with TLS or on this machine.
+func chooseMechanism(ctx context.Context, s *Security, brokers []string, err error) bool {
+	if !s.Login || s.Mechanism != "" || !errors.Is(err, kerr.UnsupportedSaslMechanism) {
+		return false
+	}
+	s.Mechanism = sasl.ScramSHA512
+	for _, address := range brokers {
+		o, err := s.Probe(ctx, clientlogin.WithPort(address))
+		if err != nil {
+			continue
+		}
+		for _, m := range []string{sasl.ScramSHA256, sasl.Plain} {
+			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.TLS != nil || IsLoopback(address)) {
+				s.Mechanism = m
+				return true
+			}
+		}
+		return false
+	}
+	return false
 }
 
-// Options returns the options of a client for this mechanism.
-func (s *Security) Options() []kgo.Opt {
-	var options []kgo.Opt
-	if s.TLS != nil {
-		options = append(options, kgo.Dialer(s.dial))
-	}
-	if s.Login {
-		options = append(options, kgo.SASL(s.SASL()))
-	}
-	return options
-}
-
-// dial connects with TLS.
-func (s *Security) dial(ctx context.Context, network, address string) (net.Conn, error) {
+// IsLoopback reports whether the host of an address is a loopback host.
+func IsLoopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return nil, err
+		host = address
 	}
-	return (&tls.Dialer{Config: s.TLS.To(host)}).DialContext(ctx, network, address)
-}
-
-// Connect opens a connection that is ready for requests.
-func (s *Security) Connect(ctx context.Context, address string) (net.Conn, error) {
-	conn, _, err := s.BeginSession(ctx, address)
-	return conn, err
-}
-
-// BeginSession is Connect with the time after which the broker closes the connection for lack of a
-// new login. 0 means no limit.
-func (s *Security) BeginSession(ctx context.Context, address string) (conn net.Conn, lifetime time.Duration, err error) {
-	if s.TLS != nil {
-		conn, err = s.dial(ctx, "tcp", address)
-	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
-	}
-	if err != nil || !s.Login {
-		return conn, 0, err
-	}
-	limitTime(ctx, conn)
-	if lifetime, err = sasl.BeginSession(conn, s.own(ctx, address)); err != nil {
-		return nil, 0, errors.Join(err, conn.Close())
-	}
-	return conn, lifetime, conn.SetDeadline(time.Time{})
-}
-
-func (s *Security) own(ctx context.Context, address string) sasl.Client {
-	switch s.Mechanism {
-	case sasl.GSSAPI:
-		return s.Kerberos.Client(ctx, hostOf(address))
-	case sasl.Plain:
-		return &sasl.PlainClient{User: s.User, Password: s.Secret}
-	case sasl.OAuthBearer:
-		return &sasl.OAuthClient{Token: s.Secret}
-	case sasl.ScramSHA256:
-		return s.scram(sasl.SHA256)
-	}
-	return s.scram(sasl.SHA512)
-}
-
-func (s *Security) scram(m sasl.Scram) sasl.Client {
-	c := &sasl.ScramClient{Scram: m, User: s.User, Password: s.Secret}
-	if s.Delegated {
-		c.Extension = sasl.TokenExtension
-	}
-	return c
-}
-
-// SASL returns the mechanism of the login for the client library.
-func (s *Security) SASL() franz.Mechanism {
-	auth := scram.Auth{User: s.User, Pass: string(s.Secret), IsToken: s.Delegated}
-	switch s.Mechanism {
-	case sasl.GSSAPI:
-		return gssapi{s.Kerberos}
-	case sasl.Plain:
-		return plain.Auth{User: s.User, Pass: string(s.Secret)}.AsMechanism()
-	case sasl.OAuthBearer:
-		return oauth.Auth{Token: string(s.Secret)}.AsMechanism()
-	case sasl.ScramSHA256:
-		return auth.AsSha256Mechanism()
-	}
-	return auth.AsSha512Mechanism()
+	ip := net.ParseIP(host)
+	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }

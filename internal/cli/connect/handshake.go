@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
@@ -54,7 +55,7 @@ func explainHandshake(ctx context.Context, s *client.Security, brokers []string,
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	for _, address := range brokers {
-		address = client.WithPort(address)
+		address = clientlogin.WithPort(address)
 		if o, err := s.Probe(ctx, address); err == nil {
 			return compare(s, address, o)
 		}
@@ -63,7 +64,7 @@ func explainHandshake(ctx context.Context, s *client.Security, brokers []string,
 }
 
 // compare explains the difference between what a listener expects and what this command does.
-func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
+func compare(s *client.Security, address string, o *clientlogin.Offer) *cli.Failure {
 	f := &cli.Failure{Exit: cli.ExitDenied, Code: "security_protocol", Message: fmt.Sprintf("the listener %s is %s", address, o)}
 	switch {
 	case o.TLS && s.TLS == nil:
@@ -91,7 +92,7 @@ func compare(s *client.Security, address string, o *client.Offer) *cli.Failure {
 }
 
 // mechanismHint names a mechanism of the listener, if possible one that fits the command's secret.
-func mechanismHint(s *client.Security, o *client.Offer) string {
+func mechanismHint(s *client.Security, o *clientlogin.Offer) string {
 	for _, name := range o.Mechanisms {
 		if _, isScram := sasl.ScramOf(name); isScram || (name == sasl.Plain && !s.Delegated) {
 			return "use --sasl-mechanism " + name
@@ -109,7 +110,7 @@ func mechanismHint(s *client.Security, o *client.Offer) string {
 const kerberosFlags = "--sasl-mechanism GSSAPI after kinit, or --sasl-keytab FILE"
 
 // loginFlag returns the flag with which a command logs in at a listener with SASL.
-func loginFlag(o *client.Offer) string {
+func loginFlag(o *clientlogin.Offer) string {
 	switch {
 	case !slices.Contains(o.Mechanisms, sasl.GSSAPI):
 		return "--sasl-user USER"

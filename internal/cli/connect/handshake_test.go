@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 )
 
 func TestTheHintFitsTheSecretOfTheCommand(t *testing.T) {
@@ -25,7 +26,7 @@ func TestTheHintFitsTheSecretOfTheCommand(t *testing.T) {
 		{token, "GSSAPI PLAIN", "needs a listener with SCRAM"},
 		{new(client.Security), "GSSAPI SCRAM-SHA-512", "--sasl-user USER, or --sasl-mechanism GSSAPI"},
 	} {
-		if f := compare(test.security, "broker:9092", &client.Offer{Mechanisms: strings.Fields(test.offered)}); !strings.Contains(f.Hint, test.want) {
+		if f := compare(test.security, "broker:9092", &clientlogin.Offer{Mechanisms: strings.Fields(test.offered)}); !strings.Contains(f.Hint, test.want) {
 			t.Errorf("%s: the hint is %q, want %q", f.Message, f.Hint, test.want)
 		}
 	}

@@ -2,7 +2,6 @@ package connect
 
 import (
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/security/certs"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
@@ -114,7 +114,7 @@ func (s *SecurityFlags) Read() (*client.Security, error) {
 		return nil, err
 	}
 	security := &client.Security{}
-	if err := fromProperties(security, set); err != nil {
+	if err := security.ReadSASL(set); err != nil {
 		return nil, wrongSecurity("%s: %v", s.File, err)
 	}
 	if security.TLS, err = s.outgoing(set); err != nil {
@@ -131,12 +131,7 @@ func (s *SecurityFlags) outgoing(set map[string]string) (*certs.Outgoing, error)
 	if !s.tls && !strings.HasSuffix(strings.ToUpper(set["security.protocol"]), "SSL") {
 		return nil, nil
 	}
-	outgoing, err := certs.ReadOutgoing(func(key string) string {
-		if value, ok := set[key]; ok || key != "ssl.endpoint.identification.algorithm" {
-			return value
-		}
-		return "https"
-	})
+	outgoing, err := clientlogin.ReadTLS(set)
 	if err != nil {
 		return nil, wrongSecurity("%v", err)
 	}
@@ -190,43 +185,6 @@ func pemBlocks(path, kind string) (string, error) {
 	return string(found), nil
 }
 
-// fromProperties takes the login from the settings of a Kafka client.
-func fromProperties(to *client.Security, set map[string]string) error {
-	protocol := strings.ToUpper(strings.TrimSpace(set["security.protocol"]))
-	set["security.protocol"] = protocol
-	switch {
-	case !slices.Contains([]string{"", "PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, protocol):
-		return fmt.Errorf("security.protocol=%s: expected PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", protocol)
-	case !strings.HasPrefix(protocol, "SASL_"):
-		return nil
-	}
-	to.Login, to.Mechanism = true, strings.ToUpper(set["sasl.mechanism"])
-	usual := to.Mechanism == ""
-	if usual {
-		to.Mechanism = sasl.GSSAPI
-	}
-	if line := set["sasl.jaas.config"]; line != "" {
-		login, err := sasl.ParseJAAS(line)
-		if err == nil {
-			err = login.CheckClient(to.Mechanism)
-		}
-		if err != nil && usual && login != nil {
-			return errors.New("sasl.mechanism is missing, and sasl.jaas.config does not belong to Kafka's default, GSSAPI")
-		}
-		if err != nil {
-			return fmt.Errorf("sasl.jaas.config: %w", err)
-		}
-		takeLogin(to, login)
-	}
-	return nil
-}
-
-// takeLogin takes the user or the delegation token from the options of a login module.
-func takeLogin(to *client.Security, login *sasl.JAAS) {
-	to.User, to.Secret = string(login.Get("username")), login.Get("password")
-	to.Delegated = strings.EqualFold(string(login.Get(sasl.TokenExtension)), "true")
-}
-
 // readLogin takes user and password from the flags, the environment and the terminal.
 func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) error {
 	if s.user != "" && s.user != to.User {
@@ -253,16 +211,15 @@ func (s *SecurityFlags) readLogin(to *client.Security, set map[string]string) er
 			return wrongSecurity("the JAAS file of KAFKA_OPTS: %v", err)
 		}
 		if login != nil {
-			takeLogin(to, login)
+			to.TakeLogin(login)
 		}
+	}
+	if err := to.CheckMechanism(); err != nil {
+		return wrongSecurity("%v", err)
 	}
 	switch {
 	case !to.Login:
 		return nil
-	case to.Mechanism != "" && !slices.Contains(sasl.Mechanisms, to.Mechanism):
-		return wrongSecurity("the mechanism %s is not supported (allowed %s)", to.Mechanism, strings.Join(sasl.Mechanisms, ", "))
-	case to.Delegated && to.Mechanism != sasl.ScramSHA256 && to.Mechanism != sasl.ScramSHA512:
-		return wrongSecurity("a delegation token (tokenauth=true) needs SCRAM-SHA-256 or SCRAM-SHA-512, not %s", to.Mechanism)
 	case to.User == "" && to.Mechanism != sasl.OAuthBearer:
 		return wrongSecurity("the login with %s needs a user: --sasl-user", to.Mechanism)
 	case s.passwordFile != "":

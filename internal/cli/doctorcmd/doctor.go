@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/ops/doctor"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 )
 
 // check is one line of the output.
@@ -206,7 +207,7 @@ func (f *doctorFlags) examine(ctx context.Context, flags *connect.Flags, d *prin
 // is not visible.
 func brokerHere(brokers []string) int {
 	for _, address := range brokers {
-		if pid, ok := host.Listening(client.WithPort(address)); ok {
+		if pid, ok := host.Listening(clientlogin.WithPort(address)); ok {
 			return pid
 		}
 	}

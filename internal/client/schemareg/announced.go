@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/security/clientlogin"
 )
 
 // askedBrokers limits the brokers that Announced asks.
@@ -85,7 +86,7 @@ func IsLoopback(host string) bool {
 // HasHost reports whether one of the addresses is on a host. All names of loopback are equal.
 func HasHost(addresses []string, host string) bool {
 	return slices.ContainsFunc(addresses, func(address string) bool {
-		named, _, _ := net.SplitHostPort(client.WithPort(address))
+		named, _, _ := net.SplitHostPort(clientlogin.WithPort(address))
 		return strings.EqualFold(named, host) || (IsLoopback(named) && IsLoopback(host))
 	})
 }

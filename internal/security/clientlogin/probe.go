@@ -1,14 +1,11 @@
-package client
+package clientlogin
 
 import (
 	"context"
 	"crypto/tls"
 	"errors"
 	"net"
-	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/security/sasl"
 )
@@ -73,44 +70,10 @@ func limitTime(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// chooseMechanism is called after a client has failed. It returns true if the broker does not offer
-// SCRAM-SHA-512, the first choice, and the client should try again with another mechanism. It
-// chooses PLAIN, which sends the password itself, only with TLS or on this machine.
-func (s *Security) chooseMechanism(ctx context.Context, brokers []string, err error) bool {
-	if !s.Login || s.Mechanism != "" || !errors.Is(err, kerr.UnsupportedSaslMechanism) {
-		return false
-	}
-	s.Mechanism = sasl.ScramSHA512
-	for _, address := range brokers {
-		o, err := s.Probe(ctx, WithPort(address))
-		if err != nil {
-			continue
-		}
-		for _, m := range []string{sasl.ScramSHA256, sasl.Plain} {
-			if slices.Contains(o.Mechanisms, m) && (m != sasl.Plain || s.TLS != nil || IsLoopback(address)) {
-				s.Mechanism = m
-				return true
-			}
-		}
-		return false
-	}
-	return false
-}
-
 // WithPort adds the port that clients use for an address without one.
 func WithPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		return net.JoinHostPort(address, "9092")
 	}
 	return address
-}
-
-// IsLoopback reports whether the host of an address is a loopback host.
-func IsLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || (ip != nil && ip.IsLoopback())
 }
