@@ -243,7 +243,7 @@ log.retention.ms=0
 		got = append(got, line)
 	}
 	want := []string{
-		":17: \\u must be followed by four hexadecimal digits (got \"00g0\")\n",
+		":17: \\u must be followed by four hexadecimal digits\n",
 		":2: num.partitons: unknown setting; did you mean num.partitions?\n",
 		":5: log.segment.bytes: not a whole number (got \"1k\", allowed 1048576 ... 2147483647)\n",
 		":6: min.insync.replicas: out of range (got 0, allowed 1 ... 2147483647)\n",

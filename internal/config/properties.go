@@ -133,7 +133,7 @@ func unescape(s string) (string, error) {
 			}
 			n, err := strconv.ParseUint(s[i+1:i+5], 16, 16)
 			if err != nil {
-				return "", fmt.Errorf(`\u must be followed by four hexadecimal digits (got %q)`, s[i+1:i+5])
+				return "", fmt.Errorf(`\u must be followed by four hexadecimal digits`) // the text may be a password
 			}
 			r := rune(n)
 			i += 4
