@@ -83,6 +83,14 @@ func (f *LinkFindings) changeACLs(im *Image, l *ClusterLink, reasons map[string]
 	return rs, nil
 }
 
+// RefusedCopies returns the reasons for which a decision would refuse topics of New, by their names.
+// The link need not exist yet.
+func (f *LinkFindings) RefusedCopies(im *Image, l *ClusterLink, rules *Rules, rand Rand) map[string]string {
+	reasons := map[string]string{}
+	f.createCopies(im, l, rules, rand, reasons)
+	return reasons
+}
+
 func (f *LinkFindings) createCopies(im *Image, l *ClusterLink, rules *Rules, rand Rand, reasons map[string]string) []Record {
 	var topics []NewTopic
 	copies := map[string]TopicCopy{}

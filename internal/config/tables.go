@@ -397,6 +397,9 @@ var Broker = []Setting{
 			"after they have it in memory, and a flush begins within 50 ms. os: after they have it in memory, and the operating system flushes it."},
 	{Name: "millrace.first.users.file", Type: String, Null: true,
 		Doc: "File with the first SCRAM users of the cluster, one alice:password in each line. It has no effect once the cluster has had a user."},
+	{Name: "millrace.link.dir", Type: String, Null: true,
+		Doc: "Directory with the logins of cluster links. The link NAME reads the Kafka client file NAME.properties, also after a change. " +
+			"A link without a file connects without TLS and SASL."},
 	{Name: "millrace.metrics.cardinality.limit", Type: Int, Default: "10000", Min: 0, Max: maxInt,
 		Doc: "Most series of topics and partitions, and most series of groups, in one response of /metrics. " +
 			"Above it partitions are summed by topic, and then all together."},

@@ -193,15 +193,15 @@ func (s *search) principal(of *meta.ACL, principal string) {
 			s.allowed |= bits(r)
 		case r.Permission == meta.Deny && (r.Operation == s.op || r.Operation == meta.OpAll):
 			s.deny = r
-		case r.Permission == meta.Allow && implies(r.Operation, s.op):
+		case r.Permission == meta.Allow && Implies(r.Operation, s.op):
 			s.allow = r
 		}
 		return s.deny == nil
 	})
 }
 
-// implies reports whether the right to do has also allows wants. A denial implies nothing.
-func implies(has, wants meta.ACLOperation) bool {
+// Implies reports whether the right to do has also allows wants. A denial implies nothing.
+func Implies(has, wants meta.ACLOperation) bool {
 	if has == wants || has == meta.OpAll {
 		return true
 	}
@@ -275,9 +275,9 @@ func bits(r *meta.ACL) int32 {
 		return -1
 	case r.Permission == meta.Deny:
 		return 1 << r.Operation
-	case implies(r.Operation, meta.OpDescribe):
+	case Implies(r.Operation, meta.OpDescribe):
 		return 1<<r.Operation | describe
-	case implies(r.Operation, meta.OpDescribeConfigs):
+	case Implies(r.Operation, meta.OpDescribeConfigs):
 		return 1<<r.Operation | describeConfigs
 	}
 	return 1 << r.Operation

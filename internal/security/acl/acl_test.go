@@ -192,7 +192,7 @@ func plain(acls []meta.ACL, open bool, who *Caller, op meta.ACLOperation, name s
 		switch {
 		case a.Permission == meta.Deny && (a.Operation == op || a.Operation == meta.OpAll):
 			return false
-		case a.Permission == meta.Allow && implies(a.Operation, op):
+		case a.Permission == meta.Allow && Implies(a.Operation, op):
 			allowed = true
 		}
 	}

@@ -94,6 +94,8 @@ var packages = []rule{
 	{5, "internal/node/growth", "internal/node/login internal/security/delegation meta netio"},
 	{5, "internal/node/listen", "internal/node/login meta netio"},
 	{5, "internal/node/login", "meta netio internal/security/delegation internal/peer internal/security/join"},
+	{5, "internal/cluster/clusterlink/source", "internal/cluster/clusterlink/diff internal/node/linkapi meta"},
+	{5, "internal/cluster/clusterlink/diff", "internal/node/linkapi internal/schemas internal/security/acl meta"},
 	{5, "internal/node/fetchsession", ""},
 	{5, "internal/node/logdirs", "quorum engine meta"},
 	{5, "internal/node/logends", "replica meta"},
@@ -147,6 +149,8 @@ var packages = []rule{
 	{0, "internal/storage/topicrecords", ""},
 	{0, "internal/config", ""},
 	{0, "internal/security/sasl", ""}, // the mechanisms with which clients log in, pure
+	{0, "internal/security/clientlogin", ""},
+	{0, "internal/cluster/leftbehind", ""},
 	{0, "internal/security/kerberos", ""},
 	{0, "internal/security/certs", ""}, // private keys and certificates, names of clients
 	{1, "internal/security/join", ""},  // tokens and certificates for new nodes

@@ -1,0 +1,88 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/base/text"
+)
+
+// probeTimeout is shorter than requestTimeout, because an operator waits for the answer.
+const probeTimeout = dialTimeout + time.Second
+
+// Identity names a source, and the login with which a link has reached it.
+type Identity struct {
+	Cluster string
+	Login   string // the protocol and the user
+}
+
+// Probe logs in at every broker of the source, and checks its version and its cluster id. Some of
+// the bootstrap servers may be down.
+func (c *Client) Probe(ctx context.Context) (Identity, error) {
+	kafka, err := c.Kafka()
+	if err != nil {
+		return Identity{}, err
+	}
+	first, err := c.probeSeeds(ctx, kafka)
+	if err != nil {
+		return Identity{}, err
+	}
+	v, err := c.describe(ctx, metadataOf())
+	if err != nil {
+		return Identity{}, err
+	}
+	err = inParallel(len(v.Brokers), func(i int) error {
+		b := &v.Brokers[i]
+		address := addressOf(b)
+		m, err := c.probeBroker(ctx, v.kafka.Broker(int(b.NodeID)), address)
+		if err == nil && *m.ClusterID != first {
+			return fmt.Errorf("the source advertises its broker %d at %s, but from here that address leads to another cluster; correct its advertised.listeners",
+				b.NodeID, text.Printable(address))
+		}
+		return err
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return Identity{Cluster: first, Login: c.login.String()}, err
+}
+
+// probeSeeds returns the cluster id on which the running bootstrap servers agree.
+func (c *Client) probeSeeds(ctx context.Context, kafka *kgo.Client) (cluster string, err error) {
+	seeds, names := kafka.SeedBrokers(), addresses(c.link.From)
+	responses := make([]*kmsg.MetadataResponse, len(seeds))
+	failures := make([]error, len(seeds))
+	_ = inParallel(len(seeds), func(i int) error { // one failure must not end the search
+		responses[i], failures[i] = c.probeBroker(ctx, seeds[i], names[i])
+		return nil
+	})
+	for i, m := range responses {
+		switch {
+		case m == nil:
+		case failures[i] != nil:
+			return "", failures[i]
+		case cluster != "" && cluster != *m.ClusterID:
+			return "", fmt.Errorf("the servers %s belong to different clusters; give --from the servers of one", text.Printable(c.link.From))
+		default:
+			cluster = *m.ClusterID
+		}
+	}
+	if cluster == "" {
+		return "", failures[0]
+	}
+	return cluster, nil
+}
+
+// probeBroker returns the response also if its content is the cause of the error.
+func (c *Client) probeBroker(ctx context.Context, broker *kgo.Broker, address string) (*kmsg.MetadataResponse, error) {
+	limited, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	m, err := metadataOf().RequestWith(limited, broker)
+	if err != nil {
+		return nil, c.Explain(ctx, &addressError{address, err})
+	}
+	return m, c.checkCluster(m)
+}
