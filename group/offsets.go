@@ -373,5 +373,8 @@ func (s *Shard) expired(now int64, r retention, c *committed) bool {
 	if r.from != -1 {
 		since = r.from
 	}
+	if c.linked { // the link renews it, also long after the last member has left
+		since = max(since, c.committedAt)
+	}
 	return now-since >= s.options.OffsetsRetentionMs
 }

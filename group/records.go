@@ -48,6 +48,7 @@ type recordKey struct {
 type committed struct {
 	offset      int64
 	leaderEpoch int32 // -1: unknown
+	linked      bool  // a cluster link has copied it, and may replace it
 	metadata    string
 	topicID     wire.UUID // zero: unknown
 	committedAt int64
@@ -83,7 +84,7 @@ func appendOffsetValue(dst []byte, c *committed) []byte {
 		version = offsetExpiringVersion
 	}
 	v := topicrecords.OffsetCommitValue{Offset: c.offset, LeaderEpoch: c.leaderEpoch, Metadata: c.metadata,
-		CommittedAt: c.committedAt, ExpiresAt: c.expiresAt, TopicID: c.topicID}
+		CommittedAt: c.committedAt, ExpiresAt: c.expiresAt, TopicID: c.topicID, Linked: c.linked}
 	return v.Append(version, topicrecords.AppendInt16(dst, version))
 }
 
@@ -140,7 +141,7 @@ func decodeOffset(b []byte) (committed, error) {
 		return committed{}, valueError("a committed offset", version, maxOffsetVersion, err)
 	}
 	return committed{offset: v.Offset, leaderEpoch: v.LeaderEpoch, metadata: v.Metadata,
-		committedAt: v.CommittedAt, expiresAt: v.ExpiresAt, topicID: v.TopicID}, nil
+		committedAt: v.CommittedAt, expiresAt: v.ExpiresAt, topicID: v.TopicID, linked: v.Linked}, nil
 }
 
 // decodeGroup reads a group. Its bytes are views of b.
@@ -253,6 +254,9 @@ func (c *committed) String() string {
 	}
 	if c.expiresAt != -1 {
 		fmt.Fprintf(&b, " expires=%d", c.expiresAt)
+	}
+	if c.linked {
+		b.WriteString(" linked")
 	}
 	return b.String()
 }

@@ -32,7 +32,8 @@ import (
 //	reload maxsize=                        all records so far into a new shard, and Loaded
 //	show
 //
-// consumer_trace_test.go has the commands of consumer groups.
+// consumer_trace_test.go has the commands of consumer groups, and linked_offsets_test.go those of
+// cluster links.
 func TestTraces(t *testing.T) {
 	trace.Run(t, func(t *testing.T) trace.Block {
 		tr := &tracer{t: t}
@@ -304,6 +305,8 @@ func (tr *tracer) line(w words) {
 		fmt.Fprintf(out, "%d records\n", len(tr.log))
 	case "show":
 		fmt.Fprintf(out, "%s", s)
+	case "copy", "linked", "own":
+		tr.linkLine(w)
 	default:
 		tr.consumerLine(w)
 	}

@@ -55,6 +55,8 @@ type OffsetCommitValue struct {
 	ExpiresAt int64 // versions 1; default -1
 	// zero: unknown
 	TopicID UUID // versions 4+; tagged
+	// Only Millrace writes it: a cluster link has copied the offset from its source.
+	Linked bool // versions 4+; tagged
 }
 
 // MaxOffsetCommitValueVersion is the newest version of OffsetCommitValue.
@@ -81,6 +83,7 @@ func (x *OffsetCommitValue) Default() {
 	x.CommittedAt = 0
 	x.ExpiresAt = -1
 	x.TopicID = UUID{}
+	x.Linked = false
 }
 
 func (x *OffsetCommitValue) encode(dst []byte, version int16) []byte {
@@ -99,12 +102,20 @@ func (x *OffsetCommitValue) encode(dst []byte, version int16) []byte {
 		if x.TopicID != (UUID{}) {
 			tags++
 		}
+		if x.Linked {
+			tags++
+		}
 		dst = append(dst, tags)
 		if tags > 0 {
 			var mark int
 			if x.TopicID != (UUID{}) {
 				dst, mark = openTag(dst, 0)
 				dst = appendUUID(dst, x.TopicID)
+				dst = closeTag(dst, mark)
+			}
+			if x.Linked {
+				dst, mark = openTag(dst, 100)
+				dst = appendBool(dst, x.Linked)
 				dst = closeTag(dst, mark)
 			}
 		}
@@ -128,11 +139,15 @@ func (x *OffsetCommitValue) decode(d *decoder, version int16) {
 		x.ExpiresAt = -1
 	}
 	x.TopicID = UUID{}
+	x.Linked = false
 	if flex {
 		for n := d.tagCount(); n > 0 && d.err == nil; n-- {
 			switch tag, end := d.enterTag(); {
 			case tag == 0:
 				x.TopicID = d.uuid()
+				d.leaveTag(end)
+			case tag == 100:
+				x.Linked = d.bool()
 				d.leaveTag(end)
 			default:
 				d.skipTag(end)

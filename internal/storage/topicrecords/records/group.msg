@@ -15,6 +15,8 @@ record OffsetCommitValue versions 0-4 flexible 4+
   CommittedAt         int64
   ExpiresAt           int64     1 = -1      # -1: after the retention of the broker
   TopicID             uuid      4+ tag 0    # zero: unknown
+  # Only Millrace writes it: a cluster link has copied the offset from its source.
+  Linked              bool      4+ tag 100
 
 # GroupMetadataKey is the key of a record about a whole group, of any type of group.
 record GroupMetadataKey versions 0 flexible none

@@ -1,0 +1,177 @@
+package group
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+// A cluster link copies the committed offsets of groups that still run at its source. A tagged field
+// marks the records of these offsets, and the link replaces only offsets with that mark. So a seek
+// backwards at the source is copied, while a group that has moved here is never overwritten.
+
+// LinkedOffsets has offsets of one group for topics of a cluster link. The nodes exchange it as JSON.
+type LinkedOffsets struct {
+	Group  string
+	Topics []LinkedTopic
+}
+
+// LinkedTopic has the offsets of a group for one topic.
+type LinkedTopic struct {
+	Name       string
+	ID         wire.UUID // topic id in this cluster
+	Partitions []LinkedPartition
+}
+
+// LinkedPartition is a committed offset. It has no leader epoch, because the two clusters count
+// epochs separately, and a Java consumer stalls on an epoch above that of the leader.
+type LinkedPartition struct {
+	Partition int32
+	Offset    int64
+	Metadata  string `json:",omitempty"`
+}
+
+// LinkedResult is the result of StoreLinked.
+type LinkedResult struct {
+	Code wire.Code // why some offsets were not stored; the call may be repeated
+	// Moved reports that some offsets were left alone, because the group uses them in this cluster.
+	Moved bool
+}
+
+// OwnOffsets has the offsets that clients have committed in this cluster, without those of a link.
+type OwnOffsets struct {
+	LinkedOffsets
+	Subscribed []string // the topics to which members subscribe now
+	Pending    bool     // an open transaction has further offsets
+}
+
+// renewalsPerRetention says how often an unchanged offset is written again within its retention
+// time. Most of that time is then left when the source fails.
+const renewalsPerRetention = 8
+
+// StoreLinked stores the offsets that a group has at the source of a cluster link. It skips the
+// topics to which a member subscribes, and the partitions for which a client has committed. It
+// emits records only for changes and for renewals, so the link passes all offsets each time.
+func (s *Shard) StoreLinked(now int64, r *LinkedOffsets) (result LinkedResult) {
+	wall := s.wall(now)
+	g := s.groups[r.Group]
+	isNew := g == nil
+	switch {
+	case len(r.Group) > math.MaxInt16: // the limit of a record's key
+		return LinkedResult{Code: wire.InvalidGroupID}
+	case isNew && !s.members.FitsNew(groupBytes(r.Group)):
+		return LinkedResult{Code: wire.CoordinatorNotAvailable}
+	case isNew:
+		g = s.create(wall, r.Group).group
+	case g.membership.kind() == Share: // it has taken the name, and cannot have offsets
+		return LinkedResult{Moved: true}
+	}
+	im := s.image()
+	for _, linked := range r.Topics {
+		switch t := im.TopicByID(linked.ID); {
+		case t == nil || t.Copy == nil || t.Copy.State == meta.Copying:
+			result.Code = wire.UnknownTopicID // this broker's image may be older than the link's
+		case t.Copy.Link == "" || t.Copy.State == meta.FailedOver || t.Copy.State == meta.Stopped:
+			// The source's offsets may refer to other records than ours.
+		case g.hasSubscriber(t.Name):
+			result.Moved = true
+		default:
+			for _, p := range linked.Partitions {
+				g.storeLinked(wall, t, p, &result)
+			}
+		}
+	}
+	if isNew && len(g.offsets) == 0 {
+		s.drop(g)
+	}
+	return result
+}
+
+// storeLinked is StoreLinked for one partition.
+func (g *group) storeLinked(wall int64, t *meta.Topic, p LinkedPartition, result *LinkedResult) {
+	if p.Offset < 0 || p.Partition < 0 {
+		return
+	}
+	if !t.Copy.Follows() {
+		// The records from the cut on were produced here, so a group at the source has not read them.
+		if int(p.Partition) >= len(t.Copy.Cuts) {
+			return
+		}
+		p.Offset = min(p.Offset, t.Copy.Cuts[p.Partition])
+	}
+	s := g.shard
+	old := g.offsets[t.Name][p.Partition]
+	unchanged := old != nil && old.topicID == t.ID && old.offset == p.Offset && old.metadata == p.Metadata
+	switch {
+	case int(p.Partition) >= len(t.Partitions):
+		result.Code = wire.UnknownTopicOrPartition
+	case old.isOwn(t.ID) || len(g.unstable[t.Name][p.Partition]) > 0:
+		result.Moved = true
+	case unchanged && wall-old.committedAt < s.options.OffsetsRetentionMs/renewalsPerRetention:
+	case len(p.Metadata) > math.MaxInt16: // the limit of a response; the source has applied its own setting
+		result.Code = wire.OffsetMetadataTooLarge
+	case old == nil && !s.offsets.FitsNew(offsetOverhead+len(p.Metadata)):
+		result.Code = wire.CoordinatorNotAvailable
+	default:
+		c := &committed{offset: p.Offset, leaderEpoch: -1, linked: true, metadata: strings.Clone(p.Metadata),
+			topicID: t.ID, committedAt: wall, expiresAt: -1}
+		g.setOffset(t.Name, p.Partition, c)
+		s.emitOffset(g, nil, t.Name, p.Partition, c, make([]byte, 0, offsetRecordSize(g.id, t.Name, p.Metadata)))
+	}
+}
+
+func (g *group) hasSubscriber(topic string) bool {
+	return g.membership.count() > 0 && g.membership.wants(topic)
+}
+
+// isOwn reports whether a client has committed the offset for the topic with that id. c may be nil.
+func (c *committed) isOwn(id wire.UUID) bool {
+	return c != nil && !c.linked && (c.topicID.IsZero() || c.topicID == id)
+}
+
+// OwnOffsets returns the groups that use some of the topics in this cluster, ordered by name.
+func (s *Shard) OwnOffsets(topics []string) (all []OwnOffsets) {
+	im := s.image()
+	named := make(map[string]*meta.Topic, len(topics))
+	for _, name := range topics {
+		named[name] = im.TopicByName(name)
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+		g := s.groups[id]
+		own := OwnOffsets{LinkedOffsets: LinkedOffsets{Group: id}}
+		for _, name := range g.topics() {
+			if t := named[name]; t != nil {
+				own.add(g, t)
+			}
+		}
+		if g.membership.count() > 0 {
+			for _, name := range topics {
+				if g.membership.wants(name) {
+					own.Subscribed = append(own.Subscribed, name)
+				}
+			}
+		}
+		if len(own.Topics) > 0 || len(own.Subscribed) > 0 || own.Pending {
+			all = append(all, own)
+		}
+	}
+	return all
+}
+
+// add adds the offsets that the clients of a group have committed for a topic.
+func (o *OwnOffsets) add(g *group, t *meta.Topic) {
+	o.Pending = o.Pending || len(g.unstable[t.Name]) > 0
+	var partitions []LinkedPartition
+	for _, p := range slices.Sorted(maps.Keys(g.offsets[t.Name])) {
+		if c := g.offsets[t.Name][p]; c.isOwn(t.ID) {
+			partitions = append(partitions, LinkedPartition{p, c.offset, c.metadata})
+		}
+	}
+	if len(partitions) > 0 {
+		o.Topics = append(o.Topics, LinkedTopic{t.Name, t.ID, partitions})
+	}
+}
