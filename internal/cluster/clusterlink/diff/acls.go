@@ -62,7 +62,7 @@ func (c *comparison) compareACLs(fresh []meta.NewCopy) (complete bool) {
 	c.result.ACLs = len(wanted)
 	for _, a := range made {
 		switch {
-		case wanted[a]:
+		case wanted[a], a.Resource == meta.ACLGroup && c.here.MovedUnknown:
 		case scope.affectsMoved(&a):
 			c.notes.add("no longer copied from the source, but kept for a topic or group that has moved here; `millrace acl remove` removes it", a.String())
 		default:

@@ -76,8 +76,9 @@ func (s *Source) Original(t *meta.Topic) *Topic {
 type Local struct {
 	Rules      *meta.Rules
 	Authorizer bool
-	// MovedGroups have members or commits of their own here.
-	MovedGroups []string
+	// MovedGroups have members or commits of their own here. With MovedUnknown, any group may have.
+	MovedGroups  []string
+	MovedUnknown bool
 }
 
 // Result is the outcome of a comparison.
