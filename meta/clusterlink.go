@@ -27,7 +27,7 @@ type ClusterLink struct {
 	ReplicationFactor int16             // of new copies; 0 stands for the cluster's default
 	Configs           map[string]string // topic settings, which take precedence over the source's
 	// Retired lists, in order, the topics that were taken over and then deleted here. They are not
-	// copied again.
+	// copied again unless an operator names them.
 	Retired []string
 }
 

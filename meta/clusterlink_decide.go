@@ -77,7 +77,7 @@ func createLink(im *Image, l ClusterLink, rules *Rules) ([]Record, error) {
 
 func alterLink(im *Image, was *ClusterLink, l ClusterLink, rules *Rules) ([]Record, error) {
 	l.Name = was.Name
-	l.Retired = was.Retired
+	l.Retired = l.RetiredAfter(was)
 	if l.SourceCluster != was.SourceCluster {
 		return nil, refused(wire.InconsistentClusterID, "The link %s follows the cluster %q, but %q is the cluster %q. Create another link for it.",
 			l.Name, was.SourceCluster, l.From, l.SourceCluster)
@@ -86,6 +86,19 @@ func alterLink(im *Image, was *ClusterLink, l ClusterLink, rules *Rules) ([]Reco
 		return nil, err
 	}
 	return []Record{l}, nil
+}
+
+// RetiredAfter returns the names that stay retired when l replaces the definition was. A name is
+// selected again if l has it in Topics and not in Retired, for example after a rehearsed failover.
+func (l *ClusterLink) RetiredAfter(was *ClusterLink) []string {
+	wanted := map[string]bool{}
+	for _, name := range l.Topics {
+		wanted[name] = true
+	}
+	for _, name := range l.Retired {
+		delete(wanted, name)
+	}
+	return slices.DeleteFunc(slices.Clone(was.Retired), func(name string) bool { return wanted[name] })
 }
 
 func deleteLink(im *Image, l *ClusterLink) ([]Record, error) {
