@@ -34,6 +34,27 @@ func TestPartitionsAreFoundByNameAndByID(t *testing.T) {
 	}
 }
 
+func TestKeepOrderRepeatsATopic(t *testing.T) {
+	many := NewMany(1)
+	many.KeepOrder = true
+	for i, topic := range []string{"a", "b", "a", "a"} {
+		many.Add(Position{Topic: topic, Partition: int32(i)}, 1)
+	}
+	var response kmsg.FetchResponse
+	for _, topic := range many.Request.Topics {
+		for _, p := range topic.Partitions {
+			response.Topics = append(response.Topics, kmsg.FetchResponseTopic{Topic: topic.Topic, Partitions: []kmsg.FetchResponseTopicPartition{{Partition: p.Partition}}})
+		}
+	}
+	var got []int
+	for i := range many.Partitions(&response) {
+		got = append(got, i)
+	}
+	if !slices.Equal(got, []int{0, 1, 2, 3}) || len(many.Request.Topics) != 3 {
+		t.Errorf("the partitions have the order %v in %d topics", got, len(many.Request.Topics))
+	}
+}
+
 // A damaged entry must not count as an incomplete one, which a mirror would fetch again for ever.
 func TestDamageInAnOldFormatIsAnError(t *testing.T) {
 	whole := legacytest.Append(nil, legacytest.Set{Magic: 1}, legacytest.Record{Value: []byte("a")}, legacytest.Record{Offset: 1, Value: []byte("b")})

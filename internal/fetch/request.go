@@ -1,5 +1,6 @@
-// Package fetch builds Fetch requests and reads the batches of their responses. It serves the tools
-// that need whole batches, which a consumer does not show. The caller sends the requests.
+// Package fetch builds Fetch requests and reads the batches of their responses. It serves the
+// mirror, backups and cluster links, which need whole batches, and compares their copies with the
+// source. The caller owns the connections.
 package fetch
 
 import (
@@ -48,8 +49,12 @@ func Only(response *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
 // Many is a request for several partitions of one leader.
 type Many struct {
 	Request *kmsg.FetchRequest
-	topics  map[topic]int  // index in Request.Topics, by the name alone and by the id alone
-	added   map[[2]int]int // number of the call of Add, by index of the topic and partition
+	// KeepOrder names a topic several times if its partitions are not added together. A broker fills
+	// the response in the order of the request, so one busy topic could otherwise starve the others.
+	KeepOrder bool
+
+	topics map[topic]int  // index in Request.Topics, by the name alone and by the id alone
+	added  map[[2]int]int // number of the call of Add, by index of the topic and partition
 }
 
 type topic struct {
@@ -59,7 +64,7 @@ type topic struct {
 
 // NewMany returns a request without partitions that does not wait for records.
 func NewMany(maxBytes int32) *Many {
-	m := &Many{kmsg.NewPtrFetchRequest(), map[topic]int{}, map[[2]int]int{}}
+	m := &Many{Request: kmsg.NewPtrFetchRequest(), topics: map[topic]int{}, added: map[[2]int]int{}}
 	m.Request.MaxBytes = maxBytes
 	return m
 }
@@ -73,6 +78,13 @@ func (m *Many) Add(at Position, maxBytes int32) *kmsg.FetchRequestTopicPartition
 		m.Request.Topics = append(m.Request.Topics, kmsg.FetchRequestTopic{Topic: at.Topic, TopicID: at.TopicID})
 	}
 	m.added[[2]int{i, int(at.Partition)}] = len(m.added)
+	if m.KeepOrder {
+		i = len(m.Request.Topics) - 1
+		if m.Request.Topics[i].Topic != at.Topic {
+			m.Request.Topics = append(m.Request.Topics, kmsg.FetchRequestTopic{Topic: at.Topic, TopicID: at.TopicID})
+			i++
+		}
+	}
 	t := &m.Request.Topics[i]
 	t.Partitions = append(t.Partitions, at.request(maxBytes))
 	return &t.Partitions[len(t.Partitions)-1]

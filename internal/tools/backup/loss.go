@@ -19,7 +19,7 @@ import (
 var (
 	errLost   = errors.New("the cluster has lost records that the backup has")
 	errBehind = errors.New("the high watermark is below the end of the earlier copy")
-	errFound  = errors.New("the batch was found")
+	errFound  = errors.New("the search has ended early")
 )
 
 // findLosses compares the copies with the logs, once for each leader.
@@ -94,16 +94,13 @@ func (s *saver) compareBatch(ctx context.Context, r *replica, c *partition, f fe
 	var b record.Batch
 	err := f.err
 	if err == nil {
-		err = fetch.EachBatch(f.batches, c.End-1, func(first record.Batch) error {
-			b = first
-			return errFound
-		})
+		b, err = fetch.FirstBatch(f.batches, c.End-1)
 	}
 	switch {
-	case err == nil:
-		return false
-	case err != errFound:
+	case err != nil:
 		r.failure = s.explainRemote(r, c.End-1, err)
+	case b == nil:
+		return false
 	case identify(b) == c.Last && b.NextOffset() == c.End:
 		c.Lost = "" // a replica with the records may have returned
 	case c.Lost != "":
@@ -124,11 +121,8 @@ func (s *saver) compactionExplains(ctx context.Context, r *replica, c *partition
 	if c.Last.LeaderEpoch < 0 {
 		return true // compaction and replication convert the message formats 0 and 1
 	}
-	// Compaction keeps the offsets and the epoch of a batch, unless it removes the whole batch.
-	thinned := b.BaseOffset() == c.Last.Base && b.NextOffset() == c.End && b.LeaderEpoch() == c.Last.LeaderEpoch &&
-		(int64(b.Count()) < c.End-c.Last.Base || b.DeleteHorizon())
 	// An older copy of a data directory repeats leader epochs, so they prove nothing then.
-	if !s.compacts(r) || (!thinned && b.BaseOffset() < c.End) || s.rolledBack {
+	if !s.compacts(r) || (!fetch.Thinned(b, c.Last.Base, c.End, c.Last.LeaderEpoch) && b.BaseOffset() < c.End) || s.rolledBack {
 		return false
 	}
 	// The cluster may have compacted the records that it has got after a loss.

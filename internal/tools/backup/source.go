@@ -38,9 +38,8 @@ const (
 )
 
 var (
-	errNoLeader      = errors.New("the partition has no leader")
-	errNoEnd         = errors.New("the end offset of the partition is not known")
-	errNotInResponse = errors.New("the response of the leader lacks the partition")
+	errNoLeader = errors.New("the partition has no leader")
+	errNoEnd    = errors.New("the end offset of the partition is not known")
 )
 
 // source has the requests to the cluster.
@@ -251,102 +250,54 @@ func eachLeader(ctx context.Context, list []*replica, do func(context.Context, [
 	return context.Cause(ctx)
 }
 
-// request sends a request to the leader of a partition.
-func (s *source) request(ctx context.Context, r *replica, request kmsg.Request) (kmsg.Response, error) {
-	if r.leader == meta.NoLeader {
+// leader sends requests to the leader of some partitions.
+type leader struct {
+	client *kgo.Client
+	id     int32
+}
+
+func (l leader) Request(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
+	if l.id == meta.NoLeader {
 		return nil, errNoLeader
 	}
-	response, err := s.client.Broker(int(r.leader)).Request(ctx, request)
+	response, err := l.client.Broker(int(l.id)).Request(ctx, request)
 	if err != nil {
-		return nil, fmt.Errorf("broker %d does not respond: %w", r.leader, err)
+		return nil, fmt.Errorf("broker %d does not respond: %w", l.id, err)
 	}
 	return response, nil
 }
 
-// offsetResponse is the part of a response for one partition.
-type offsetResponse struct {
-	topic  string
-	number int32
-	offset int64
-	code   int16
-}
+// foundOffset takes the result for one partition.
+type foundOffset func(r *replica, offset int64, err error)
 
-// askLeaders sends a request to the leader of each partition, and calls found once for each
-// partition. The list is sorted by topic. The calls for different leaders run at the same time.
-func (s *source) askLeaders(ctx context.Context, list []*replica, build func(
-	[]*replica,
-) kmsg.Request, read func(kmsg.Response) []offsetResponse, found func(r *replica, offset int64, err error)) {
-	type place struct {
-		topic  string
-		number int32
-	}
+// askLeaders calls ask for the partitions of each leader, and found once for each partition. The
+// calls for different leaders run at the same time.
+func (s *source) askLeaders(ctx context.Context, list []*replica, ask func(leader, []*replica, []fetch.Epoch) []fetch.End, found foundOffset) {
 	// The caller checks the context.
-	_ = eachLeader(ctx, list, func(ctx context.Context, list []*replica) error {
-		asked := map[place]*replica{}
-		for _, r := range list {
-			asked[place{r.Topic, r.Number}] = r
+	_ = eachLeader(ctx, list, func(_ context.Context, list []*replica) error {
+		epochs := make([]fetch.Epoch, len(list))
+		for i, r := range list {
+			epochs[i] = fetch.Epoch{Topic: r.Topic, Partition: r.Number, LeaderEpoch: r.leaderEpoch}
 		}
-		response, err := s.request(ctx, list[0], build(list))
-		if err == nil {
-			err = errNotInResponse
-			for _, a := range read(response) {
-				if r := asked[place{a.topic, a.number}]; r != nil {
-					delete(asked, place{a.topic, a.number})
-					found(r, a.offset, kerr.ErrorForCode(a.code))
-				}
-			}
-		}
-		for _, r := range asked {
-			found(r, -1, err)
+		for i, end := range ask(leader{s.client, list[0].leader}, list, epochs) {
+			found(list[i], end.Offset, end.Err)
 		}
 		return nil
 	})
 }
 
 // listOffsets finds an offset of each partition, like askLeaders.
-func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int64, found func(r *replica, offset int64, err error)) {
-	s.askLeaders(ctx, list, func(list []*replica) kmsg.Request {
-		request := kmsg.NewPtrListOffsetsRequest()
-		for i, r := range list {
-			if i == 0 || r.Topic != list[i-1].Topic {
-				request.Topics = append(request.Topics, kmsg.ListOffsetsRequestTopic{Topic: r.Topic})
-			}
-			t := &request.Topics[len(request.Topics)-1]
-			t.Partitions = append(t.Partitions,
-				kmsg.ListOffsetsRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, Timestamp: timestamp})
-		}
-		return request
-	}, func(response kmsg.Response) (responses []offsetResponse) {
-		for _, t := range response.(*kmsg.ListOffsetsResponse).Topics {
-			for _, p := range t.Partitions {
-				responses = append(responses, offsetResponse{t.Topic, p.Partition, p.Offset, p.ErrorCode})
-			}
-		}
-		return responses
+func (s *source) listOffsets(ctx context.Context, list []*replica, timestamp int64, found foundOffset) {
+	s.askLeaders(ctx, list, func(to leader, _ []*replica, epochs []fetch.Epoch) []fetch.End {
+		return fetch.ListOffsets(ctx, to, epochs, timestamp)
 	}, found)
 }
 
 // epochEnds finds the end of a leader epoch in each partition, like askLeaders. The end of the
 // present epoch is that of the log, also if the high watermark is lower.
-func (s *source) epochEnds(ctx context.Context, list []*replica, epoch func(*replica) int32, found func(r *replica, end int64, err error)) {
-	s.askLeaders(ctx, list, func(list []*replica) kmsg.Request {
-		request := kmsg.NewPtrOffsetForLeaderEpochRequest()
-		for i, r := range list {
-			if i == 0 || r.Topic != list[i-1].Topic {
-				request.Topics = append(request.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: r.Topic})
-			}
-			t := &request.Topics[len(request.Topics)-1]
-			t.Partitions = append(t.Partitions,
-				kmsg.OffsetForLeaderEpochRequestTopicPartition{Partition: r.Number, CurrentLeaderEpoch: r.leaderEpoch, LeaderEpoch: epoch(r)})
-		}
-		return request
-	}, func(response kmsg.Response) (responses []offsetResponse) {
-		for _, t := range response.(*kmsg.OffsetForLeaderEpochResponse).Topics {
-			for _, p := range t.Partitions {
-				responses = append(responses, offsetResponse{t.Topic, p.Partition, p.EndOffset, p.ErrorCode})
-			}
-		}
-		return responses
+func (s *source) epochEnds(ctx context.Context, list []*replica, epoch func(*replica) int32, found foundOffset) {
+	s.askLeaders(ctx, list, func(to leader, list []*replica, epochs []fetch.Epoch) []fetch.End {
+		return fetch.EpochEnds(ctx, to, epochs, func(i int) int32 { return epoch(list[i]) })
 	}, found)
 }
 
@@ -364,7 +315,7 @@ func (s *source) fetch(ctx context.Context, list []*replica, from func(*replica)
 		offset, maxBytes := from(r)
 		many.Add(fetch.Position{Topic: r.Topic, TopicID: r.TopicID, Partition: r.Number, Offset: offset}, maxBytes).CurrentLeaderEpoch = r.leaderEpoch
 	}
-	response, err := s.request(ctx, list[0], many.Request)
+	response, err := leader{s.client, list[0].leader}.Request(ctx, many.Request)
 	if err != nil {
 		return slices.Repeat([]fetched{{err: err}}, len(list))
 	}

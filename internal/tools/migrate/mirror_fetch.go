@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,28 +47,24 @@ func (m *Mirror) follow(ctx context.Context, leader int32, list []*copied, more 
 // readLogEnds sets the field written of the partitions that do not have it yet. The end of the
 // present leader epoch is that of the log.
 func (m *Mirror) readLogEnds(ctx context.Context) error {
-	request := kadm.OffsetForLeaderEpochRequest{}
+	var asked []*copied
+	var epochs []fetch.Epoch
 	for _, p := range m.copies {
 		switch {
 		case !p.waitUntil.IsZero():
 		case meta.Internal(p.topic.Name): // a coordinator responds only for records below the high watermark
 			p.waitUntil = time.Now()
 		default:
-			request.Add(p.topic.Name, p.number, p.sourceEpoch)
+			asked = append(asked, p)
+			epochs = append(epochs, fetch.Epoch{Topic: p.topic.Name, Partition: p.number, LeaderEpoch: p.sourceEpoch})
 		}
 	}
-	if len(request) == 0 {
-		return nil
-	}
-	responses, err := m.source.OffsetForLeaderEpoch(ctx, request)
-	for topic, partitions := range request {
-		for number := range partitions {
-			p := m.copies[fmt.Sprintf("%s-%d", topic, number)]
-			if a, ok := responses[topic][number]; ok && a.Err == nil {
-				p.written, p.waitUntil = a.EndOffset, time.Now().Add(m.options.Timeout)
-			} else if err == nil {
-				err = fmt.Errorf("the end of the log of %s: %w", p, cmp.Or[error](a.Err, kerr.UnknownTopicOrPartition))
-			}
+	var err error
+	for i, end := range fetch.LogEnds(ctx, m.options.Source, epochs) {
+		if p := asked[i]; end.Err == nil {
+			p.written, p.waitUntil = end.Offset, time.Now().Add(m.options.Timeout)
+		} else if err == nil {
+			err = fmt.Errorf("the end of the log of %s: %w", p, end.Err)
 		}
 	}
 	return err
@@ -149,18 +144,17 @@ func (m *Mirror) noteStarved(list []*copied, fed bool, now time.Time) {
 
 // take appends the response for one partition. sent is the time of the request.
 func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopicPartition, sent time.Time) error {
-	if at := r.DivergingEpoch; at.EndOffset >= 0 && at.Epoch >= 0 {
-		return m.diverge(p, at.Epoch, at.EndOffset)
-	}
-	switch err := kerr.ErrorForCode(r.ErrorCode); {
-	case err == nil:
-	case errors.Is(err, kerr.OffsetOutOfRange):
+	switch verdict, err := fetch.Judge(r); verdict {
+	case fetch.Served:
+	case fetch.Diverged:
+		return m.diverge(p, r.DivergingEpoch.Epoch, r.DivergingEpoch.EndOffset)
+	case fetch.OutOfRange:
 		return m.reposition(ctx, p)
-	case errors.Is(err, kerr.CorruptMessage): // counts as retriable, but stays
+	case fetch.Unreadable:
 		return &Error{"damaged", fmt.Sprintf("the source cannot read %s at offset %d: the records are damaged, or missing in its bucket", p, p.log.LogEnd()),
 			"see the log of its leader; millrace bucket status --verify names lost objects"}
-	case kerr.IsRetriable(err):
-		return errSourceChanged // the leader has changed, or the topic was deleted
+	case fetch.Moved:
+		return errSourceChanged
 	default:
 		return err
 	}
