@@ -18,8 +18,8 @@ import (
 //     acknowledged before it (package barrier).
 //   - The response is sent when the new log start is durable. The next run of retention deletes
 //     the files below it. The start of a tiered topic is first moved by the controller.
-//   - Clients cannot delete records of internal topics, or of topics that are only compacted
-//     (POLICY_VIOLATION).
+//   - Clients cannot delete records of internal topics, or of topics that are only compacted or
+//     read-only copies of a cluster link (POLICY_VIOLATION).
 
 func (n *Node) handleDeleteRecords(c *call, req *wire.DeleteRecordsRequest) {
 	count := 0

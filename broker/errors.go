@@ -67,6 +67,7 @@ func readCodeOf(err error) wire.Code {
 func messageOf(err error) string {
 	var check *record.CheckError
 	var r *refusal
+	var readOnly *replica.ReadOnlyError
 	switch {
 	case err == nil:
 		return ""
@@ -74,6 +75,10 @@ func messageOf(err error) string {
 		return r.text
 	case errors.As(err, &check):
 		return check.Reason
+	case errors.As(err, &readOnly):
+		return readOnly.Error()
+	case errors.Is(err, engine.ErrCopiedTransaction):
+		return "A cluster link has copied a transaction with this producer id, which is still open. Repeat `millrace link failover` to abort it."
 	case errors.Is(err, engine.ErrTooManyOpen):
 		return "Too many partitions of the broker are in use at the same time. Raise its limit of open files (ulimit -n) and vm.max_map_count."
 	case errors.Is(err, engine.ErrTooManyProducers):

@@ -92,7 +92,12 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 // AppendFollower appends a batch as the leader has written it. Its base offset is LogEnd, or larger
 // if the log of the leader was compacted. The sequence of the producer is not checked, because the
 // leader has done that. Otherwise it is the same as AppendChecked with AwaitsFlush.
-func (l *Log) AppendFollower(b record.Batch, now int64) error {
+func (l *Log) AppendFollower(b record.Batch, now int64) error { return l.appendUnchanged(b, now, true) }
+
+// AppendCopy is AppendFollower for a leader that copies the batches of another cluster.
+func (l *Log) AppendCopy(b record.Batch, now int64) error { return l.appendUnchanged(b, now, false) }
+
+func (l *Log) appendUnchanged(b record.Batch, now int64, follows bool) error {
 	l.mu.Lock()
 	o, want, err := l.writableLocked()
 	if o != nil {
@@ -107,7 +112,7 @@ func (l *Log) AppendFollower(b record.Batch, now int64) error {
 		case b.LeaderEpoch() < o.epochs.Latest():
 			err = wire.FencedLeaderEpoch
 		default:
-			l.files.share.Load().SetFollower(true)
+			l.files.share.Load().SetFollower(follows)
 			want, err = l.stampAndAppendLocked(o, b, base, b.LeaderEpoch(), now, !l.catchingUp)
 		}
 	}

@@ -150,6 +150,9 @@ type Config struct {
 	// nothing can complete it. It is never set for the metadata log: the leader epochs in an older
 	// one are below those in the logs of the partitions, which would refuse them.
 	Alone bool
+	// OwnFrom is the leader epoch below which batches are copies that a cluster link has made, or 0.
+	// The log remembers their producers only while a transaction is open. It must not change.
+	OwnFrom int32
 }
 
 func (c Config) withDefaults() Config {

@@ -55,6 +55,7 @@ func newOpened(pf *partitionFiles, slot *tableSlot, mu *sync.Mutex) *opened {
 	o := &opened{files: pf, slot: slot, mu: mu, roller: roller{files: pf, mu: mu, firstTimestamp: -1}}
 	o.producerFiles = producerFiles{files: pf, mu: mu, snapshotAt: -1, producersNew: math.MaxInt64, sinceCapture: math.MaxInt64}
 	o.producers.SetLimits(pf.dir.o.MaxProducers, &pf.dir.producers, pf.dir.o.AllProducers)
+	o.producers.OwnFrom = pf.config.Load().OwnFrom
 	return o
 }
 

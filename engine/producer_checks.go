@@ -16,6 +16,10 @@ const producerExpiry = 24 * 60 * 60 * 1000
 // the code THROTTLING_QUOTA_EXCEEDED, which is retriable.
 var ErrTooManyProducers = fmt.Errorf("engine: too many producers have written within five minutes: %w", wire.ThrottlingQuotaExceeded)
 
+// ErrCopiedTransaction means that a transaction which a cluster link has copied is still open under
+// the ID of the producer. Clients get a retriable code, because a failover aborts such transactions.
+var ErrCopiedTransaction = fmt.Errorf("engine: a copied transaction with this producer ID is open: %w", wire.NotEnoughReplicas)
+
 // ProducerCounts returns the number of producers that the open logs remember. Since the start, the
 // limits have evicted and refused the other two numbers.
 func (d *Dir) ProducerCounts() (remembered, evicted, refused int64) {
@@ -26,6 +30,9 @@ func (d *Dir) ProducerCounts() (remembered, evicted, refused int64) {
 // batch it returns the original. It changes nothing. The batch must have a producer ID.
 func checkBatch(ps *logstate.Producers, b record.Batch, c Checks, vs *txnState, leaderEpoch int32) (original logstate.PastBatch, duplicate bool, err error) {
 	p := ps.Find(b.ProducerID())
+	if p.HasCopiedTxn() {
+		return logstate.PastBatch{}, false, ErrCopiedTransaction
+	}
 	epoch := b.ProducerEpoch()
 	if b.Control() {
 		m, err := record.ParseControl(b)
@@ -99,7 +106,7 @@ func hasNextSequence(p *logstate.Producer, epoch int16, first int32) bool {
 // whose response was lost. The last epoch is used for several markers.
 func checkMarker(p *logstate.Producer, m *Marker) error {
 	switch {
-	case p == nil:
+	case p == nil, p.HasCopiedTxn(): // the epochs of another cluster fence no marker
 		return nil
 	case m.ProducerEpoch < p.Epoch,
 		m.Version >= 2 && m.ProducerEpoch == p.Epoch && p.TxnFirst >= 0 && m.ProducerEpoch != math.MaxInt16:

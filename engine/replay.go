@@ -197,7 +197,8 @@ func exportProducers(list []logstate.Producer) []Producer {
 		p := &list[i]
 		b, ok := p.Last()
 		out = append(out, Producer{
-			p.ID, p.Epoch, p.CoordinatorEpoch, p.LastTimestamp, p.TxnFirst, ok, b.FirstSequence(), b.LastSequence, b.LastOffset, b.OffsetDelta, b.Timestamp,
+			p.ID, p.Epoch, max(p.CoordinatorEpoch, -1), p.LastTimestamp, p.TxnFirst,
+			ok, b.FirstSequence(), b.LastSequence, b.LastOffset, b.OffsetDelta, b.Timestamp,
 		})
 	}
 	return out

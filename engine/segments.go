@@ -203,7 +203,7 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 
 // replay derives the producers at end from the newest file and the batches behind it.
 func (f *producerFiles) replay(v *view, end int64) ([]logstate.Producer, error) {
-	var ps logstate.Producers
+	ps := logstate.Producers{OwnFrom: f.files.config.Load().OwnFrom}
 	ps.SetLimits(replayedProducers/logstate.LogProducersFactor, nil, 0)
 	from, err := f.loadNewest(&ps, end, v.segments[0].Base())
 	if err != nil {

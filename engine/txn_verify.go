@@ -64,6 +64,8 @@ type verification struct {
 func (l *Log) BeginVerification(producerID int64, epoch int16, sequence int32, epochBump bool, leaderEpoch int32, now int64) (g Guard, needed bool, err error) {
 	err = l.withProducers(func(ps *logstate.Producers) error {
 		switch p := ps.Find(producerID); {
+		case p.HasCopiedTxn():
+			return ErrCopiedTransaction
 		case p != nil && epoch < p.Epoch:
 			return wire.InvalidProducerEpoch
 		case p != nil && p.TxnFirst >= 0 && epoch == p.Epoch:
@@ -195,6 +197,10 @@ type Marker struct {
 	// Version is the transaction.version of the transaction. From 2 on the marker has a higher
 	// epoch than the records of the transaction (KIP-1228).
 	Version int16
+	// Restored means that the marker replaces a lost one. Any other marker aborts a transaction that
+	// a cluster link has copied, because a commit in this cluster concerns another producer with the
+	// same ID, whose batches the log has refused.
+	Restored bool
 }
 
 // MaxMarkers is the largest number of markers for one call of AppendMarkers.
@@ -225,6 +231,9 @@ func (l *Log) appendMarkersLocked(ms []Marker, leaderEpoch int32, now int64, err
 	for i := range ms {
 		if errs[i] == nil {
 			m := ms[i].Marker
+			if o.producers.Find(m.ProducerID).HasCopiedTxn() && !ms[i].Restored {
+				m.Commit = false
+			}
 			if v := l.mu.txns.of(m.ProducerID); v != nil {
 				if !ms[i].repeated(o.producers.Find(m.ProducerID)) {
 					v = nil

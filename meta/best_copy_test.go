@@ -243,3 +243,15 @@ func TestTwoWitnessesPutNoReplicaAtRisk(t *testing.T) {
 	c.pass(0)
 	c.expectPassedOver([]int32{1})
 }
+
+// The leader epochs of copied records are those of the source, and lie below that of any election here.
+func TestALongerCopyExtendsAWitnessUntilATakeover(t *testing.T) {
+	x := &contest{change: &change{im: Empty(), topic: &Topic{Copy: &TopicCopy{OwnFrom: 100}}, was: &Partition{LastUncleanEpoch: 101}}}
+	if !x.extends(&report{LogEnd: logOf(3, 9)}, &report{LogEnd: logOf(3, 5)}) {
+		t.Error("after an unclean election the longer copy does not count")
+	}
+	x.was.LastUncleanEpoch = 0
+	if x.extends(&report{LogEnd: LogEnd{Start: 300, StoredTo: 300}}, &report{LogEnd: logOf(102, 9, 3, 5)}) {
+		t.Error("a log that was reset to the start of the source replaces the records of producers")
+	}
+}

@@ -235,7 +235,12 @@ func (x *contest) leadsBetter(a, b *report) bool {
 // the place of committed ones (figure 8 of the Raft paper).
 func (x *contest) extends(r, best *report) bool {
 	own, other := r.verified(x.counted(r)), x.counted(best)
-	if r.Unreadable || best.Unreadable || (x.was.LastUncleanEpoch > 0 && own.Epoch < x.was.LastUncleanEpoch) {
+	abandoned := x.was.LastUncleanEpoch > 0 && own.Epoch < x.was.LastUncleanEpoch
+	if x.topic.Copy.Copied(own.Epoch) {
+		// Every leader of a cluster link copies the same records, so only a takeover abandons some.
+		abandoned = !x.topic.Copy.Copied(other.Epoch)
+	}
+	if r.Unreadable || best.Unreadable || abandoned {
 		return false
 	}
 	if x.hasAcknowledgedAlone(best) && r.HighWatermark <= other.End {

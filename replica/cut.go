@@ -77,7 +77,7 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 	case to < highWatermark && h.Code == wire.OffsetOutOfRange && h.BaseOffset >= highWatermark:
 		p.highWatermark.Store(to)
 		p.Log().NoteHighWatermark(to)
-	case to < highWatermark && p.mu.state.LastUncleanEpoch <= latest && !f.lossAccepted:
+	case to < highWatermark && !p.missedUncleanElection(p.mu.state, latest) && !f.lossAccepted:
 		f.state = halted
 		f.refuseCutLocked(to)
 		p.table.o.Log.Error("replica halted: its leader lacks records that were acknowledged", "topic", p.Topic.Name, "partition", p.Index,
@@ -144,13 +144,19 @@ func (f *following) restart(h *peer.Header) {
 	}, asked)
 }
 
-// resetTo empties the log of a follower, which then begins at offset. It blocks.
+// resetTo empties the log, which then begins at offset. It blocks.
 func (p *Partition) resetTo(offset int64) error {
 	if err := p.Log().ResetTo(offset); err != nil {
 		return err
 	}
 	p.noteReset(offset)
-	return nil
+	if p.Topic.Copy() == nil {
+		return nil
+	}
+	// No replica of a copy may ever have had a record, so only the name of the new partition
+	// directory keeps the offset.
+	_, err := p.Log().Sync()
+	return err
 }
 
 func (p *Partition) noteReset(offset int64) {

@@ -144,6 +144,9 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 		response.Code = wire.OffsetMovedToTieredStorage
 		response.BaseOffset = to
 		return response, false, nil
+	case empty && at.LogEnd > p.emptyFollowerLimitLocked(f.id, start):
+		response.Kind, response.BaseOffset = peer.OutOfRange, p.emptyFollowerLimitLocked(f.id, start)
+		return response, false, nil
 	case at.LogEnd < first || (at.LogEnd == first && !empty) || (at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty):
 		// The log no longer has any of its records, so they may be of another history. Or it has no
 		// records and its log ends inside a batch, after an unclean election.

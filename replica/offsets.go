@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -193,6 +194,10 @@ func (p *Partition) Open() error {
 
 // Cleanable reports how much of a compacted partition is dirty. It may block.
 func (p *Partition) Cleanable(now int64) (engine.Dirt, error) {
+	// The first copy of a topic is still incomplete, and `link return` needs every record.
+	if c := p.Topic.Copy(); c != nil && (c.State == meta.Copying || c.State == meta.Returned) {
+		return engine.Dirt{}, nil
+	}
 	if err := p.Open(); err != nil {
 		return engine.Dirt{}, err
 	}
@@ -218,8 +223,8 @@ const HighWatermarkOffset = -1
 // offset and ErrRemote. The caller moves that start, and calls again.
 //
 // Errors: wire.OffsetOutOfRange above the high watermark, wire.PolicyViolation for a topic that is
-// only compacted, the codes of a broker that does not lead, ErrWait (try again when WhenReady
-// calls), and those of engine.
+// only compacted or a read-only copy, the codes of a broker that does not lead, ErrWait (try again
+// when WhenReady calls), and those of engine.
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	c := p.Topic.Config()
 	p.mu.Lock()
@@ -236,11 +241,17 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	switch {
 	case err != nil:
 		return -1, err
-	case c.CleanupCompact && !c.CleanupDelete:
+	case c.CleanupCompact && !c.CleanupDelete, p.Topic.Copy().ReadOnly():
 		return -1, wire.PolicyViolation
 	case offset < 0 || offset > highWatermark:
 		return -1, wire.OffsetOutOfRange
-	case c.Tiered && offset > p.LogStart():
+	}
+	return p.deleteBefore(offset)
+}
+
+// deleteBefore is DeleteRecords after its checks.
+func (p *Partition) deleteBefore(offset int64) (logStart int64, err error) {
+	if p.Topic.Config().Tiered && offset > p.LogStart() {
 		return offset, ErrRemote
 	}
 	if err := p.onCurrentLog(func() error { return p.Log().DeleteBefore(offset) }); err != nil {

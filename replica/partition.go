@@ -169,7 +169,7 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	}
 	p.mu.Lock()
 	c := p.Topic.Config()
-	flush, err := p.writableLocked(c, o.All)
+	flush, err := p.writableLocked(c, producerWrites, o.All)
 	if err == nil && p.sealed.Load() {
 		err = ErrWait
 	}
@@ -190,8 +190,11 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 
 // writableLocked returns nil if this broker may append. If flush is set, the caller queues a flush
 // after unlock.
-func (p *Partition) writableLocked(c *config.TopicConfig, all bool) (flush bool, err error) {
+func (p *Partition) writableLocked(c *config.TopicConfig, by writer, all bool) (flush bool, err error) {
 	if err = p.lead(); err != nil {
+		return false, err
+	}
+	if err = p.Topic.checkWriter(by); err != nil {
 		return false, err
 	}
 	flush, err = p.openLocked()

@@ -24,6 +24,17 @@ func (p *Partition) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
 	return slices.Contains(m.Comparison.PassedOver, self), slices.Contains(m.Comparison.AtRisk, self)
 }
 
+// missedUncleanElection reports whether there was an unclean election after the last record of this
+// log, which has the leader epoch latest. The epoch of a copied batch says nothing about the time of
+// its append, so the list of the election decides then.
+func (p *Partition) missedUncleanElection(m *meta.Partition, latest int32) bool {
+	if !p.Topic.Copy().Copied(latest) {
+		return m.LastUncleanEpoch > latest
+	}
+	_, atRisk := p.isPassedOver(m)
+	return m.LastUncleanEpoch > 0 && atRisk
+}
+
 func (p *Partition) currentState() *meta.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -46,7 +57,7 @@ func (p *Partition) keepBeforeTruncation(offset int64, lossAccepted bool) error 
 		return err
 	}
 	passedOver, atRisk := p.isPassedOver(m)
-	missedUnclean := m.LastUncleanEpoch > max(latest, 0) // an election below level 8 leaves no lists
+	missedUnclean := p.missedUncleanElection(m, max(latest, 0)) // an election below level 8 leaves no lists
 	switch {
 	case atRisk:
 		return p.keepRecords(offset, true)

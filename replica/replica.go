@@ -123,6 +123,7 @@ type Topic struct {
 	Internal bool // only the coordinators write to the topic
 
 	config atomic.Pointer[config.TopicConfig]
+	copied atomic.Pointer[meta.TopicCopy]
 	// partitions is in the order of partition numbers. It has nil where this broker has no replica.
 	partitions atomic.Pointer[[]*Partition]
 }
@@ -315,8 +316,9 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 		tp = &Topic{Name: is.Name, ID: is.ID, Internal: meta.Internal(is.Name)}
 		tp.partitions.Store(&[]*Partition{})
 	}
+	tp.copied.Store(is.Copy)
 	t.configure(tp, is.Config)
-	logConfig := engineConfig(tp.Config())
+	logConfig := tp.logConfig()
 
 	published := *tp.partitions.Load()
 	have := make([]*Partition, len(is.Partitions)) // readers keep the slice they loaded
@@ -448,7 +450,7 @@ func (t *Table) Reconfigure(im *meta.Image) {
 		if tp == nil || !t.configure(tp, is.Config) {
 			return true
 		}
-		logConfig := engineConfig(tp.Config())
+		logConfig := tp.logConfig()
 		for i, p := range *tp.partitions.Load() {
 			if p != nil {
 				logConfig.Alone = i < len(is.Partitions) && len(is.Partitions[i].Replicas) == 1
@@ -518,6 +520,17 @@ func (t *Table) unlist(p *Partition) {
 		t.replicated = slices.DeleteFunc(t.replicated, func(x *Partition) bool { return x == p })
 	}
 	t.gone.add(p)
+}
+
+// logConfig returns the settings for the logs of the topic. A read-only copy has no retention of its
+// own, because its log start follows that of the source.
+func (t *Topic) logConfig() engine.Config {
+	e := engineConfig(t.Config())
+	if c := t.Copy(); c != nil {
+		e.OwnFrom = c.OwnFrom
+		e.KeepAll = e.KeepAll || c.ReadOnly()
+	}
+	return e
 }
 
 // engineConfig converts Kafka's settings to those of package engine. There a zero selects the

@@ -383,6 +383,17 @@ func (s *Sender) drop(sub *subscription) {
 	wake.fire()
 }
 
+// resubscribe ends a subscription and makes the follower subscribe again, because the leader has
+// reset its log.
+func (s *Sender) resubscribe(sub *subscription) {
+	var wake woken
+	s.mu.Lock()
+	s.failedLocked(sub, wire.OffsetOutOfRange)
+	s.wakeLocked(&wake)
+	s.mu.Unlock()
+	wake.fire()
+}
+
 // dropLocked removes a subscription and the records on its way.
 func (s *Sender) dropLocked(sub *subscription) {
 	if s.mu.handles[sub.handle] == sub {

@@ -9,7 +9,7 @@ import "github.com/millrace/millrace/engine"
 // Errors: those of Append.
 func (p *Partition) BeginVerification(producerID int64, epoch int16, sequence int32, epochBump bool, now int64) (g engine.Guard, needed bool, err error) {
 	p.mu.Lock()
-	flush, err := p.writableLocked(p.Topic.Config(), false)
+	flush, err := p.writableLocked(p.Topic.Config(), producerWrites, false)
 	if err == nil {
 		g, needed, err = p.Log().BeginVerification(producerID, epoch, sequence, epochBump, p.LeaderEpoch(), now)
 	}
@@ -29,7 +29,7 @@ func (p *Partition) BeginVerification(producerID int64, epoch int16, sequence in
 func (p *Partition) AppendMarkers(ms []engine.Marker, now int64, errs []error, w *AckWaiter) (pending bool, err error) {
 	p.mu.Lock()
 	c := p.Topic.Config()
-	flush, err := p.writableLocked(c, true)
+	flush, err := p.writableLocked(c, coordinatorWrites, true)
 	var a engine.Appended
 	var bytes int
 	if err == nil && p.sealed.Load() {
@@ -64,7 +64,7 @@ func (p *Partition) CheckTransactional(producerID int64, epoch int16, o AppendOp
 
 func (p *Partition) check(log func() error) error {
 	p.mu.Lock()
-	flush, err := p.writableLocked(p.Topic.Config(), true)
+	flush, err := p.writableLocked(p.Topic.Config(), coordinatorWrites, true)
 	if err == nil {
 		err = log()
 	}

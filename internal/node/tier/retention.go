@@ -112,7 +112,7 @@ func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (star
 	segments, l := engine.SegmentsOf(log), p.RemoteList()
 	from, size := max(l.End(), log.LogStart()), l.Bytes()
 	start = p.LogStart()
-	if !c.CleanupDelete {
+	if !c.CleanupDelete || p.Topic.Copy().ReadOnly() {
 		return start, nil
 	}
 	bySize := c.RetentionBytes >= 0 && size+log.Size() >= c.RetentionBytes

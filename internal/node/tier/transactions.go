@@ -17,6 +17,9 @@ import (
 // endDecided ends such transactions. After an error the next tick tries again. It may wait for the
 // disk.
 func (s *Service) endDecided(p *replica.Partition) {
+	if p.Topic.Copy().Follows() {
+		return // the cluster link fetches the marker again
+	}
 	log, l := p.Log(), p.RemoteList()
 	if l.Len() == 0 || !log.HasLateTransaction(s.o.Now(), math.MinInt64) || p.Open() != nil {
 		return // only a log with an open transaction is opened
@@ -38,7 +41,7 @@ func (s *Service) endDecided(p *replica.Partition) {
 		}
 		marker := record.Marker{Commit: commit, ProducerID: open.ID, ProducerEpoch: open.Epoch, CoordinatorEpoch: max(open.CoordinatorEpoch, 0)}
 		var refused [1]error
-		if _, err := p.AppendMarkers([]engine.Marker{{Marker: marker}}, s.o.Now(), refused[:], nil); err == nil && refused[0] == nil {
+		if _, err := p.AppendMarkers([]engine.Marker{{Marker: marker, Restored: true}}, s.o.Now(), refused[:], nil); err == nil && refused[0] == nil {
 			s.o.Log.Warn("a transaction has lost its marker, and is ended as the bucket shows", "topic", p.Topic.Name, "partition", p.Index,
 				"producer", open.ID, "offset", open.TxnFirst, "commit", commit)
 		}
@@ -56,7 +59,7 @@ func (s *Service) hasContinued(p *replica.Partition, l *meta.RemoteList, open *e
 	if err != nil || t == nil || t.Partition(p.Index) == nil {
 		return true
 	}
-	return epoch > l.EpochAt(l.End()-1) && epoch >= t.Partition(p.Index).LastUncleanEpoch
+	return !t.Copy.Copied(epoch) && epoch > l.EpochAt(l.End()-1) && epoch >= t.Partition(p.Index).LastUncleanEpoch
 }
 
 // outcomeOf looks an open transaction up in the index of a segment that has one of its batches.

@@ -97,6 +97,9 @@ func (u *upload) begin() {
 	name := u.s.o.Rand()
 	u.folder = remote.SegmentFolder(remote.PartitionFolder(remote.FolderOfMark(u.mark), u.list, u.list.Generation), u.base, name)
 	u.builder, u.failures = remote.NewBuilder(u.base, name, previous), 0
+	if c := u.p.Topic.Copy(); c != nil {
+		u.builder.SetOwnFrom(c.OwnFrom)
+	}
 	u.steps.Store(1)
 	u.s.uploader.wantBuffer(u)
 }

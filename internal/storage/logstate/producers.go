@@ -46,6 +46,15 @@ type Producer struct {
 	window           [WindowSize]PastBatch
 }
 
+// copiedTxn is the CoordinatorEpoch of a producer whose open transaction was copied from another
+// cluster. No coordinator has this epoch, and both kinds of producer files preserve it.
+const copiedTxn = -2
+
+// HasCopiedTxn reports whether a cluster link has copied the open transaction. p may be nil.
+func (p *Producer) HasCopiedTxn() bool {
+	return p != nil && p.CoordinatorEpoch == copiedTxn && p.TxnFirst >= 0
+}
+
 // NewProducer returns a producer without batches and without a transaction.
 func NewProducer(id int64, epoch int16) *Producer {
 	return &Producer{ID: id, Epoch: epoch, CoordinatorEpoch: -1, LastTimestamp: record.NoTimestamp, TxnFirst: -1}
@@ -101,6 +110,10 @@ type Producers struct {
 	// Done holds finished transactions whose markers may not be below the high watermark yet,
 	// ordered by marker.
 	Done []CompletedTxn
+	// OwnFrom is the leader epoch below which batches are copies from another cluster, or 0. Their
+	// producers are remembered only while a transaction is open: this cluster may grant the same
+	// IDs, and the producers of a long backlog would all count as recent and shut out real ones.
+	OwnFrom int32
 
 	// The following fields limit the number of producers; see producer_limits.go.
 	max    int             // lower limit for this log; 0: no limit
@@ -145,10 +158,17 @@ func (ps *Producers) Apply(b record.Batch) (CompletedTxn, bool) {
 	if id < 0 {
 		return CompletedTxn{}, false
 	}
+	copied := ps.OwnFrom > 0 && b.LeaderEpoch() < ps.OwnFrom
 	if b.Control() {
-		return ps.applyMarker(b)
+		return ps.applyMarker(b, copied)
+	}
+	if copied && !b.Transactional() {
+		return CompletedTxn{}, false
 	}
 	p := ps.Touch(id, b.ProducerEpoch())
+	if copied {
+		p.CoordinatorEpoch = copiedTxn
+	}
 	p.setEpoch(b.ProducerEpoch())
 	p.LastTimestamp = b.MaxTimestamp()
 	p.Push(PastBatch{b.LastSequence(), b.LastOffsetDelta(), b.LastOffset(), b.MaxTimestamp()})
@@ -159,12 +179,15 @@ func (ps *Producers) Apply(b record.Batch) (CompletedTxn, bool) {
 	return CompletedTxn{}, false
 }
 
-func (ps *Producers) applyMarker(b record.Batch) (CompletedTxn, bool) {
+func (ps *Producers) applyMarker(b record.Batch, copied bool) (CompletedTxn, bool) {
 	m, err := record.ParseControl(b)
 	if err != nil {
 		return CompletedTxn{}, false
 	}
 	p := ps.Touch(b.ProducerID(), m.ProducerEpoch)
+	if copied || p.HasCopiedTxn() {
+		defer ps.Forget(p)
+	}
 	p.setEpoch(m.ProducerEpoch)
 	p.CoordinatorEpoch = m.CoordinatorEpoch
 	p.LastTimestamp = b.MaxTimestamp()

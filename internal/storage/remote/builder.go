@@ -40,6 +40,9 @@ func NewBuilder(base int64, name uint64, previous *Index) *Builder {
 	return b
 }
 
+// SetOwnFrom sets the leader epoch below which batches are copies from another cluster.
+func (b *Builder) SetOwnFrom(leaderEpoch int32) { b.producers.OwnFrom = leaderEpoch }
+
 // End returns the offset after the last batch.
 func (b *Builder) End() int64 { return b.segment.End }
 
