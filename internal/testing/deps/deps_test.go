@@ -89,6 +89,7 @@ var packages = []rule{
 	{5, "internal/node/losses", "internal/node/lossapi internal/node/observe replica engine segment meta"},
 	{1, "internal/node/lossapi", ""},
 	{5, "internal/node/timestamps", "replica internal/node/observe"},
+	{5, "internal/cluster/clusterlink/copier", "internal/cluster/clusterlink/source internal/node/linkapi replica engine meta"},
 	{5, "internal/node/mover", "replica engine meta"},
 	{5, "internal/node/cordon", "engine meta"},
 	{5, "internal/node/growth", "internal/node/login internal/security/delegation meta netio"},

@@ -1,0 +1,233 @@
+package copier
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire/record"
+)
+
+const (
+	// One append holds the lock of the partition for at most so many batches or about so many bytes.
+	appendBatches = 64
+	appendBytes   = 256 << 10
+	// holdFor is how long a partition keeps a response in memory while its log is not ready. Then it
+	// gives the memory back to the other partitions, and fetches the rest again later.
+	holdFor = 500 * time.Millisecond
+)
+
+// resetNeeded is the error of a log that must first be reset to this offset.
+type resetNeeded int64
+
+func (r resetNeeded) Error() string { return fmt.Sprintf("the copy must begin at offset %d", int64(r)) }
+
+// takeEmpty handles a response that needs no work on the log, and returns false for any other.
+// othersServed means that other partitions may have filled the response.
+func (p *partition) takeEmpty(r *kmsg.FetchResponseTopicPartition, sent time.Time, othersServed bool) bool {
+	if verdict, _ := fetch.Judge(r); verdict != fetch.Served || len(r.RecordBatches) > 0 {
+		return false
+	}
+	startMoves := min(r.LogStartOffset, p.end) > p.local.LogStart() || (p.end < p.sourceStart && r.HighWatermark == p.sourceStart)
+	if p.step != comparesLast && startMoves {
+		return false
+	}
+	p.sourceEnd = r.HighWatermark
+	switch {
+	case p.step == comparesLast && p.sourceEnd < p.end:
+		p.progress.noteFailure(fmt.Sprintf("the source's high watermark %d is below the end of the copy; it may lack in-sync replicas", p.sourceEnd))
+	case !othersServed && (p.step == comparesLast || p.end < p.sourceEnd):
+		if p.step == fetchesFirst {
+			p.step = fetches
+		}
+		p.progress.noteFailure(fmt.Sprintf("the source has records up to offset %d and sends none; if they are in a bucket, that may be failing", p.sourceEnd))
+	default:
+		p.noteResponse(sent)
+	}
+	return true
+}
+
+// take handles any response. It calls release once it no longer needs r, which is before it waits for
+// the disk or for the followers.
+func (p *partition) take(r *kmsg.FetchResponseTopicPartition, sent time.Time, release func()) error {
+	// The next fetch overlaps with the commit of this response, but not with that of the one before.
+	earlier := p.commit
+	p.commit = nil
+	compares := p.step == comparesLast
+	err := p.read(r)
+	release()
+	if offset, ok := errors.AsType[resetNeeded](err); ok {
+		return p.reset(int64(offset))
+	}
+	if errors.Is(err, replica.ErrWait) {
+		ready := newSignal()
+		p.local.WhenReady(ready.notify)
+		ready.wait(p.ctx, nil)
+		return p.awaitReplicas()
+	}
+	if err != nil || compares {
+		return err
+	}
+	if err := earlier.wait(p.ctx); err != nil {
+		return err
+	}
+	if err := p.trim(); err != nil {
+		return err
+	}
+	p.noteResponse(sent)
+	return nil
+}
+
+func (p *partition) read(r *kmsg.FetchResponseTopicPartition) error {
+	switch verdict, err := fetch.Judge(r); verdict {
+	case fetch.Served:
+	case fetch.Diverged:
+		return p.diverged(r.DivergingEpoch)
+	case fetch.Unreadable:
+		return fmt.Errorf("the source cannot read its records at offset %d; see the log of its broker %d", p.end, p.leader.broker)
+	default: // after OutOfRange the next attempt finds out which end of the log has moved
+		return refusal(err)
+	}
+	p.sourceEnd = r.HighWatermark
+	if p.step == comparesLast {
+		return p.compareLast(r.RecordBatches)
+	}
+	if p.end < p.sourceStart && p.sourceEnd == p.sourceStart {
+		return resetNeeded(p.sourceStart)
+	}
+	err := p.appendAll(r.RecordBatches)
+	p.sourceStart = r.LogStartOffset
+	return err
+}
+
+// appendAll appends the whole batches of a response.
+func (p *partition) appendAll(batches []byte) error {
+	timeout := time.After(holdFor)
+	empty := p.local.LogStart() >= p.end
+	var run []record.Batch
+	next, bytes := p.end, 0
+	err := fetch.EachBatch(batches, p.end, func(b record.Batch) error {
+		switch base, first := b.BaseOffset(), next == p.end; {
+		case b.NextOffset() <= next:
+			return nil
+		// The source's log may start inside a batch. The copy then begins with that batch, and is trimmed.
+		case first && next < min(base, p.sourceStart):
+			return resetNeeded(min(base, p.sourceStart))
+		case empty && (base < next || (base > next && b.NextOffset()-next > math.MaxInt32)):
+			return resetNeeded(base)
+		case fetch.LacksOffsets(next, b):
+			p.progress.noteGap()
+		}
+		empty = false
+		run = append(run, b)
+		next = b.NextOffset()
+		if bytes += len(b); bytes < appendBytes && len(run) < appendBatches {
+			return nil
+		}
+		err := p.appendRun(run, timeout)
+		run, bytes = run[:0], 0
+		return err
+	})
+	if len(run) > 0 { // also the batches before a damaged one
+		err = errors.Join(p.appendRun(run, timeout), err)
+	}
+	return err
+}
+
+func (p *partition) appendRun(run []record.Batch, timeout <-chan time.Time) error {
+	p.servedAt = time.Now()
+	hasEpochs := run[0].LeaderEpoch() >= 0 && run[len(run)-1].LeaderEpoch() >= 0
+	return p.whenReady(timeout, func() error {
+		if p.local.Log().LogEnd() != p.end { // the difference would pass for a gap of compaction
+			return replica.ErrLogEndChanged
+		}
+		ack, commit := newCommit()
+		n, pending, err := p.writer.Append(run, p.c.o.Now(), ack)
+		if pending {
+			p.commit = commit
+		}
+		if n > 0 {
+			p.last = append(p.last[:0], run[n-1][:record.HeaderSize]...)
+			p.end = p.last.NextOffset()
+			p.sendsEpoch = hasEpochs && p.last.LeaderEpoch() <= p.leader.epoch
+			run = run[n:]
+		}
+		return err
+	})
+}
+
+// awaitReplicas waits until the log is open and all in-sync replicas have reached its end.
+func (p *partition) awaitReplicas() error {
+	p.commit = nil
+	return p.whenReady(nil, func() error {
+		ack, commit := newCommit()
+		if pending, err := p.writer.AwaitReplicas(ack); !pending {
+			return err
+		}
+		return commit.wait(p.ctx)
+	})
+}
+
+// trim deletes the records that the source has deleted.
+func (p *partition) trim() error {
+	start := min(p.sourceStart, p.end)
+	if start <= p.local.LogStart() {
+		return nil
+	}
+	if err := p.awaitReplicas(); err != nil {
+		return err
+	}
+	return p.moveStart(start, p.writer.Trim)
+}
+
+// reset lets the copy begin at an offset, because the source has no records below it.
+func (p *partition) reset(offset int64) error {
+	p.progress.setPending("the replicas are moving to the start of the source's log")
+	if err := p.awaitReplicas(); err != nil {
+		return err
+	}
+	if err := p.moveStart(offset, p.writer.Reset); err != nil {
+		return err
+	}
+	if missed := p.sourceStart - p.end; missed > 0 && (len(p.last) > 0 || !p.isCopying()) {
+		p.progress.missed.Add(missed)
+		p.c.o.Log.Warn("the source has deleted records before they were copied", "link", p.c.o.Link,
+			"topic", p.local.Topic.Name, "partition", p.local.Index, "offset", p.end, "logStart", p.sourceStart)
+	}
+	p.end = offset
+	p.last = nil
+	p.sendsEpoch = false
+	p.step = fetchesFirst
+	return p.awaitReplicas()
+}
+
+// moveStart calls Trim or Reset of the writer, after the controller if the topic is tiered.
+func (p *partition) moveStart(offset int64, move func(int64) error) error {
+	return p.onDisk(func() error {
+		if err := move(offset); !errors.Is(err, replica.ErrRemote) {
+			return err
+		}
+		if err := p.c.o.MoveStart(p.local, p.writer.LeaderEpoch, offset); err != nil {
+			return err
+		}
+		return move(offset)
+	})
+}
+
+// noteResponse publishes the progress after a response to a request from the time sent.
+func (p *partition) noteResponse(sent time.Time) {
+	if p.step == comparesLast {
+		return
+	}
+	p.step = fetches
+	p.doubtedSince = time.Time{}
+	p.progress.advance(sourceState{p.leader, p.sourceEnd, sent}, p.end)
+	if p.progress.beginComparison(p.local.Topic.Config()) {
+		p.c.running.Go(p.compareKeys)
+	}
+}
