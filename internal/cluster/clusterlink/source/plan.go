@@ -35,7 +35,7 @@ type planner struct {
 func (c *Client) Plan(ctx context.Context, im *meta.Image, link *meta.ClusterLink, here diff.Local) (*linkapi.Plan, error) {
 	p := &planner{client: c, im: im, link: *link}
 	if was := im.ClusterLink(link.Name); was != nil {
-		p.link.Retired = was.Retired
+		p.link.Retired = link.RetiredAfter(was)
 		p.warnOfAlteration(was)
 	}
 	if err := p.read(ctx, here); err != nil {
