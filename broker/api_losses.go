@@ -2,7 +2,6 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/node/lossapi"
-	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
@@ -25,13 +24,10 @@ func (n *Node) handleLosses(conn *netio.Conn, reply *netio.Reply, header wire.He
 	if len(request.Accept) > 0 {
 		op = meta.OpAlter
 	}
-	if rules := n.permissions.rules; rules != nil {
-		caller := &acl.Caller{Principal: conn.Context.(*client).auth.Principal.String(), Host: conn.RemoteAddr().Addr().Unmap()}
-		if ok, _ := rules.Allowed(n.image(), caller, op, meta.ACLCluster, meta.ClusterName); !ok {
-			reply.Buf = (&lossapi.Response{Code: wire.ClusterAuthorizationFailed}).Append(reply.Buf)
-			reply.Send()
-			return
-		}
+	if allowed := n.clusterRightsOf(conn); !allowed(op) {
+		reply.Buf = (&lossapi.Response{Code: wire.ClusterAuthorizationFailed}).Append(reply.Buf)
+		reply.Send()
+		return
 	}
 	conn.Hold() // A client has one request at a time with the workers.
 	n.workers.Cold.Go(func() {

@@ -43,10 +43,11 @@ var ownAPIs = map[int16]struct {
 	forNodes bool // the request is also served on the controller listener
 	handle   func(n *Node, conn *netio.Conn, reply *netio.Reply, header wire.Header, body []byte)
 }{
-	nodecall.KeySchemas: {forNodes: true, handle: (*Node).handleSchemas},
-	nodecall.KeyLosses:  {handle: (*Node).handleLosses},
-	nodecall.KeyBackup:  {handle: (*Node).handleExport},
-	nodecall.KeyReport:  {forNodes: true, handle: (*Node).handleObserve},
+	nodecall.KeySchemas:      {forNodes: true, handle: (*Node).handleSchemas},
+	nodecall.KeyLosses:       {handle: (*Node).handleLosses},
+	nodecall.KeyBackup:       {handle: (*Node).handleExport},
+	nodecall.KeyReport:       {forNodes: true, handle: (*Node).handleObserve},
+	nodecall.KeyClusterLinks: {forNodes: true, handle: (*Node).handleClusterLinks},
 }
 
 // coldBody is the largest body in bytes of a request without records and without partitions to

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/acl"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/replica"
 )
 
@@ -79,6 +80,19 @@ func (c *call) allowedSilently(op meta.ACLOperation, on meta.ACLResource, name s
 	}
 	ok, _ := p.rules.Allowed(c.node.image(), &c.caller, op, on, name)
 	return ok
+}
+
+// clusterRightsOf returns a func that reports whether a client may do an operation on the cluster.
+// Any goroutine may call that func.
+func (n *Node) clusterRightsOf(conn *netio.Conn) func(meta.ACLOperation) bool {
+	caller := &acl.Caller{Principal: conn.Context.(*client).auth.Principal.String(), Host: conn.RemoteAddr().Addr().Unmap()}
+	return func(op meta.ACLOperation) bool {
+		if n.permissions.rules == nil {
+			return true
+		}
+		ok, _ := n.permissions.rules.Allowed(n.image(), caller, op, meta.ACLCluster, meta.ClusterName)
+		return ok
+	}
 }
 
 // allowedOnCluster reports whether the client may do an operation on the cluster. It logs a denial.

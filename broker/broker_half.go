@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/base/work"
+	"github.com/millrace/millrace/internal/cluster/clusterlink"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
@@ -57,6 +58,7 @@ type brokerHalf struct {
 	txnLink      *txnlink.Link
 	shares       shares
 	schemas      schemaRegistry
+	clusterLinks *clusterlink.Service
 
 	clientListeners *listen.Service
 
@@ -204,6 +206,7 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.openReports()
 	h.losses = losses.New(losses.Options{NodeID: h.id, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.schemas.open(h)
+	h.clusterLinks = h.newClusterLinks()
 }
 
 // accept begins to serve clients, and starts the background work.
@@ -211,6 +214,9 @@ func (h *brokerHalf) accept() {
 	h.cordons.Warn(h.image(), h.log)
 	h.mover.Start(h.table)
 	h.registration.Oversee(h.clients)
+	if !config.ControllerOnly(h.config) {
+		h.clusterLinks.Start()
+	}
 	h.server.Accept()
 	h.serving.Store(true)
 	h.schemas.accept()
@@ -296,6 +302,7 @@ func (h *brokerHalf) redirectClients(timeout time.Duration) {
 // stop makes waiting requests and long jobs end early.
 func (h *brokerHalf) stop() {
 	h.stopping.Store(true)
+	h.clusterLinks.BeginStop()
 	h.member.Client.Stop()
 	h.disks.BeginStop()
 }
@@ -313,6 +320,7 @@ func (h *brokerHalf) close() error {
 	if h.tier != nil {
 		h.tier.Stop()
 	}
+	h.clusterLinks.Stop()
 	h.reporter.Stop()
 	h.schemas.close()
 	h.shares.stop()

@@ -101,6 +101,7 @@ func (h *brokerHalf) onImage(old, new *meta.Image) {
 	h.mover.Apply(new)
 	h.applyBucket(old, new)
 	h.schemas.coordinator.Changed()
+	h.clusterLinks.Changed()
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {
 			h.metrics.countChanges(was, is, h.id)

@@ -40,6 +40,7 @@ type (
 	ReportDirectory     = observe.Directory
 	ReportRefusal       = observe.Refusal
 	ReportDemotion      = observe.Demotion
+	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder
 	DemotionResult      = observe.DemotionResult

@@ -59,6 +59,9 @@ func (s *scrape) collect(out *sink, detail bool) {
 	s.groups(out, detail)
 	s.clients(out, node.ID)
 	schemaRegistry(out, s.view.Schemas())
+	for _, l := range s.view.ClusterLinks() {
+		clusterLink(out, l)
+	}
 }
 
 // extent says how detailed a response is.

@@ -7,10 +7,12 @@
 package linkapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 
+	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -21,6 +23,10 @@ const (
 	maxRequest  = 8 << 20
 	maxResponse = 64 << 20
 )
+
+// maxValues limits the memory of a decoded request. A step has up to four values for each topic, or
+// one for each partition.
+const maxValues = 400_000
 
 // A topic of the source is fenced by these two settings. A transaction marker has 78 bytes and each
 // gzip batch has more, so producers are refused while open transactions can still end.
@@ -35,8 +41,17 @@ type Request struct {
 	// Plan makes each broker log in at the source, and asks what this definition would copy.
 	Plan *meta.ClusterLink `json:"plan,omitempty"`
 	// Change is answered when the broker has applied the decision. Findings are refused.
-	Change *meta.LinkChange `json:"change,omitempty"`
-	Round  *RoundRequest    `json:"round,omitempty"`
+	Change     *meta.LinkChange   `json:"change,omitempty"`
+	Round      *RoundRequest      `json:"round,omitempty"`
+	OwnOffsets *OwnOffsetsRequest `json:"own_offsets,omitempty"`
+}
+
+// Operation returns the right on the cluster that the request needs.
+func (r *Request) Operation() meta.ACLOperation {
+	if r.Status != nil {
+		return meta.OpDescribe
+	}
+	return meta.OpAlter
 }
 
 // StatusRequest asks for the state of a link, or of all links if Link is empty.
@@ -55,13 +70,21 @@ type RoundRequest struct {
 	Copying bool `json:"copying,omitempty"`
 }
 
-// Response has a refusal, or the field that belongs to the request.
+// OwnOffsetsRequest asks for the groups that use some topics in this cluster, with the offsets that
+// their clients have committed here. It is refused unless all coordinators respond.
+type OwnOffsetsRequest struct {
+	Topics []string `json:"topics"`
+}
+
+// Response has a refusal, or the field that belongs to the request. The code REQUEST_TIMED_OUT stands
+// for any temporary failure in this cluster.
 type Response struct {
-	Code    wire.Code `json:"code,omitempty"`
-	Message string    `json:"message,omitempty"`
-	Links   []Link    `json:"links,omitempty"`
-	Plan    *Plan     `json:"plan,omitempty"`
-	Round   *Round    `json:"round,omitempty"`
+	Code       wire.Code          `json:"code,omitempty"`
+	Message    string             `json:"message,omitempty"`
+	Links      []Link             `json:"links,omitempty"`
+	Plan       *Plan              `json:"plan,omitempty"`
+	Round      *Round             `json:"round,omitempty"`
+	OwnOffsets []group.OwnOffsets `json:"own_offsets,omitempty"`
 }
 
 // DecodeRequest reads the body of a request.
@@ -69,8 +92,20 @@ func DecodeRequest(body []byte) (r Request, err error) {
 	if len(body) > maxRequest {
 		return r, fmt.Errorf("the request for cluster links has %d bytes, and may have %d", len(body), maxRequest)
 	}
+	if n := bytes.Count(body, []byte(",")); n > maxValues {
+		return r, fmt.Errorf("the request for cluster links has %d values, and may have %d", n, maxValues)
+	}
 	if err := json.Unmarshal(body, &r); err != nil {
 		return r, fmt.Errorf("the request for cluster links: %w", err)
+	}
+	kinds := 0
+	for _, set := range []bool{r.Status != nil, r.Plan != nil, r.Change != nil, r.Round != nil, r.OwnOffsets != nil} {
+		if set {
+			kinds++
+		}
+	}
+	if kinds != 1 {
+		return r, fmt.Errorf("the request for cluster links has %d known fields, and must have one", kinds)
 	}
 	return r, nil
 }

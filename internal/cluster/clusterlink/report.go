@@ -1,0 +1,220 @@
+package clusterlink
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/node/linkapi"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
+)
+
+const (
+	// staleAfter is the age at which records, group offsets or the last contact are a problem.
+	staleAfter = time.Minute
+	// maxListed limits the partitions or topics that are named for one kind of finding.
+	maxListed = 10
+)
+
+// reportRequest asks a broker for its report on a link. The report lists the partitions of the named
+// topics, or of all topics that follow.
+type reportRequest struct {
+	Link         string
+	Partitions   []string `json:",omitempty"`
+	AllFollowing bool     `json:",omitempty"`
+}
+
+// report is all that one broker knows about a link. It comes from memory.
+type report struct {
+	Summary observe.Link
+	Topics  []topicReport `json:",omitempty"`
+
+	// Only the acting broker sets these fields. Most are those of linkapi.Link.
+	Waiting     *linkapi.Round    `json:",omitempty"`
+	MovedGroups []string          `json:",omitempty"`
+	Skipped     []linkapi.Skipped `json:",omitempty"`
+	Notes       []string          `json:",omitempty"`
+	AboveCuts   map[string]string `json:",omitempty"`
+}
+
+// topicReport covers the partitions of a topic that one broker leads.
+type topicReport struct {
+	ID                    wire.UUID
+	Measured              int // partitions whose lag is known
+	Lag, Missed, BehindMs int64
+	Problem               string              `json:",omitempty"`
+	Partitions            []linkapi.Partition `json:",omitempty"`
+}
+
+// Summaries returns this broker's part of each link, for its report and its metrics.
+func (s *Service) Summaries() (links []observe.Link) {
+	s.o.Image().EachClusterLink(func(definition *meta.ClusterLink) bool {
+		if r, err := s.report(&reportRequest{Link: definition.Name}); err == nil {
+			links = append(links, r.Summary)
+		}
+		return true
+	})
+	return links
+}
+
+func (s *Service) report(q *reportRequest) (report, error) {
+	l, rounds := s.lookUp(q.Link)
+	if l == nil {
+		return report{}, unknownLink(q.Link)
+	}
+	topics := s.o.Image().LinkedTopics(q.Link)
+	r := report{Summary: observe.Link{Name: q.Link, States: map[string]int{}}}
+	for _, state := range meta.CopyStates {
+		r.Summary.States[string(state)] = 0
+	}
+	led := l.copier.Report()
+	listed := setOf(q.Partitions)
+	var lagging []string
+	for _, t := range topics {
+		r.Summary.States[string(t.Copy.State)]++
+		if len(led[t.ID]) == 0 {
+			continue
+		}
+		sum := sumPartitions(t, led[t.ID])
+		if listed[t.Name] || (q.AllFollowing && t.Copy.Follows()) {
+			sum.Partitions = led[t.ID]
+		}
+		r.Topics = append(r.Topics, sum)
+		r.Summary.Lag += sum.Lag
+		r.Summary.Missed += sum.Missed
+		if t.Copy.State != meta.Copying {
+			r.Summary.BehindMs = max(r.Summary.BehindMs, sum.BehindMs)
+		}
+		if problem := sum.lagProblem(t, s.o.NodeID); problem != "" {
+			lagging = append(lagging, problem)
+		}
+	}
+	r.Summary.Problems = slices.Concat(shorten(stateProblems(topics)), shorten(lagging))
+	if rounds != nil {
+		rounds.addTo(&r, topics)
+	}
+	return r, nil
+}
+
+func sumPartitions(t *meta.Topic, partitions []linkapi.Partition) topicReport {
+	sum := topicReport{ID: t.ID}
+	for i := range partitions {
+		p := &partitions[i]
+		sum.Missed += p.Missed
+		if !t.Copy.Follows() {
+			continue
+		}
+		if p.SourceEnd != linkapi.Unknown {
+			sum.Measured++
+			sum.Lag += max(0, p.SourceEnd-p.LogEnd)
+		}
+		sum.BehindMs = max(sum.BehindMs, p.BehindMs)
+		if p.Problem != "" && sum.Problem == "" {
+			sum.Problem = fmt.Sprintf("%s-%d: %s", t.Name, p.Number, p.Problem)
+		}
+	}
+	return sum
+}
+
+func (sum *topicReport) lagProblem(t *meta.Topic, node int32) string {
+	switch behind := time.Duration(sum.BehindMs) * time.Millisecond; {
+	case sum.Problem != "":
+		return fmt.Sprintf("Broker %d cannot copy %s", node, sum.Problem)
+	case t.Copy.State != meta.Copying && behind > staleAfter:
+		return fmt.Sprintf("The topic %s on broker %d has been behind its source for %s. Check the network between the clusters, "+
+			"the source's quotas, and the disks here.", t.Name, node, text.Duration(behind))
+	}
+	return ""
+}
+
+// stateProblems returns the problems that the metadata shows. All brokers report the same ones.
+func stateProblems(topics []*meta.Topic) (problems []string) {
+	for _, t := range topics {
+		if t.Copy.State == meta.Stopped {
+			problems = append(problems, fmt.Sprintf("The topic %s has stopped: %s Take it over with `millrace link failover`, "+
+				"or copy it again with `millrace topic delete`.", t.Name, sentence(t.Copy.Reason)))
+		}
+		if t.Copy.ReadOnly() && t.Copy.Fenced {
+			problems = append(problems, fmt.Sprintf("The topic %s is read-only here, and may be fenced at the source. Unless a command "+
+				"is still running, repeat `millrace link promote`, or lift the fence with `millrace link return`.", t.Name))
+		}
+	}
+	return problems
+}
+
+// addTo adds the state of the rounds to the report of the acting broker.
+func (r *rounds) addTo(out *report, topics []*meta.Topic) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	out.Summary.Acting = true
+	out.Summary.ContactAgeMs = time.Since(r.contactAt).Milliseconds()
+	out.Summary.OffsetsAgeMs = time.Since(r.offsetsAt).Milliseconds()
+	out.MovedGroups = r.moved
+	out.Skipped = r.remarks.skipped
+	out.Notes = slices.Clone(r.remarks.notes)
+	if progress := r.periodic.progress; len(progress.Behind) > 0 || progress.Error != "" {
+		out.Waiting = &progress
+	}
+	out.AboveCuts = map[string]string{}
+	var aboveCuts []string
+	for _, t := range topics {
+		if problem := r.aboveCuts[t.Name]; problem != "" && t.Copy.State == meta.Promoted {
+			out.AboveCuts[t.Name] = problem
+			aboveCuts = append(aboveCuts, problem)
+		}
+	}
+	out.Summary.Problems = slices.Concat(out.Summary.Problems, shorten(aboveCuts), r.remarks.problems)
+
+	// The source is expected to go away once all topics were taken over.
+	isNew := len(topics) == 0 && len(r.definition.Load().Retired) == 0
+	needsSource := isNew || slices.ContainsFunc(topics, func(t *meta.Topic) bool { return t.Copy.Follows() })
+	switch finding, lasting := r.delayLocked(); {
+	case lasting && needsSource:
+		out.Summary.Problems = append(out.Summary.Problems, finding)
+	case finding != "":
+		out.Notes = append(out.Notes, finding)
+	}
+}
+
+// delayLocked says why the rounds are late, if they are. A broker that has never read the source does
+// not know how long a failure has lasted, and assumes the worst.
+func (r *rounds) delayLocked() (finding string, lasting bool) {
+	if age := time.Since(r.contactAt); age > staleAfter || r.readError != "" {
+		cause := cmp.Or(r.readError, "Its responses are slow. Check its load, and the network between the clusters.")
+		return fmt.Sprintf("The source has not been read for at least %s. %s", text.Duration(age), cause), age > staleAfter || r.latest == nil
+	}
+	age := time.Since(r.offsetsAt)
+	if age <= staleAfter {
+		return "", false
+	}
+	cause := r.periodic.progress.Error
+	if behind := r.periodic.progress.Behind; len(behind) > 0 {
+		cause = "Newer ones wait for " + sentence(behind[0])
+	}
+	return strings.TrimSpace(fmt.Sprintf("The copied group offsets are at least %s old. %s", text.Duration(age), cause)), true
+}
+
+// shorten replaces the end of a long list of problems by their number.
+func shorten(problems []string) []string {
+	if more := len(problems) - maxListed; more > 0 {
+		problems = problems[:maxListed]
+		problems[maxListed-1] += fmt.Sprintf(" (%s not listed)", text.Counted(more, "similar problem"))
+	}
+	return problems
+}
+
+// sentence returns a text with one period at its end.
+func sentence(s string) string { return strings.TrimSuffix(s, ".") + "." }
+
+func setOf(names []string) map[string]bool {
+	set := map[string]bool{}
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}

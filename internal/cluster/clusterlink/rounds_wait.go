@@ -1,0 +1,161 @@
+package clusterlink
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/internal/node/linkapi"
+	"github.com/millrace/millrace/meta"
+)
+
+// The waiter asks the leaders for their progress after pauses that grow from minPoll to maxPoll, or
+// to commandPoll while a command waits.
+const (
+	minPoll     = 10 * time.Millisecond
+	commandPoll = 50 * time.Millisecond
+	maxPoll     = time.Second
+)
+
+// runWaiter follows the progress of the copies, and ends the rounds whose ends they have reached.
+func (r *rounds) runWaiter(ctx context.Context) {
+	for delay := maxPoll; pause(ctx, delay, r.wakeWaiter); {
+		began := time.Now()
+		delay = r.advance(ctx)
+		delay = min(max(delay, 2*time.Since(began)), maxPoll) // reports on many partitions are costly
+	}
+}
+
+// advance makes one pass of the waiter, and returns the time until the next one.
+func (r *rounds) advance(ctx context.Context) time.Duration {
+	r.mu.Lock()
+	latest := r.latest
+	limit := maxPoll
+	waiting := map[*snapshot][]*round{latest: nil}
+	for _, rd := range r.unfinishedLocked() {
+		if rd.snapshot != nil {
+			waiting[rd.snapshot] = append(waiting[rd.snapshot], rd)
+		}
+		if r.isRequested(rd) {
+			limit = commandPoll
+		}
+	}
+	r.mu.Unlock()
+	if latest == nil {
+		return maxPoll
+	}
+	s := r.service
+	im := s.o.Image()
+	idle := len(waiting) == 1 && len(waiting[latest]) == 0
+	if idle && !slices.ContainsFunc(im.LinkedTopics(r.name), func(t *meta.Topic) bool { return s.needsCaughtUp(t, latest) }) {
+		return maxPoll
+	}
+	copies := positionsOf(im, s.askAll(ctx, im, nodeRequest{Report: &reportRequest{Link: r.name, AllFollowing: true}}), func(t *meta.Topic) bool {
+		return t.Copy.Follows() && t.Copy.Link == r.name
+	})
+	oldestFirst := slices.SortedFunc(maps.Keys(waiting), func(a, b *snapshot) int { return cmp.Compare(a.stamp.Sequence, b.stamp.Sequence) })
+	for _, snap := range slices.Backward(oldestFirst) {
+		r.reportCaughtUp(ctx, snap, copies)
+	}
+	// A topic gets offsets only in the state in which it was judged, so both steps use one image.
+	topics := s.o.Image().LinkedTopics(r.name)
+	for _, snap := range oldestFirst {
+		var ready []*round
+		for _, rd := range waiting[snap] {
+			if v := snap.judge(topics, copies, latest, rd.copying); len(v.progress.Behind) > 0 {
+				r.noteVerdict(rd, snap, v)
+			} else {
+				ready = append(ready, rd)
+			}
+		}
+		if len(ready) > 0 {
+			r.finish(ctx, snap, topics, ready)
+		}
+	}
+	return min(max(time.Since(latest.began)/2, minPoll), limit)
+}
+
+// needsCaughtUp reports whether the metadata should say so when a topic has the records of a snapshot.
+// A compacted topic needs a recent TopicCopy.CurrentAt, from which a new leader learns that it cannot
+// have missed a tombstone.
+func (s *Service) needsCaughtUp(t *meta.Topic, snap *snapshot) bool {
+	if t.Copy.State == meta.Copying {
+		return true
+	}
+	age := snap.sourceAt - t.Copy.CurrentAt
+	if !t.Copy.Follows() || age < time.Minute.Milliseconds() {
+		return false
+	}
+	settings, err := s.o.Config.TopicConfig(t.Config)
+	return err == nil && settings.CleanupCompact && age >= settings.DeleteRetentionMs/4
+}
+
+func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies positions) {
+	s := r.service
+	findings := &meta.LinkFindings{SourceCluster: r.definition.Load().SourceCluster, At: snap.sourceAt}
+	for _, t := range s.o.Image().LinkedTopics(r.name) {
+		if s.needsCaughtUp(t, snap) && snap.hasRecords(t, copies[t.ID]) {
+			findings.Changed = append(findings.Changed, meta.CopyChange{ID: t.ID, CaughtUp: true})
+		}
+	}
+	if len(findings.Changed) > 0 {
+		_, _ = s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: findings}) // the next pass repeats it
+	}
+}
+
+// finish stores the offsets of a snapshot for the rounds that have reached its ends.
+func (r *rounds) finish(ctx context.Context, snap *snapshot, topics []*meta.Topic, ready []*round) {
+	var v verdict
+	var err error
+	v.progress.Groups, err = r.storeOffsets(ctx, snap, topics)
+	v.progress.Done = err == nil
+	v.replaceable = err != nil // one group that fails must not keep newer offsets from the others
+	overtaken := errors.Is(err, errOutdated.Code)
+	if !overtaken {
+		v.progress.Error = messageOf(err)
+	}
+	for _, rd := range ready {
+		r.noteVerdict(rd, snap, v)
+	}
+	if overtaken {
+		signal(r.wakeReader)
+	}
+}
+
+func (r *rounds) storeOffsets(ctx context.Context, snap *snapshot, topics []*meta.Topic) (groups int, err error) {
+	if snap.stamp.before(r.stored) {
+		return 0, errOutdated
+	}
+	r.stored = snap.stamp
+	offsets := snap.offsets(topics)
+	moved, err := r.service.store(ctx, r.name, snap.stamp, offsets)
+	if err != nil {
+		return len(offsets), err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.offsetsAt = snap.began
+	r.moved = moved
+	return len(offsets), nil
+}
+
+// noteVerdict updates a round, unless the reader has given it another snapshot meanwhile.
+func (r *rounds) noteVerdict(rd *round, snap *snapshot, v verdict) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case rd.snapshot != snap:
+	case !v.progress.Done:
+		rd.progress = v.progress
+		rd.replaceable = v.replaceable
+	case r.isRequested(rd):
+		rd.progress = v.progress
+		rd.snapshot = nil
+	default:
+		rd.progress = linkapi.Round{} // the periodic round begins again with the next snapshot
+		rd.snapshot = nil
+	}
+}
