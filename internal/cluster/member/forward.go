@@ -209,7 +209,8 @@ func (c *Controller) forgetRequests() {
 // deletion of a topic. The other requests have epochs, or ask for a state that no client removes.
 func (a *controllerRequest) mayUndoOthers() bool {
 	createsTopics := a.Create != nil || a.Streams != nil || a.DeadLetters != "" || a.Schemas != ""
-	return createsTopics || a.Found != nil || a.Cordons != nil || a.Endpoints != nil || a.Demote != nil
+	changesLink := a.Link != nil && a.Link.Findings == nil // the next round corrects outdated findings
+	return createsTopics || changesLink || a.Found != nil || a.Cordons != nil || a.Endpoints != nil || a.Demote != nil
 }
 
 // proposeOnce returns the way to propose a request of another node. b is the response that the
