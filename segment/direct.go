@@ -81,7 +81,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 
 	switch f.path.Load() {
 	case pathCached:
-		if f.stream.Starts(c.limits) && writepath.MayJoin(c.ring.Files(), len(b), s.recentBytes(f)) {
+		if f.stream.Starts(c.limits) && f.stream.Joins(c.ring.Files(), len(b), s.recentBytes(f), s.o.Disk.HasSpareIOPS()) {
 			f.path.Store(pathStarting)
 			s.work.want(wantPath)
 		}
@@ -93,7 +93,7 @@ func (s *Segment) appendDirect(f *files, b record.Batch, position int64, forFlus
 		f.path.Store(pathCached)
 		return false, nil
 	case pathDirect:
-		if f.stream.Continues() {
+		if f.stream.Continues(s.o.Disk.HasSpareIOPS()) {
 			if err := f.direct.Append(b, position); !errors.Is(err, direct.ErrNoRoom) {
 				return err == nil, err
 			}

@@ -127,3 +127,27 @@ func TestDirectoriesOnOneDeviceShareItsScheduler(t *testing.T) {
 		t.Error("the schedulers do not follow the devices")
 	}
 }
+
+func TestSpareIOPS(t *testing.T) {
+	var now time.Duration
+	d := New(func() int64 { return int64(now) })
+	for _, step := range []struct {
+		what        string
+		after, took time.Duration
+		want        bool
+	}{
+		{"a cloud volume", 0, time.Millisecond, false},
+		{"a fast disk", 0, 200 * time.Microsecond, true},
+		{"its burst is used up", 0, 20 * time.Millisecond, false},
+		{"the lighter load", time.Minute, 200 * time.Microsecond, false},
+		{"much later", 6 * time.Minute, 200 * time.Microsecond, true},
+	} {
+		now += step.after
+		for range 200 {
+			d.Committed(4096, int64(step.took), true)
+		}
+		if d.HasSpareIOPS() != step.want {
+			t.Errorf("%s: want %t", step.what, step.want)
+		}
+	}
+}

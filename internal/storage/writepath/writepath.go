@@ -73,6 +73,7 @@ const (
 type Stream struct {
 	credit int64
 	ended  bool // direct writes have ended or were refused before
+	extra  bool // it writes directly only because the disk has IOPS to spare
 }
 
 // Limits are the sizes of a Stream in bytes.
@@ -108,16 +109,17 @@ func (s *Stream) Starts(l Limits) bool {
 	return s.credit == l.Credit || (!s.ended && s.credit >= l.First)
 }
 
-// MayJoin reports whether a stream may write directly beside so many others. batch is the size of its
+// Joins decides whether the stream writes directly beside so many others. batch is the size of its
 // current batch, and recent that of its appends in the last one or two seconds. The buffers hold a whole
 // disk request for only 16 streams. Further ones would make all writes small, so they use the page cache,
-// unless they are so heavy that new pages would be their largest cost.
-func MayJoin(others, batch int, recent int64) bool {
-	return others < 16 || batch >= 32<<10 || recent >= 3<<20
+// unless they are so heavy that new pages would be their largest cost, or the disk has IOPS to spare.
+func (s *Stream) Joins(others, batch int, recent int64, spareIOPS bool) bool {
+	s.extra = others >= 16 && batch < 32<<10 && recent < 3<<20
+	return spareIOPS || !s.extra
 }
 
 // Continues reports whether direct writes that have begun should go on.
-func (s *Stream) Continues() bool { return s.credit > 0 }
+func (s *Stream) Continues(spareIOPS bool) bool { return s.credit > 0 && (spareIOPS || !s.extra) }
 
 // End empties the credit. A debt to lagging readers stays.
 func (s *Stream) End() { s.credit, s.ended = min(s.credit, 0), true }

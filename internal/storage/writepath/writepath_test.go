@@ -38,8 +38,8 @@ func TestDirectWritesFollowTheCredit(t *testing.T) {
 		for range step.batches {
 			spills = s.Append(limits, step.bytes, step.mayWait, step.lagged)
 		}
-		if s.Starts(limits) != step.starts || s.Continues() != step.continues || spills != step.spills {
-			t.Errorf("%s: starts %v, continues %v, spills %v", step.what, s.Starts(limits), s.Continues(), spills)
+		if s.Starts(limits) != step.starts || s.Continues(false) != step.continues || spills != step.spills {
+			t.Errorf("%s: starts %v, continues %v, spills %v", step.what, s.Starts(limits), s.Continues(false), spills)
 		}
 	}
 }
@@ -65,10 +65,23 @@ func TestASmallBatchCostsAtMostItsBlocks(t *testing.T) {
 	var s Stream
 	s.Append(limits, int(limits.Credit), true, 0)
 	batches := 0
-	for ; s.Continues() && batches < 1000; batches++ {
+	for ; s.Continues(false) && batches < 1000; batches++ {
 		s.Append(limits, 99, true, 0)
 	}
 	if batches != 100 {
 		t.Errorf("%d small batches end the direct writes, want 100", batches)
+	}
+}
+
+func TestManyLightStreamsWriteDirectlyOnlyWithSpareIOPS(t *testing.T) {
+	s := Stream{credit: 1}
+	if !s.Joins(15, 4096, 0, false) || !s.Continues(false) {
+		t.Error("one of the first streams depends on spare IOPS")
+	}
+	if s.Joins(16, 4096, 0, false) {
+		t.Error("a further stream joins without spare IOPS")
+	}
+	if !s.Joins(16, 4096, 0, true) || !s.Continues(true) || s.Continues(false) {
+		t.Error("a further stream does not follow the spare IOPS")
 	}
 }
