@@ -128,7 +128,7 @@ func TestALoneWitnessRefusesAllProducers(t *testing.T) {
 		x.electFirst(&meta.Comparison{Pending: []int32{2}, RefusesProducers: refuses}, false)
 		p := x.partition(1)
 		p.mu.Lock()
-		_, err := p.writableLocked(p.Topic.Config(), false)
+		_, err := p.writableLocked(p.Topic.Config(), producerWrites, false)
 		p.mu.Unlock()
 		if !errors.Is(err, want) {
 			t.Errorf("acks=1 gets %v, want %v", err, want)

@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -41,6 +42,10 @@ import (
 //	state NAME
 //	delete NAME 5                                 deletes records below 5; -1: all visible ones
 //	retain NAME
+//	create NAME link=following                    a copy of a cluster link, in leader epoch 100
+//	link NAME promoting                           changes its state
+//	copy NAME at=5 epoch=3 pid=1 txn in=100       a batch of the source; commit makes it a marker
+//	aborted NAME
 //	reopen                                        a new table for the same logs, like a restart
 func TestTraces(t *testing.T) {
 	trace.Run(t, func(t *testing.T) trace.Block {
@@ -201,8 +206,20 @@ func (tr *tracer) do(words []string) {
 		if a["isr"] != "" {
 			p.ISR = ids(a["isr"])
 		}
+		var linked []meta.Record
+		if a["link"] != "" {
+			p.LeaderEpoch = ownFrom
+			linked = linkRecords(id, meta.CopyState(a["link"]))
+		}
 		rs := []meta.Record{meta.TopicRecord{Name: words[1], ID: id}, meta.PartitionRecord{TopicID: id, Partition: p}}
-		tr.apply(append(rs, tr.settings(id, words[1], a)...)...)
+		tr.apply(slices.Concat(rs, tr.settings(id, words[1], a), linked)...)
+	case "link":
+		tr.apply(linkRecords(partition().Topic.ID, meta.CopyState(words[2]))...)
+	case "copy":
+		tr.copy(partition(), a)
+	case "aborted":
+		list, err := partition().Aborted(nil, 0, partition().HighWatermark())
+		tr.printf("%+v %s", list, text(err))
 	case "set":
 		tr.apply(tr.settings(partition().Topic.ID, words[1], a)...)
 	case "broker":
@@ -284,6 +301,9 @@ func text(err error) string {
 	}
 	if code, ok := err.(wire.Code); ok {
 		return code.String()
+	}
+	if e, ok := err.(*ReadOnlyError); ok {
+		return text(e.Unwrap()) + ": " + e.Error()
 	}
 	return err.Error()
 }
