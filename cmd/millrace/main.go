@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/doctorcmd"
 	"github.com/millrace/millrace/internal/cli/groupcmd"
 	"github.com/millrace/millrace/internal/cli/kafkacmd"
+	"github.com/millrace/millrace/internal/cli/linkcmd"
 	"github.com/millrace/millrace/internal/cli/recordcmd"
 	"github.com/millrace/millrace/internal/cli/schemacmd"
 	"github.com/millrace/millrace/internal/cli/servercmd"
@@ -132,7 +133,7 @@ valid; 5 no response in time; 6 not authorized; 130 after Ctrl-C.`,
 		root.AddCommand(
 			recordcmd.NewProduce(), recordcmd.NewConsume(),
 			topiccmd.New(configcmd.NewTopicAlter()), groupcmd.New(), txncmd.New(), schemacmd.New(), configcmd.New(),
-			accesscmd.NewUser(), accesscmd.NewACL(), accesscmd.NewQuota(),
+			accesscmd.NewUser(), accesscmd.NewACL(), accesscmd.NewQuota(), linkcmd.New(),
 			clustercmd.New(clusterOfDirectory()...), topcmd.New(), telemetrycmd.New(), doctorcmd.New(), servercmd.NewHealthcheck(), benchcmd.New(),
 			cli.NewCompletion(), cli.NewMan(func() *cobra.Command { return newRoot() }), newVersion(),
 		)

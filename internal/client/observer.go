@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -64,19 +65,38 @@ func (o *Observer) Ask(ctx context.Context, q observe.Query) (report *observe.Re
 				return nil, err
 			}
 		}
-		conn := o.conn
-		_ = conn.SetDeadline(time.Now().Add(max(reportWithin, o.cl.Timeout/2))) // the request fails on a closed connection
-		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })             // ends the wait for the response
-		report, err = observe.Ask(conn, &q)
-		if stop() && err == nil {
+		one, cancel := context.WithTimeout(ctx, max(reportWithin, o.cl.Timeout/2))
+		err = o.Exchange(one, func(conn io.ReadWriter) (err error) {
+			report, err = observe.Ask(conn, &q)
+			return err
+		})
+		cancel()
+		if err == nil {
 			return report, nil
 		}
-		o.Close()
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 	}
 	return nil, fmt.Errorf("ask for a report: %w", err)
+}
+
+// Exchange lets ask send one of Millrace's own requests. Successive calls go to the same broker until
+// one of them fails.
+func (o *Observer) Exchange(ctx context.Context, ask func(io.ReadWriter) error) error {
+	if o.conn == nil {
+		if err := o.connect(ctx); err != nil {
+			return err
+		}
+	}
+	conn := o.conn
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // ends the wait for the response
+	err := ask(conn)
+	if stop() && err == nil {
+		return nil
+	}
+	o.Close()
+	return cmp.Or(ctx.Err(), err)
 }
 
 // connect connects to the first broker that says that it knows the request. Other brokers would log

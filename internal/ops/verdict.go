@@ -15,7 +15,7 @@ import (
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkPaths, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkTruncations, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
-	checkScrub, checkLimits,
+	checkScrub, checkLimits, checkLinks,
 }
 
 // Severity says how much a finding matters.

@@ -23,7 +23,9 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops/links"
 	"github.com/millrace/millrace/internal/schemas"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -88,6 +90,8 @@ type (
 		ID         string         `json:"id"`
 		Internal   bool           `json:"internal"`
 		Tiered     bool           `json:"tiered,omitempty"`
+		Link       string         `json:"link,omitempty"`
+		LinkState  meta.CopyState `json:"link_state,omitempty"`
 		Partitions []partitionRow `json:"partitions"`
 		Configs    []configRow    `json:"configs"`
 	}
@@ -239,7 +243,11 @@ LOCAL START up to END. Both ends are exclusive. Kafka reports these offsets from
 		if *output == "json" {
 			return cli.PrintJSON(os.Stdout, d)
 		}
-		if _, err := fmt.Printf("%s  id %s\n\n", d.Name, d.ID); err != nil {
+		origin := ""
+		if d.Link != "" {
+			origin = fmt.Sprintf("  copied by link %s (%s)", d.Link, d.LinkState)
+		}
+		if _, err := fmt.Printf("%s  id %s%s\n\n", d.Name, d.ID, origin); err != nil {
 			return err
 		}
 		rows := [][]string{{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR", "START", "END"}}
@@ -300,6 +308,9 @@ func describeTopic(ctx context.Context, cl *client.Cluster, name string) (*topic
 		return nil, err
 	}
 	d := &topicDescription{Schema: "millrace.topic.describe/v1", Name: name, ID: wire.UUID(t.ID).String(), Internal: t.IsInternal}
+	if c := links.CopyOf(ctx, cl, t); c != nil {
+		d.Link, d.LinkState = c.Link, c.State
+	}
 	d.Tiered = slices.ContainsFunc(settings, func(s client.Setting) bool {
 		return s.Name == "remote.storage.enable" && strings.EqualFold(strings.TrimSpace(client.OrEmpty(s.Value)), "true")
 	})

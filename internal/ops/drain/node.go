@@ -84,16 +84,7 @@ func PathsOf(dirs []ops.LogDir) []string {
 
 // command returns the text of a sub-command for a directory of the node.
 func (n *Node) command(name, dir string) string {
-	return fmt.Sprintf("millrace cluster disk %s %d %s", name, n.ID, quoted(dir))
-}
-
-// quoted returns a path as one word of a shell.
-func quoted(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return fmt.Sprintf("millrace cluster disk %s %d %s", name, n.ID, problem.ShellWord(dir))
 }
 
 // ReportedDirectories returns the directories that each node reports. Kafka returns client.ErrNoReports.

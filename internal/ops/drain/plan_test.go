@@ -85,7 +85,7 @@ func TestPathsInSettingsAndCommands(t *testing.T) {
 	if list := ops.PathList([]string{"/a,b", "/c d"}); !names(list, "/a,b/") || !names(" "+list+"/ ", "/c d") || names(list, "/a") || names("", "") {
 		t.Errorf("the list %s", list)
 	}
-	if got := quoted("/disk2/data") + " " + quoted("/it's; $here"); got != `/disk2/data '/it'\''s; $here'` {
+	if got := problem.ShellWord("/disk2/data") + " " + problem.ShellWord("/it's; $here"); got != `/disk2/data '/it'\''s; $here'` {
 		t.Error(got)
 	}
 }

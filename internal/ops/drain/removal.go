@@ -101,12 +101,12 @@ func (n *Node) removalSteps(dir string, r *Remains, inFile bool) []string {
 		return append(steps, "remove it from "+cordonSetting+" through the controllers, with kafka-configs.sh --bootstrap-controller", "start the node")
 	}
 	if r.Certificates {
-		steps = append(steps, fmt.Sprintf("move %s/millrace-secure-* to the directory that is now the first of log.dirs", quoted(dir)))
+		steps = append(steps, fmt.Sprintf("move %s/millrace-secure-* to the directory that is now the first of log.dirs", problem.ShellWord(dir)))
 	}
 	if r.Metadata {
 		// The vote of a node belongs to the ID of this directory, so the directory is copied as a whole.
 		steps = append(steps,
-			fmt.Sprintf("copy the metadata log to a new path on a disk that stays, outside of its log directory: cp -a %s NEW", quoted(dir+"/.")),
+			fmt.Sprintf("copy the metadata log to a new path on a disk that stays, outside of its log directory: cp -a %s NEW", problem.ShellWord(dir+"/.")),
 			"set metadata.log.dir=NEW")
 	}
 	return append(steps, "start the node", "remove the cordon, which would apply to a new disk at that path: "+n.command("uncordon", dir))

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/ops/problem"
@@ -62,6 +63,28 @@ type Replicas struct{ Sources, Targets []string }
 type Request struct {
 	Given bool  // without it, the throttle of a killed command stays
 	Rate  int64 // bytes a second; 0 means no limit
+}
+
+// Type, String and Set make a Request the value of a flag.
+func (*Request) Type() string { return "rate" }
+
+func (r *Request) String() string {
+	if !r.Given {
+		return ""
+	}
+	return strconv.FormatInt(r.Rate, 10)
+}
+
+func (r *Request) Set(text string) (err error) {
+	r.Given, r.Rate = true, 0
+	if text = strings.ToLower(text); text == "off" {
+		return nil
+	}
+	// A smaller number is a forgotten unit, with which no move would end.
+	if r.Rate, err = notation.ParseSize(strings.TrimSuffix(text, "/s")); err != nil || r.Rate < 1000 {
+		return errors.New("expected off, or a rate of at least 1kB/s, such as 50MB/s or 1GiB/s")
+	}
+	return nil
 }
 
 // Read returns the throttle of the cluster. brokers are those that run.

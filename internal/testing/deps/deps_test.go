@@ -49,6 +49,7 @@ var packages = []rule{
 	{8, "internal/cli/doctorcmd", commandImports},
 	{8, "internal/cli/groupcmd", commandImports},
 	{8, "internal/cli/kafkacmd", commandImports},
+	{8, "internal/cli/linkcmd", commandImports},
 	{8, "internal/cli/logcmd", commandImports},
 	{8, "internal/cli/recordcmd", commandImports},
 	{8, "internal/cli/schemacmd", commandImports},
@@ -63,7 +64,7 @@ var packages = []rule{
 	{8, "internal/cli/connect", "internal/cli internal/client internal/client/schemareg meta internal/security/acl"},
 	{8, "internal/cli", "internal/client internal/ops/problem"},
 	{7, "internal/web/console", "broker internal/ops internal/client internal/client/schemareg internal/web internal/node/observe"},
-	{7, "internal/ops", "internal/node/lossapi internal/ops/problem internal/client internal/cluster/balance internal/node/observe meta"},
+	{7, "internal/ops", "internal/node/linkapi internal/node/lossapi internal/ops/problem internal/client internal/cluster/balance internal/node/observe meta"},
 	{7, "internal/tools/takeover", "quorum engine meta"},
 	{7, "internal/ops/problem", "internal/client"},
 	{7, "internal/client", "internal/node/observe meta"},
@@ -201,6 +202,7 @@ var packages = []rule{
 	{0, "internal/testing/kerberostest", ""},
 	{0, "internal/testing/testfile", ""},
 	{0, "internal/testing/tiertest", ""}, // the life of a tiered cluster, for test/e2e and test/compat
+	{0, "internal/testing/linktest", ""}, // the commands for cluster links, with Millrace or Kafka as the source
 	{0, "internal/testing/effort", ""},
 	{0, "internal/testing/wait", ""},
 	{0, "internal/testing/page", ""},

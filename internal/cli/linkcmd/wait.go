@@ -1,0 +1,48 @@
+package linkcmd
+
+import (
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/ops/links"
+)
+
+func newWait() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "wait LINK",
+		Short: "Wait until the records and group offsets that the source has now are here",
+		Long: `To move a group, stop its consumers, run this command, and start them on this cluster. The command also waits for the transactions that
+are open at the source. It exits with 3 at --timeout, if the groups of the source cannot be read, or if a topic cannot be copied.`,
+		Example: `  millrace link wait old
+  millrace link wait old --timeout 12h`,
+		Args:              cli.Needs("LINK"),
+		ValidArgsFunction: connect.CompleteFirst(linkThenTopics),
+	}
+	o := addOptions(c, time.Hour, "longest wait for the link to catch up")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return o.withSession(c.Context(), args[0], func(s *links.Session) error {
+			link, groups, err := s.Wait(c.Context(), o.Timeout)
+			o.progress.Clear()
+			if err != nil {
+				return err
+			}
+			if o.json() {
+				return cli.PrintJSON(os.Stdout, struct {
+					Schema string     `json:"schema"`
+					Groups int        `json:"groups"`
+					Link   linkStatus `json:"link"`
+				}{"millrace.link.wait/v1", groups, statusOf(link)})
+			}
+			var out printer
+			out.skipped(link.Skipped)
+			out.each("problem", link.Problems)
+			out.line("link %s has caught up, with the offsets of %s", s.Link, cli.Counted(groups, "group"))
+			return out.err
+		})
+	}
+	return c
+}

@@ -1,0 +1,127 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"time"
+
+	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/node/linkapi"
+	"github.com/millrace/millrace/internal/ops/problem"
+	"github.com/millrace/millrace/meta"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	// roundErrorPatience is the time for which an election may explain the error of a round.
+	roundErrorPatience = 10 * time.Second
+)
+
+// Wait returns when the records and the group offsets that the source has now are here. It returns
+// the state of the link at that time, and the number of groups.
+func (s *Session) Wait(ctx context.Context, timeout time.Duration) (link *linkapi.Link, groups int, err error) {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if groups, err = s.awaitRound(limited, "copying records and group offsets", true); err != nil {
+		return nil, 0, err
+	}
+	if link, err = s.Read(ctx); err != nil {
+		return nil, 0, err
+	}
+	if stopped := inState(link.Topics, meta.Stopped); len(stopped) > 0 {
+		return nil, 0, s.unhealthy("stopped", "stopped topics get neither records nor offsets: %s", FirstOf(namesOf(stopped)))
+	}
+	// A topic may be skipped on purpose, and a problem may only be the fence of a running promotion.
+	if len(link.Skipped) > 0 && len(link.Problems) > 0 {
+		return nil, 0, s.unhealthy("not_copied", "the link has not copied %s: %s", text.Counted(len(link.Skipped), "selected topic"), FirstOf(link.Problems))
+	}
+	return link, groups, nil
+}
+
+// awaitRound begins a round, and waits until it has stored the offsets of the groups.
+func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (groups int, err error) {
+	request := linkapi.Request{Round: &linkapi.RoundRequest{Link: s.Link, ID: randomID(), Copying: copying}}
+	workedAt := time.Now()
+	err = s.await(ctx, step, func(ctx context.Context) ([]string, error) {
+		response, err := s.ask(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		round := response.Round
+		switch {
+		case round == nil:
+			return nil, errors.New("the response of the broker has no round")
+		case round.Done:
+			groups = round.Groups
+			return nil, nil
+		case round.Error != "" && time.Since(workedAt) > roundErrorPatience:
+			return nil, s.unhealthy("groups_unread", "the group offsets cannot be copied: %s", round.Error)
+		case round.Error != "":
+			return []string{round.Error}, nil
+		}
+		workedAt = time.Now()
+		if round.Remaining == 0 && len(round.Behind) == 0 {
+			return []string{"the brokers are reading the source"}, nil
+		}
+		return append([]string{text.Counted(round.Remaining, "offset") + " to go"}, round.Behind...), nil
+	})
+	return groups, err
+}
+
+// await polls until check returns no obstacles. An error counts as an obstacle unless its cause is
+// known to last. At the deadline of the context the result names the latest obstacles.
+func (s *Session) await(ctx context.Context, step string, check func(context.Context) (obstacles []string, err error)) error {
+	s.Progress(step, "")
+	detail := "no response yet"
+	for {
+		obstacles, err := check(ctx)
+		switch {
+		case err == nil && len(obstacles) == 0:
+			return nil
+		case ctx.Err() != nil:
+		case problem.HasCode(err), problem.IsDenial(err):
+			return err
+		case err != nil:
+			detail = err.Error()
+		default:
+			detail = FirstOf(obstacles)
+		}
+		s.Progress(step, detail)
+		if clock.Sleep(ctx, pollInterval) == nil {
+			continue
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return ctx.Err()
+		}
+		return s.unhealthy("timeout", "timed out while %s: %s", step, detail)
+	}
+}
+
+// notApplied names the partitions whose leaders have not applied a state.
+func notApplied(topics []linkapi.Topic, state meta.CopyState) (obstacles []string) {
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.State != state {
+				obstacles = append(obstacles, fmt.Sprintf("%s-%d has no leader that reports the state %s", t.Name, p.Number, state))
+			}
+		}
+	}
+	return obstacles
+}
+
+func (s *Session) unhealthy(code, format string, args ...any) error {
+	return problem.New(problem.Unhealthy, code, fmt.Sprintf(format, args...), "millrace link status "+s.Link+" shows the state of the link")
+}
+
+// withOutcome adds to an error the state in which the operation has left the clusters. Unlike a
+// canceled context, the result is also printed after an interrupt.
+func withOutcome(err error, outcome, remedy string) error {
+	e := problem.Explain(err)
+	return problem.WithRemedy(problem.New(e.Kind, e.Code, e.Message+"; "+outcome, e.Remedy), remedy)
+}
+
+func randomID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
