@@ -194,3 +194,32 @@ groups:
         annotations:
           summary: "The last backup in the bucket of {{ $labels.job }} is {{ $value | humanizeDuration }} old, and may lack segments."
           description: Find out why the schedule of `millrace backup` does not run, or fails.
+
+      - alert: MillraceLinkStopped
+        expr: max by (job, link) (millrace_link_topics{state="stopped"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.job }} no longer copies {{ $value }} of its topics."
+          description: Run `millrace link status` for the reason and the remedy.
+
+      - alert: MillraceLinkBehind
+        # The group offsets also age while the source cannot be reached. That does not matter any more
+        # when all topics were taken over.
+        expr: |
+          (max by (job, link) (millrace_link_behind_seconds) > 60 or max by (job, link) (millrace_link_offsets_age_seconds) > 60)
+          and max by (job, link) (millrace_link_topics{state=~"copying|following|promoting"}) > 0
+        for: 4m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind its source."
+          description: A failover would lose records or repeat work of that time. Run `millrace link status` for the reason.
+
+      - alert: MillraceLinkProblem
+        expr: |
+          max by (job, link) (millrace_link_problems) > 0
+          unless on (job, link) ALERTS{alertname=~"MillraceLink(Stopped|Behind)", alertstate="firing"}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link {{ $labels.link }} of {{ $labels.job }} has a problem that needs an operator."
+          description: Run `millrace link status` for the reason and the remedy.

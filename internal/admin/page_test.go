@@ -77,6 +77,8 @@ func scrapeEverything(t *testing.T) catalogue {
 	plain.create("pushed", 1)
 	plain.pushEverything(t, "pushed", "app")
 
+	plain.follow(show(t, Options{}))
+
 	node, _ := startSecure(t)
 	secure := listen(t, io.Discard, Options{})
 	secure.Show(node.View())

@@ -206,9 +206,9 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	}, "CertificateExpiring")
 
 	for _, name := range regexp.MustCompile(`alert: Millrace(\w+)`).FindAllStringSubmatch(readText(t, deployFolder, "alerts.yaml"), -1) {
-		// This cluster has no bucket and no separate controllers, and no slow node. testdata/alerts.yaml has the cases
-		// of their alerts.
-		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && name[1] != "ControllerDown" && name[1] != "NodeDemoted" {
+		// This cluster has no bucket, link, separate controllers or slow node. testdata/alerts.yaml
+		// has the cases of their alerts.
+		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && !strings.HasPrefix(name[1], "Link") && name[1] != "ControllerDown" && name[1] != "NodeDemoted" {
 			t.Errorf("no fault has fired %s", name[1])
 		}
 	}

@@ -184,6 +184,29 @@ tests:
           - {labels: '{alertname="MillraceBucketSegmentsNearLimit"}', value: 1}
           - {labels: '{alertname="MillraceBucketBackupOld"}', value: 1}
 
+  - name: each link with a fault fires one alert, and a link whose topics were all promoted needs no source
+    interval: 1m
+    input_series:
+      - {series: 'millrace_link_topics{job="millrace", instance="n0", link="stopped", state="stopped"}', values: 1+0x20}
+      - {series: 'millrace_link_problems{job="millrace", instance="n0", link="stopped"}', values: 1+0x20}
+      - {series: 'millrace_link_topics{job="millrace", instance="n0", link="slow", state="following"}', values: 1+0x20}
+      - {series: 'millrace_link_behind_seconds{job="millrace", instance="n0", link="slow"}', values: 90+0x20}
+      - {series: 'millrace_link_problems{job="millrace", instance="n0", link="slow"}', values: 1+0x20}
+      - {series: 'millrace_link_topics{job="millrace", instance="n0", link="unreachable", state="copying"}', values: 1+0x20}
+      - {series: 'millrace_link_offsets_age_seconds{job="millrace", instance="n0", link="unreachable"}', values: 0+60x20}
+      - {series: 'millrace_link_problems{job="millrace", instance="n0", link="written"}', values: 1+0x20}
+      - {series: 'millrace_link_topics{job="millrace", instance="n0", link="finished", state="following"}', values: 0+0x20}
+      - {series: 'millrace_link_topics{job="millrace", instance="n0", link="finished", state="promoted"}', values: 1+0x20}
+      - {series: 'millrace_link_offsets_age_seconds{job="millrace", instance="n0", link="finished"}', values: 0+60x20}
+    promql_expr_test:
+      - expr: count by (alertname, link) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="MillraceLinkStopped", link="stopped"}', value: 1}
+          - {labels: '{alertname="MillraceLinkBehind", link="slow"}', value: 1}
+          - {labels: '{alertname="MillraceLinkBehind", link="unreachable"}', value: 1}
+          - {labels: '{alertname="MillraceLinkProblem", link="written"}', value: 1}
+
   - name: a separate controller stays down, and the small disk of another one takes no backlog
     interval: 1m
     input_series:
