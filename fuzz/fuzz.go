@@ -83,6 +83,7 @@ var Targets = []Target{
 	{"KraftRecord", "decodes any record of Kafka's metadata log; written again, it must be the same", "record", nil},
 	{"LegacyDecode", "reads any message sets of formats 0 and 1; the records must be the same as in a batch of format 2", "bytes", LegacyDecode},
 	{"LegacyRecords", "reads any entry of format 0 or 1; the second reader must return the same records", "input", compare.LegacyRecords},
+	{"LinkRequest", "decodes any request for cluster links; its change must be refused, or give a valid cluster image", "request", nil},
 	{"LoginFrames", "sends two frames and a request for metadata without a login; that request must get no response", "first second", LoginFrames},
 	{"ManifestAndMergedFile", "reads any manifest and any merged file of a backup in a bucket", "manifest file", nil},
 	{"Messages", "decodes any message between voters; encoded again, it must be accepted", "body", nil},
