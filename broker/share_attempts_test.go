@@ -238,6 +238,29 @@ func TestARefusedBatchOfDeadLettersIsSentOneByOne(t *testing.T) {
 	}
 }
 
+// A cluster link does not copy the setting that allows letters, so they would be given up.
+func TestDeadLettersWaitForAReadOnlyCopy(t *testing.T) {
+	t.Parallel()
+	const topic = "dlq.jobs"
+	n := startNode(t, fewShards...)
+	id := createTopic(t, n, topic, 1)
+	createTopic(t, n, "jobs", 1)
+	addBatch(t, n, "jobs", "rejected")
+	apply := func(rs ...meta.Record) {
+		if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) { return rs, nil }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	apply(meta.TopicCopyRecord{TopicID: id, Copy: meta.TopicCopy{State: meta.Following}})
+	var attempts atomic.Int32
+	n.broker.shares.letters.Send(&deadletter.Job{Group: "g", Source: n.broker.table.Lookup("jobs", 0), Letters: []share.DeadLetter{{}}, Topic: topic,
+		Cancelled: func() bool { attempts.Add(1); return false }, Done: func() {}})
+	wait.For(t, "a second attempt", func() bool { return attempts.Load() > 1 })
+	apply(meta.TopicCopyRecord{TopicID: id, Copy: meta.TopicCopy{State: meta.Promoted}},
+		meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: topic}, Name: "errors.deadletterqueue.group.enable", Value: "true"})
+	wait.For(t, "the letter", func() bool { return n.broker.shares.stats().DeadLetters == 1 })
+}
+
 func TestACleanStopEndsNoAttempt(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

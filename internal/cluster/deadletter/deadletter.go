@@ -204,6 +204,8 @@ func (w *Writer) findTopic(name string) (*replica.Topic, error) {
 	switch enabled := im.Config(meta.Resource{Type: meta.TopicResource, Name: name})[enableSetting]; {
 	case topic == nil || im.TopicByName(name) == nil:
 		return nil, wire.UnknownTopicOrPartition
+	case im.TopicByName(name).Copy.ReadOnly():
+		return nil, fmt.Errorf("the topic is a read-only copy of a cluster link: give it %s=true, and promote it", enableSetting)
 	case topic.Internal || !strings.EqualFold(strings.TrimSpace(enabled), "true"):
 		return nil, refuse("the topic does not have %s=true", enableSetting)
 	}

@@ -18,9 +18,9 @@ func (c *Controller) decideTopics(propose forward.Propose, names []string, b *co
 			if im.TopicByName(name) != nil {
 				continue
 			}
-			if l := im.LinkSelecting(name); l != nil {
+			if reason := reservedByLink(im, name); reason != "" {
 				b.Codes[name] = wire.UnknownTopicOrPartition
-				c.warnOfName("The link " + l.Name + " selects the name " + name + ". Create the topic at the source, or here with `millrace topic create`.")
+				c.warnOfName(reason)
 				continue
 			}
 			topics = append(topics, meta.NewTopic{Name: name, Partitions: -1, ReplicationFactor: -1})
@@ -37,6 +37,16 @@ func (c *Controller) decideTopics(propose forward.Propose, names []string, b *co
 	}, done)
 }
 
+// reservedByLink returns the reason why a missing topic is left to a cluster link, or "". The link
+// could never copy a topic that was created here first.
+func reservedByLink(im *meta.Image, name string) string {
+	l := im.LinkSelecting(name)
+	if l == nil || im.TopicByName(name) != nil {
+		return ""
+	}
+	return "The link " + l.Name + " selects the name " + name + ". Create the topic at the source, or exclude it with `millrace link alter`."
+}
+
 // warnOfName logs why a topic is not created automatically, because the client gets only an error code.
 func (c *Controller) warnOfName(reason string) {
 	const every = 10_000 // ms
@@ -49,7 +59,15 @@ func (c *Controller) warnOfName(reason string) {
 func (c *Controller) decideStreamsTopics(propose forward.Propose, topics []meta.NewTopic, b *controllerResponse, done func(*meta.Image, error)) {
 	b.Reasons = map[string]string{}
 	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		rs, results := meta.CreateTopics(im, topics, c.Rules(), Random64)
+		var allowed []meta.NewTopic
+		for _, t := range topics {
+			if reason := reservedByLink(im, t.Name); reason != "" {
+				b.Reasons[t.Name] = reason
+			} else {
+				allowed = append(allowed, t)
+			}
+		}
+		rs, results := meta.CreateTopics(im, allowed, c.Rules(), Random64)
 		for _, r := range results {
 			if r.Code != wire.None && r.Code != wire.TopicAlreadyExists {
 				b.Reasons[r.Name] = cmp.Or(r.Message, r.Code.Message())
@@ -135,6 +153,9 @@ func (c *Controller) decideInternal(propose forward.Propose, t meta.NewTopic, do
 	configured := t.Configs
 	factor := t.ReplicationFactor
 	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+		if reason := reservedByLink(im, t.Name); reason != "" {
+			return nil, &meta.Refusal{Code: wire.UnknownTopicOrPartition, Message: reason} // dead letters wait after this code
+		}
 		// Count the configured voters, too: some of them may not have started yet. A
 		// topic keeps its replication factor.
 		t.ReplicationFactor = min(factor, int16(max(len(c.named), im.BrokerCount(), 1)))
