@@ -8,6 +8,9 @@ import (
 
 // DescribeProducers, version 0: the producers that a partition remembers, and their open
 // transactions. Every replica responds for itself, because tools compare them.
+//
+// The copy of a cluster link lists none until it is taken over. Its transactions have their
+// coordinators at the source, so tools would take them for hanging ones.
 
 func (n *Node) handleDescribeProducers(c *call) {
 	c.keep()
@@ -72,6 +75,9 @@ func (n *Node) producersOf(topic string, index int32) ([]engine.Producer, error)
 	if err != nil {
 		return nil, err
 	}
+	if hasOnlySourceProducers(t.Copy()) {
+		return nil, nil
+	}
 	for {
 		list, err := p.Log().Producers()
 		if !isWait(err) || n.broker.stopping.Load() {
@@ -80,3 +86,6 @@ func (n *Node) producersOf(topic string, index int32) ([]engine.Producer, error)
 		p.Log().Await(nil)
 	}
 }
+
+// hasOnlySourceProducers reports whether a cluster link has written all records of a topic.
+func hasOnlySourceProducers(c *meta.TopicCopy) bool { return c.ReadOnly() && c.State != meta.Returned }

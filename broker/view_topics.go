@@ -86,7 +86,7 @@ func (v View) Topics(partitions bool, f func(t *TopicStats)) {
 				one.Led = 1
 				one.place(m)
 				one.lead(p, m, int(c.MinInsyncReplicas))
-				one.LateTransaction = oneIf(p.Log().HasLateTransaction(now, late))
+				one.LateTransaction = oneIf(!hasOnlySourceProducers(is.Copy) && p.Log().HasLateTransaction(now, late))
 				one.Tiered = oneIf(c.Tiered)
 				one.RemoteSegments = p.RemoteList().Len()
 				one.RemoteSize = p.RemoteList().Bytes()
