@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +57,26 @@ func (k key) encode() []byte {
 func IDRecord(highest int32) Record {
 	header := record.Header{Key: highestIDHeader, Value: strconv.AppendInt(nil, int64(highest), 10)}
 	return Record{key{Kind: noopKind}.encode(), []byte("{}"), []record.Header{header}}
+}
+
+// LostIDs is the number of ids that are skipped when the end of the topic may be lost. Running
+// clients may know the ids in the lost records, and must not find other schemas under them.
+const LostIDs = 1_000_000
+
+// SkipRecord returns the record that skips the ids which lost records may have given after highest.
+// Near the end of the range, half of the ids that are left stay free.
+func SkipRecord(highest int32) Record {
+	return IDRecord(highest + min(LostIDs, (math.MaxInt32-highest)/2))
+}
+
+// FailoverKey is the key of FailoverRecord. No other record has it, so compaction keeps the record.
+const FailoverKey = `{"keytype":"NOOP","subject":"millrace.failover","magic":0}`
+
+// FailoverRecord returns the SkipRecord that is written once after the failover of a cluster link.
+func FailoverRecord(highest int32) Record {
+	r := SkipRecord(highest)
+	r.Key = []byte(FailoverKey)
+	return r
 }
 
 func versionRecord(v Version) Record {

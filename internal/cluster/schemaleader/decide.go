@@ -83,6 +83,9 @@ func (r *Registry) decideWithoutTopic(ctx context.Context, who acl.Caller, q *sc
 		return o.Response, err
 	}
 	if len(o.records) > 0 {
+		if err := checkNotLinked(r.o.Image()); err != nil {
+			return o.Response, err
+		}
 		if err := await(ctx, r.o.CreateTopic); err != nil {
 			return o.Response, retryf("the topic _schemas cannot be created: %v", err)
 		}
@@ -127,6 +130,9 @@ func (r *Registry) decideAsLeader(ctx context.Context, who acl.Caller, q *schema
 // write stores the records of a decision that began when the log ended at an offset. It decides
 // again if the log has grown since, and returns the outcome that holds.
 func (r *Registry) write(ctx context.Context, l *replay, end int64, o outcome, who acl.Caller, q *schemas.Request) (outcome, error) {
+	if err := checkNotLinked(r.o.Image()); err != nil {
+		return o, err
+	}
 	if err := checkWritable(l.partition.Topic.Config()); err != nil {
 		return o, err
 	}
@@ -138,6 +144,9 @@ func (r *Registry) write(ctx context.Context, l *replay, end int64, o outcome, w
 	}
 	defer func() { <-r.writing }()
 	err := l.catchUp(ctx, true)
+	if err == nil {
+		err = l.skipLostIDs(ctx)
+	}
 	if now := l.next.Load(); err == nil && now != end {
 		end = now
 		o, err = r.decide(ctx, l.state, who, q, nil) // all other writes would wait with this one

@@ -31,6 +31,8 @@ type replay struct {
 	// may be below records that its predecessor has acknowledged.
 	loaded   atomic.Bool
 	outdated atomic.Bool // the log has lost records that the state lacks
+	// hasSkippedIDs is set when the log has a schemas.FailoverRecord that this cluster has written.
+	hasSkippedIDs atomic.Bool
 
 	reading chan struct{} // the channel has an element while a goroutine reads; it guards the fields below
 	begun   bool
@@ -229,6 +231,9 @@ func (l *replay) applyBatch(it *record.Iterator, b record.Batch) {
 	for next := l.next.Load(); it.Next(); {
 		if r := it.Record(); r.Offset >= next {
 			l.skip(r.Offset, l.state.Apply(schemas.Record{Key: r.Key, Value: r.Value, Headers: r.Headers}))
+			if string(r.Key) == schemas.FailoverKey && !l.partition.Topic.Copy().Copied(b.LeaderEpoch()) {
+				l.hasSkippedIDs.Store(true)
+			}
 		}
 	}
 	l.skip(b.BaseOffset(), it.Err())

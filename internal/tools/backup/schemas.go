@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"math"
 	"sync"
 	"sync/atomic"
 
@@ -13,10 +12,6 @@ import (
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
-
-// lostIDs is the number of schema ids that a restore skips. Running clients may know ids that the
-// registry has given after the backup, and must not find other schemas under them.
-const lostIDs = 1_000_000
 
 // holdsSchemas reports whether the partition belongs to the topic of a schema registry.
 func (p *partition) holdsSchemas() bool { return p.Topic == schemas.Topic }
@@ -67,6 +62,5 @@ func (r *restorer) skipSchemaIDs(p *partition) (*schemas.Record, error) {
 	if err != nil || !ours {
 		return nil, err
 	}
-	// Near the end of the range, half of the ids that are left stay free.
-	return new(schemas.IDRecord(highest + min(lostIDs, (math.MaxInt32-highest)/2))), nil
+	return new(schemas.SkipRecord(highest)), nil
 }

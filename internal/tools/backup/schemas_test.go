@@ -59,7 +59,7 @@ func TestSavedRecordsHaveTheirSchemas(t *testing.T) {
 	copied.registry().Want(200, fmt.Sprint("GET /schemas/ids/", ends["t"][0].Offset), "")
 
 	produce() // this id is lost
-	if id, err := copied.registry().Register("new", "New"); err != nil || id <= lostIDs {
+	if id, err := copied.registry().Register("new", "New"); err != nil || id <= schemas.LostIDs {
 		t.Errorf("after the restore the next id is %d, and clients know %d: %v", id, count, err)
 	}
 }
