@@ -127,6 +127,9 @@ func changes(r *backup.Restored, keepAll bool) (lines []string) {
 	for _, setting := range r.Settings.Listeners {
 		lines = append(lines, "  left out  "+setting+"; the node takes its listeners from its configuration")
 	}
+	for _, link := range r.Links {
+		lines = append(lines, "  left out  the link "+link+"; its topics no longer follow the source, and accept producers as after a failover")
+	}
 	if s := r.Backup; s.Kind == backup.Full {
 		var off []string
 		for _, topic := range s.TieredTopics {

@@ -20,6 +20,8 @@ type deletedTopic struct {
 	Noticed    time.Time         `json:"noticed"` // moment of the first backup after the deletion
 	Until      time.Time         `json:"kept_until"`
 	Partitions []*partition      `json:"partitions"`
+	// OwnFrom is meta.TopicCopy.OwnFrom if a cluster link had created the topic.
+	OwnFrom int32 `json:"own_from,omitempty"`
 }
 
 // DeletedTopic describes a topic that the backup has, although the cluster has deleted it.
@@ -47,6 +49,9 @@ func (s *saver) keepDeleted(moment time.Time) (kept []*deletedTopic) {
 		if d == nil {
 			t := s.previous.image.TopicByID(p.TopicID)
 			d = &deletedTopic{Name: t.Name, ID: t.ID, Config: t.Config, Replicas: len(t.Partitions[0].Replicas), Noticed: moment, Until: moment}
+			if t.Copy != nil {
+				d.OwnFrom = t.Copy.OwnFrom
+			}
 			found[p.TopicID], list = d, append(list, d)
 		}
 		d.Partitions = append(d.Partitions, p)
@@ -94,12 +99,15 @@ func (m *manifest) reviveDeleted() (err error) {
 			if p.TopicID != d.ID || p.Topic != d.Name || int(p.Number) != i || d.Replicas < 1 || len(brokers) == 0 {
 				return fmt.Errorf("its deleted topic %s is not valid", d.Name)
 			}
-			state := meta.Partition{LeaderEpoch: max(p.Last.LeaderEpoch, p.list.EpochAt(p.TieredTo-1), 0), Leader: brokers[i%len(brokers)]}
+			state := meta.Partition{LeaderEpoch: max(p.Last.LeaderEpoch, p.list.EpochAt(p.TieredTo-1), d.OwnFrom, 0), Leader: brokers[i%len(brokers)]}
 			for j := range min(d.Replicas, len(brokers)) {
 				state.Replicas = append(state.Replicas, brokers[(i+j)%len(brokers)])
 			}
 			state.ISR = state.Replicas
 			records = append(records, meta.PartitionRecord{TopicID: d.ID, Number: p.Number, Partition: state})
+		}
+		if d.OwnFrom > 0 {
+			records = append(records, meta.TopicCopyRecord{TopicID: d.ID, Copy: meta.TopicCopy{OwnFrom: d.OwnFrom, State: meta.FailedOver}})
 		}
 		for _, setting := range slices.Sorted(maps.Keys(d.Config)) {
 			records = append(records, meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: name}, Name: setting, Value: d.Config[setting]})

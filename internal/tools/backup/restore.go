@@ -62,6 +62,8 @@ type Restored struct {
 	Lowered     []Lowered `json:"lowered_offsets"`
 	// Found has the offsets of the partitions, after a restore with FromSegments.
 	Found []string `json:"found,omitempty"`
+	// Links names the cluster links that were left out. Their topics accept producers.
+	Links []string `json:"removed_links,omitempty"`
 }
 
 // restorer is the state of one call of Restore.
@@ -126,6 +128,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	}
 	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
 		Nodes: r.shape.nodes, Voters: r.shape.voters, Controllers: r.shape.controllers, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
+	result.Links = linksOf(m.image)
 	if m.salvaged {
 		result.Found = m.describeSalvaged()
 	}
@@ -247,6 +250,9 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	c := r.defaults.TopicsUnder(r.image.BrokerConfig(-1))(t.Config)
 	// The log accepts gaps under every cleanup policy, because older records may have been compacted.
 	settings := engine.Config{SegmentBytes: c.SegmentBytes, SegmentMs: c.SegmentMs, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
+	if t.Copy != nil {
+		settings.OwnFrom = t.Copy.OwnFrom
+	}
 	l := dir.Log(t.Name, p.TopicID, p.Number, settings)
 	now := r.shape.backup.Moment.UnixMilli()
 	leaderEpoch := max(p.list.EpochAt(p.TieredTo-1), 0)
@@ -281,11 +287,16 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 	if err != nil {
 		return err
 	}
+	copiedTo := int64(0) // end of the batches that a cluster link has copied
 	err = r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		r.done(int64(len(b)))
+		if t.Copy.Copied(b.LeaderEpoch()) {
+			copiedTo = b.NextOffset()
+			return add(b) // a coordinator of the source has decided its transaction
+		}
 		return add(r.decisions.settle(p, b))
 	})
 	if err != nil {
@@ -303,7 +314,8 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 		if open.TxnFirst < 0 {
 			continue
 		}
-		commit := r.decisions.commits(open)
+		// A producer of this cluster may have the same id as that of a copied transaction.
+		commit := open.TxnFirst >= copiedTo && r.decisions.commits(open)
 		if r.shape.backup.salvaged {
 			commit = !p.aborted[transaction{open.ID, open.TxnFirst}]
 		}

@@ -175,6 +175,10 @@ func (s *shape) image() (*meta.Image, error) {
 		case meta.Demotion: // the restored cluster has other nodes
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
 		case meta.BucketFolderRecord, meta.FormerListRecord, meta.LocalStartRecord:
+		case meta.ClusterLink, meta.LinkedACLRecord: // the ACLs themselves stay
+		case meta.TopicCopyRecord:
+			r.Copy = restoredCopy(r.Copy)
+			records = append(records, r)
 		case meta.FeatureLevelRecord:
 			// Nodes with both roles replicate over their controller listeners.
 			if (!s.alone || r.Name != meta.ReplicationFeature) && (len(s.controllers) > 0 || r.Name != meta.SeparateFeature) {

@@ -314,7 +314,11 @@ func (i *kafkaImport) found(ctx context.Context, s *store) error {
 
 // logConfig returns the settings with which a copied log is opened.
 func logConfig(t *meta.Topic) engine.Config {
-	return engine.Config{RetentionMs: -1, Compacted: strings.Contains(t.Config["cleanup.policy"], "compact")}
+	c := engine.Config{RetentionMs: -1, Compacted: strings.Contains(t.Config["cleanup.policy"], "compact")}
+	if t.Copy != nil {
+		c.OwnFrom = t.Copy.OwnFrom
+	}
+	return c
 }
 
 // completeIndexes rebuilds the transaction indexes that the source lacks, and closes the files.

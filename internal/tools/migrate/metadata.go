@@ -61,6 +61,11 @@ func metadataOf(
 		notes = append(notes, fmt.Sprintf("the subscription %q to client metrics was not copied: create it again with kafka-client-metrics.sh", name))
 		return true
 	})
+	im.EachClusterLink(func(l *meta.ClusterLink) bool {
+		notes = append(notes, fmt.Sprintf("the link %s was not copied: its topics accept producers, "+
+			"and millrace txn abort --hanging ends the transactions that were open at its source", l.Name))
+		return true
+	})
 	c.nextProducer = FirstProducerID(im.NextProducerID(), time.Now())
 	return c, notes, nil
 }
