@@ -41,6 +41,8 @@ const searches = [
   ["restore one node", "how-to/restore-one-node.html"],
   ["replace a disk", "how-to/replace-a-disk.html"],
   ["move in from Kafka", "how-to/move-from-kafka.html"],
+  ["MirrorMaker", "cluster-linking.html"],
+  ["standby", "how-to/keep-a-standby.html"],
   ["log.retention.ms", "settings.html#logretentionms"],
   ["Connection to node -1 (localhost/127.0.0.1:9092) could not be established. Node may not be available.", "troubleshooting.html#the-client-cannot-connect"],
   ["org.apache.kafka.common.errors.TimeoutException: Expiring 5 record(s) for orders-0:120000 ms has passed since batch creation", "troubleshooting.html#a-record-times-out"],

@@ -19,6 +19,8 @@ var followed = map[string]func(*page){
 	"benchmark":                benchmark,
 	"change-listeners":         changeListeners,
 	"connect-a-store":          connectAStore,
+	"keep-a-standby":           keepAStandby,
+	"mirror-a-cluster":         mirrorACluster,
 	"move-from-kafka":          moveFromKafka,
 	"move-schemas":             moveSchemas,
 	"rebalance":                rebalance,

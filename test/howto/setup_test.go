@@ -61,7 +61,7 @@ func secureAServer(p *page) {
 }
 
 // A node of Millrace takes the place of Kafka here. test/compat mirrors a real one.
-func moveFromKafka(p *page) {
+func mirrorACluster(p *page) {
 	p.single("log.dirs="+p.TempDir(), "offsets.topic.num.partitions=2")
 	p.shell("millrace consume orders -g billing -o start -e; echo secret | millrace user add alice --password-file -")
 	mirror := p.process(brokerproc.New, p.next())
