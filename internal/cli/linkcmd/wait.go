@@ -16,7 +16,8 @@ func newWait() *cobra.Command {
 		Use:   "wait LINK",
 		Short: "Wait until the records and group offsets that the source has now are here",
 		Long: `To move a group, stop its consumers, run this command, and start them on this cluster. The command also waits for the transactions that
-are open at the source. It exits with 3 at --timeout, if the groups of the source cannot be read, or if a topic cannot be copied.`,
+are open at the source. It exits with 3 at --timeout, if the groups of the source cannot be read, or if a selected topic has stopped
+or has no copy.`,
 		Example: `  millrace link wait old
   millrace link wait old --timeout 12h`,
 		Args:              cli.Needs("LINK"),
@@ -38,7 +39,6 @@ are open at the source. It exits with 3 at --timeout, if the groups of the sourc
 				}{"millrace.link.wait/v1", groups, statusOf(link)})
 			}
 			var out printer
-			out.skipped(link.Skipped)
 			out.each("problem", link.Problems)
 			out.line("link %s has caught up, with the offsets of %s", s.Link, cli.Counted(groups, "group"))
 			return out.err

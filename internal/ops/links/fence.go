@@ -48,14 +48,30 @@ func (s settings) own() map[string]string {
 	return values
 }
 
+// restored returns the topic's own values without the fence. An operator may have replaced a value of
+// the fence, for example to let a large record return, and that value stays.
+func (s settings) restored(c *meta.TopicCopy) map[string]string {
+	values := s.own()
+	for name, fenceValue := range fenceValues {
+		if !c.Fenced || values[name] != fenceValue {
+			continue
+		}
+		delete(values, name)
+		if saved, ok := c.Saved[name]; ok {
+			values[name] = saved
+		}
+	}
+	return values
+}
+
 // unfenced returns the value that a setting will have when the fence is lifted, or "" if the source
 // does not tell.
 func (s settings) unfenced(c *meta.TopicCopy, name string) string {
-	if !c.Fenced {
-		return s.value(name)
+	if value, ok := s.restored(c)[name]; ok {
+		return value
 	}
-	if saved, ok := c.Saved[name]; ok {
-		return saved
+	if s[name].Source != kmsg.ConfigSourceDynamicTopicConfig {
+		return s.value(name)
 	}
 	for _, synonym := range s[name].ConfigSynonyms {
 		if synonym.Source != kmsg.ConfigSourceDynamicTopicConfig {
@@ -109,12 +125,17 @@ func (s *source) changeOnce(ctx context.Context, topics []linkapi.Topic, change 
 	if err != nil {
 		return err
 	}
+	topics = filter(topics, l.hasOriginal)
+	shown, err := readSettings(ctx, s.Raw, topics, fenceNames...)
+	if err != nil || len(topics) == 0 {
+		return err
+	}
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.ValidateOnly = change.validateOnly
-	for _, t := range filter(topics, l.hasOriginal) {
+	for _, t := range topics {
 		wanted := fenceValues
 		if change.lift {
-			wanted = t.Copy.Saved
+			wanted = shown[t.Name].restored(&t.Copy)
 		}
 		values := map[string]*string{}
 		for _, name := range fenceNames {
@@ -124,9 +145,6 @@ func (s *source) changeOnce(ctx context.Context, topics []linkapi.Topic, change 
 			}
 		}
 		request.Resources = append(request.Resources, client.SettingsChange(client.TopicResource(t.Name), values))
-	}
-	if len(request.Resources) == 0 {
-		return nil
 	}
 	response, err := request.RequestWith(ctx, s.Raw)
 	if err != nil {
@@ -164,17 +182,18 @@ func (s *source) confirmFence(ctx context.Context, topics []linkapi.Topic, want 
 }
 
 // lift restores the settings of the topics that may be fenced. An interrupt does not end it.
-func (s *source) lift(ctx context.Context, topics []linkapi.Topic) error {
+func (s *Session) lift(ctx context.Context, topics []linkapi.Topic) error {
 	ctx = context.WithoutCancel(ctx)
 	if topics = fenced(topics); len(topics) == 0 {
 		return nil
 	}
-	err := s.change(ctx, topics, fenceChange{lift: true})
+	s.Progress("lifting the fence", "")
+	err := s.source.change(ctx, topics, fenceChange{lift: true})
 	if err == nil {
-		err = retry.Do(ctx, s.Cluster, func(ctx context.Context) error { return s.confirmFence(ctx, topics, false) })
+		err = retry.Do(ctx, s.source.Cluster, func(ctx context.Context) error { return s.source.confirmFence(ctx, topics, false) })
 	}
 	if err != nil {
-		return s.stillFenced(err, topics)
+		return s.source.stillFenced(err, topics)
 	}
 	return nil
 }
@@ -192,14 +211,10 @@ func (s *source) stillFenced(cause error, topics []linkapi.Topic) error {
 
 // unfence lifts the fences, and then records that they are gone.
 func (s *Session) unfence(ctx context.Context, topics []linkapi.Topic) error {
-	if topics = fenced(topics); len(topics) == 0 {
-		return nil
-	}
-	s.Progress("lifting the fence", "")
-	if err := s.source.lift(ctx, topics); err != nil {
+	if err := s.lift(ctx, topics); err != nil {
 		return err
 	}
-	return s.stepByAttempt(ctx, meta.FenceLifted, topics)
+	return s.stepByAttempt(ctx, meta.FenceLifted, fenced(topics))
 }
 
 // describeValues prints the two settings of the fence.

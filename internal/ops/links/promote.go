@@ -289,7 +289,7 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 		}
 	} else if err != nil && !p.completing {
 		// This cluster does not respond, so the source is the only place for producers.
-		return cmp.Or(p.source.lift(ctx, topics), withOutcome(cause,
+		return cmp.Or(p.lift(ctx, topics), withOutcome(cause,
 			"the source accepts producers, but this cluster has not confirmed the end of the promotion", "run the command again, or millrace link return"))
 	}
 	if err != nil {

@@ -82,7 +82,7 @@ func (h *handback) describe(topics []linkapi.Topic) {
 			h.plan.Changes = append(h.plan.Changes, SourceChange{Topic: t.Name, Change: change})
 		}
 		if t.Copy.Fenced {
-			add("lift the fence, and restore " + describeValues(t.Copy.Saved))
+			add("lift the fence, which has replaced " + describeValues(t.Copy.Saved))
 		}
 		if count, ok := unsent[t.Name]; ok {
 			add("produce " + text.Counted(count, "record") + ", and any that are committed here meanwhile; this cannot be undone")
@@ -111,11 +111,16 @@ func (h *handback) run(ctx context.Context, timeout time.Duration) error {
 	if err != nil {
 		return h.reopen(context.WithoutCancel(ctx), err)
 	}
-	if err := h.unfence(ctx, h.promoted); err != nil {
+	if err := h.lift(ctx, h.promoted); err != nil {
 		return err
 	}
 	if err := h.send(ctx); err != nil {
 		return withOutcome(err, "the source is not fenced, but does not have all records yet", "a repeated command sends only the missing records")
+	}
+	// Until this step the topics count as a problem and cannot be deleted, so a kill does not go
+	// unnoticed while only this cluster has some of the records.
+	if err := h.stepByAttempt(ctx, meta.FenceLifted, fenced(h.promoted)); err != nil {
+		return withOutcome(err, "the source has all records, but not the group offsets", "run the command again")
 	}
 	return h.carry(ctx, groups)
 }
@@ -137,10 +142,6 @@ func (h *handback) reopen(ctx context.Context, cause error) error {
 	topics := inState(h.promoted, meta.Promoted)
 	if len(topics) == 0 {
 		return h.refusal(cause)
-	}
-	current, err := h.refresh(ctx, topics)
-	if err == nil && len(fenced(current)) < len(fenced(topics)) {
-		return withOutcome(cause, "another command has lifted the fence meanwhile", "run the command again when that one has ended")
 	}
 	if err := h.step(ctx, meta.CancelReturn, 0, topics); err != nil {
 		return withOutcome(cause, fmt.Sprintf("BOTH CLUSTERS MAY REFUSE PRODUCERS of %s: %v", FirstOf(namesOf(topics)), err), "run the command again")

@@ -13,7 +13,7 @@ import (
 
 const (
 	copyByHand = "keep the topic here, or copy its records with millrace consume and millrace produce"
-	useAppend  = "--append sends the remaining records anyway, and moves groups back so that they skip nothing"
+	useAppend  = "--append sends the records that the source does not have now, and moves groups back so that they skip nothing"
 )
 
 // tail is the part of a promoted partition above its cut.

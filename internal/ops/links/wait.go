@@ -35,9 +35,12 @@ func (s *Session) Wait(ctx context.Context, timeout time.Duration) (link *linkap
 	if stopped := inState(link.Topics, meta.Stopped); len(stopped) > 0 {
 		return nil, 0, s.unhealthy("stopped", "stopped topics get neither records nor offsets: %s", FirstOf(namesOf(stopped)))
 	}
-	// A topic may be skipped on purpose, and a problem may only be the fence of a running promotion.
-	if len(link.Skipped) > 0 && len(link.Problems) > 0 {
-		return nil, 0, s.unhealthy("not_copied", "the link has not copied %s: %s", text.Counted(len(link.Skipped), "selected topic"), FirstOf(link.Problems))
+	var skipped []string
+	for _, t := range link.Skipped {
+		skipped = append(skipped, fmt.Sprintf("%s (%s)", t.Topic, t.Reason))
+	}
+	if len(skipped) > 0 {
+		return nil, 0, s.unhealthy("not_copied", "the link has caught up, except for selected topics that have no copy: %s", FirstOf(skipped))
 	}
 	return link, groups, nil
 }
