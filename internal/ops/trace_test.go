@@ -32,6 +32,7 @@ import (
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
+//	link BROKER [PROBLEM]...
 //	gap PART [denied]
 //	show CHECK                             also prints that check if it has no finding
 //
@@ -131,6 +132,8 @@ func (c *tracedCluster) apply(words []string) {
 		}
 		s.At = time.Unix(1_800_000_000, 0)
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
+	case "link":
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Links: []observe.Link{{Name: "old", Problems: words[2:]}}})
 	case "gap":
 		gap := client.Gap("the "+words[1], context.DeadlineExceeded)
 		if has("denied") {
