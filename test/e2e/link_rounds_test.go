@@ -105,6 +105,7 @@ func TestLinkMovesAGroup(t *testing.T) {
 	p.commitAtSource("audit", 105)
 	p.AwaitRound()
 	p.consumeAndCommit(p.Target, "audit", 100, 110)
+	p.Tool().Until(3, "cluster health", "Link old: orders: the source has records in orders-0 from offset 100")
 	wait.ForNoError(t, "the problem of the records above the cut", func() error {
 		problems := p.Status().Problems
 		return errorUnless(len(problems) == 1 && strings.Contains(problems[0], "orders"), "the problems are %q", problems)

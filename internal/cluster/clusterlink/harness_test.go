@@ -290,7 +290,10 @@ func (w *world) Groups(_ context.Context, requireStable bool, wanted func(string
 			offsets = append(offsets, source.Offset{Topic: name, Offset: t.committed})
 		}
 	}
-	return map[string][]source.Offset{"billing": offsets}, errors.Join(w.sourceErr, w.groupsErr)
+	if err := errors.Join(w.sourceErr, w.groupsErr); err != nil {
+		return nil, err
+	}
+	return map[string][]source.Offset{"billing": offsets}, nil
 }
 
 func (w *world) Read(context.Context, *meta.Image, *meta.ClusterLink) (*diff.Source, error) {

@@ -3,11 +3,13 @@ package clusterlink
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
@@ -74,7 +76,6 @@ func (s *Service) report(q *reportRequest) (report, error) {
 	}
 	led := l.copier.Report()
 	listed := setOf(q.Partitions)
-	var lagging []string
 	for _, t := range topics {
 		r.Summary.States[string(t.Copy.State)]++
 		if len(led[t.ID]) == 0 {
@@ -90,11 +91,8 @@ func (s *Service) report(q *reportRequest) (report, error) {
 		if t.Copy.State != meta.Copying {
 			r.Summary.BehindMs = max(r.Summary.BehindMs, sum.BehindMs)
 		}
-		if problem := sum.lagProblem(t, s.o.NodeID); problem != "" {
-			lagging = append(lagging, problem)
-		}
 	}
-	r.Summary.Problems = slices.Concat(shorten(stateProblems(topics)), shorten(lagging))
+	r.Summary.Problems = slices.Concat(shorten(stateProblems(topics)), shorten(copyProblems(s.o.NodeID, topics, led)))
 	if rounds != nil {
 		rounds.addTo(&r, topics)
 	}
@@ -121,15 +119,31 @@ func sumPartitions(t *meta.Topic, partitions []linkapi.Partition) topicReport {
 	return sum
 }
 
-func (sum *topicReport) lagProblem(t *meta.Topic, node int32) string {
-	switch behind := time.Duration(sum.BehindMs) * time.Millisecond; {
-	case sum.Problem != "":
-		return fmt.Sprintf("Broker %d cannot copy %s", node, sum.Problem)
-	case t.Copy.State != meta.Copying && behind > staleAfter:
-		return fmt.Sprintf("The topic %s on broker %d has been behind its source for %s. Check the network between the clusters, "+
-			"the source's quotas, and the disks here.", t.Name, node, text.Duration(behind))
+// copyProblems returns one problem for each reason why partitions of a leader fail or lag.
+func copyProblems(node int32, topics []*meta.Topic, led map[wire.UUID][]linkapi.Partition) (problems []string) {
+	failing := map[string][]string{}
+	var lagging []string
+	var longest time.Duration
+	for _, t := range topics {
+		for _, p := range led[t.ID] {
+			switch behind := time.Duration(p.BehindMs) * time.Millisecond; {
+			case !t.Copy.Follows():
+			case p.Problem != "":
+				failing[p.Problem] = append(failing[p.Problem], fmt.Sprintf("%s-%d", t.Name, p.Number))
+			case t.Copy.State != meta.Copying && behind > staleAfter:
+				lagging = append(lagging, t.Name)
+				longest = max(longest, behind)
+			}
+		}
 	}
-	return ""
+	if len(lagging) > 0 {
+		problems = append(problems, fmt.Sprintf("Broker %d is up to %s behind the source in %s. Check the network between the clusters, "+
+			"the source's quotas, and the disks here.", node, text.Duration(longest), diff.Some(lagging)))
+	}
+	for _, cause := range slices.Sorted(maps.Keys(failing)) {
+		problems = append(problems, fmt.Sprintf("Broker %d cannot copy %s: %s", node, diff.Some(failing[cause]), cause))
+	}
+	return problems
 }
 
 // stateProblems returns the problems that the metadata shows. All brokers report the same ones.
@@ -140,8 +154,12 @@ func stateProblems(topics []*meta.Topic) (problems []string) {
 				"or copy it again with `millrace topic delete`.", t.Name, sentence(t.Copy.Reason)))
 		}
 		if t.Copy.ReadOnly() && t.Copy.Fenced {
+			remedy := "run `millrace link return`"
+			if t.Copy.Follows() {
+				remedy = "repeat `millrace link promote`, or cancel it with `millrace link return`"
+			}
 			problems = append(problems, fmt.Sprintf("The topic %s is read-only here, and may be fenced at the source. Unless a command "+
-				"is still running, repeat `millrace link promote`, or lift the fence with `millrace link return`.", t.Name))
+				"is still running, %s.", t.Name, remedy))
 		}
 	}
 	return problems
@@ -163,9 +181,12 @@ func (r *rounds) addTo(out *report, topics []*meta.Topic) {
 	out.AboveCuts = map[string]string{}
 	var aboveCuts []string
 	for _, t := range topics {
-		if problem := r.aboveCuts[t.Name]; problem != "" && t.Copy.State == meta.Promoted {
+		if r.latest == nil || t.Copy.State != meta.Promoted {
+			continue
+		}
+		if problem := r.latest.aboveCuts[t.Name]; problem != "" {
 			out.AboveCuts[t.Name] = problem
-			aboveCuts = append(aboveCuts, problem)
+			aboveCuts = append(aboveCuts, t.Name+": "+problem)
 		}
 	}
 	out.Summary.Problems = slices.Concat(out.Summary.Problems, shorten(aboveCuts), r.remarks.problems)
@@ -185,18 +206,21 @@ func (r *rounds) addTo(out *report, topics []*meta.Topic) {
 // not know how long a failure has lasted, and assumes the worst.
 func (r *rounds) delayLocked() (finding string, lasting bool) {
 	if age := time.Since(r.contactAt); age > staleAfter || r.readError != "" {
-		cause := cmp.Or(r.readError, "Its responses are slow. Check its load, and the network between the clusters.")
-		return fmt.Sprintf("The source has not been read for at least %s. %s", text.Duration(age), cause), age > staleAfter || r.latest == nil
+		cause := cmp.Or(r.readError, "its responses are slow. Check its load, and the network between the clusters.")
+		return fmt.Sprintf("The source has not been read for at least %s: %s", text.Duration(age), cause), age > staleAfter || r.latest == nil
+	}
+	if r.latest == nil {
+		return "The first reading of the source is in progress, so the ages are lower bounds.", false
 	}
 	age := time.Since(r.offsetsAt)
 	if age <= staleAfter {
 		return "", false
 	}
-	cause := r.periodic.progress.Error
+	cause := cmp.Or(r.periodic.progress.Error, "newer ones are being copied.")
 	if behind := r.periodic.progress.Behind; len(behind) > 0 {
-		cause = "Newer ones wait for " + sentence(behind[0])
+		cause = "newer ones wait for " + sentence(behind[0])
 	}
-	return strings.TrimSpace(fmt.Sprintf("The copied group offsets are at least %s old. %s", text.Duration(age), cause)), true
+	return fmt.Sprintf("The copied group offsets are at least %s old: %s", text.Duration(age), cause), true
 }
 
 // shorten replaces the end of a long list of problems by their number.

@@ -54,7 +54,6 @@ type rounds struct {
 	offsetsAt time.Time // when the stored offsets were read, or when the rounds began
 	readError string    // why the last attempt to read the source has failed
 	remarks   remarks
-	aboveCuts map[string]string // problems of promoted topics, by name
 	moved     []string
 }
 

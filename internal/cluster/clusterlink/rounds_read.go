@@ -61,13 +61,9 @@ func (r *rounds) read(ctx context.Context, definition *meta.ClusterLink, takers 
 	topics := s.o.Image().LinkedTopics(r.name)
 	snap.sourceAt = state.At
 	snap.originals = r.readEnds(ctx, state, topics)
-	r.publish(snap, takers, groupsErr)
-
 	promoted := slices.DeleteFunc(topics, func(t *meta.Topic) bool { return t.Copy.State != meta.Promoted })
-	aboveCuts := r.source.AboveCuts(ctx, state, promoted)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.aboveCuts = aboveCuts
+	snap.aboveCuts = r.source.AboveCuts(ctx, state, promoted)
+	r.publish(snap, takers, groupsErr)
 }
 
 // copyMetadata brings topics, settings and ACLs up to date, and returns their state at the source.
@@ -149,7 +145,7 @@ func (r *rounds) readEnds(ctx context.Context, state *diff.Source, topics []*met
 	}
 	originals := make(map[wire.UUID]original, len(topics))
 	for _, t := range topics {
-		originals[t.ID] = original{visible: state.Original(t) != nil, ends: ends[t.Name]}
+		originals[t.ID] = original{visible: state.Original(t) != nil, followed: t.Copy.Follows(), ends: ends[t.Name]}
 	}
 	return originals
 }

@@ -133,6 +133,17 @@ func TestAnInitialCopyGetsNoOffsetsAndHoldsUpOnlyTheRoundsThatAskForIt(t *testin
 	})
 }
 
+func TestATopicGetsItsOffsetsAsSoonAsItFollows(t *testing.T) {
+	withLink(t, func(w *world, _, _ *fakeTopic) {
+		big := w.addTopic("big")
+		big.write(100)
+		w.pass(roundEvery)
+		big.copyTo(100)
+		w.pass(maxPoll)
+		w.wantStored(big, 100)
+	})
+}
+
 func TestCoordinatorsRefuseOutdatedOffsets(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.change(meta.LinkChange{Create: testLink()})
@@ -219,6 +230,22 @@ func TestOffsetsComeAfterAPromotionButNotAfterAFailoverOrAReturn(t *testing.T) {
 		w.pass(roundEvery)
 		w.wantStored(in, 0, 5)
 		w.wantStored(out, 0)
+	})
+}
+
+func TestAFailoverOfTheOutputDoesNotReleaseTheOffsetsOfTheInput(t *testing.T) {
+	withLink(t, func(w *world, in, out *fakeTopic) {
+		in.write(10)
+		in.copyTo(10)
+		out.write(10)
+		w.pass(roundEvery)
+		w.sourceErr = errors.New("connection refused")
+		w.step("out", meta.FailOver)
+		w.pass(2 * roundEvery)
+		w.wantStored(in, 0)
+		w.sourceErr = nil // as after a rehearsal
+		w.pass(roundEvery)
+		w.wantStored(in, 0, 10)
 	})
 }
 

@@ -101,8 +101,18 @@ func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies posi
 			findings.Changed = append(findings.Changed, meta.CopyChange{ID: t.ID, CaughtUp: true})
 		}
 	}
-	if len(findings.Changed) > 0 {
-		_, _ = s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: findings}) // the next pass repeats it
+	if len(findings.Changed) == 0 {
+		return
+	}
+	if _, err := s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: findings}); err != nil {
+		return // the next pass repeats it
+	}
+	// A topic that follows may be failed over, so it needs the offsets that the last round left out.
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.periodic.snapshot == nil && r.latest.groups != nil {
+		r.periodic.snapshot = r.latest
+		signal(r.wakeWaiter)
 	}
 }
 

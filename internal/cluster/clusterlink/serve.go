@@ -140,7 +140,7 @@ func (s *Service) plan(ctx context.Context, im *meta.Image, definition *meta.Clu
 	for _, node := range slices.Sorted(maps.Keys(responses)) {
 		switch r := responses[node]; {
 		case r.Refusal != nil:
-			return nil, refuse(r.Refusal.Code, "Broker %d can read the source, but the test on broker %d has failed. %s", s.o.NodeID, node, r.Refusal.Message)
+			return nil, refuse(r.Refusal.Code, "Broker %d can read the source, but the test on broker %d has failed: %s", s.o.NodeID, node, r.Refusal.Message)
 		case r.Identity.Cluster != plan.SourceCluster:
 			return nil, refuse(wire.InconsistentClusterID, "At %q broker %d finds the cluster %q, and broker %d the cluster %q. "+
 				"Use addresses that mean the same on all brokers.", definition.From, s.o.NodeID, plan.SourceCluster, node, r.Identity.Cluster)

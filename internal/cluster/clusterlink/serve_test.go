@@ -36,10 +36,10 @@ func TestStatusReportsEachProblemOnce(t *testing.T) {
 	for problem, cause := range map[string]func(w *world, in *fakeTopic){
 		"in has stopped: the topic was deleted":   func(_ *world, in *fakeTopic) { in.settings = nil },
 		"cannot copy in-0: the disk is full":      func(_ *world, in *fakeTopic) { in.copy.Problem = "the disk is full" },
-		"has been behind its source for 2 min":    func(_ *world, in *fakeTopic) { in.copy.BehindMs = 120_000 },
-		"old. Newer ones wait for in-0":           func(_ *world, in *fakeTopic) { in.write(1) },
-		"old. no groups":                          func(w *world, _ *fakeTopic) { w.groupsErr = errors.New("no groups") },
-		"not been read for at least 2 min. EOF":   func(w *world, _ *fakeTopic) { w.sourceErr = errors.New("EOF") },
+		"up to 2 min behind the source in in":     func(_ *world, in *fakeTopic) { in.copy.BehindMs = 120_000 },
+		"old: newer ones wait for in-0":           func(_ *world, in *fakeTopic) { in.write(1) },
+		"old: no groups":                          func(w *world, _ *fakeTopic) { w.groupsErr = errors.New("no groups") },
+		"not been read for at least 2 min: EOF":   func(w *world, _ *fakeTopic) { w.sourceErr = errors.New("EOF") },
 		"in is read-only here, and may be fenced": func(w *world, _ *fakeTopic) { w.step("in", meta.BeginPromotion) },
 		"a record above the cut": func(w *world, in *fakeTopic) {
 			w.step("in", meta.BeginPromotion, meta.CompletePromotion)

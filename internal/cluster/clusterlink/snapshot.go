@@ -16,14 +16,16 @@ type snapshot struct {
 	stamp     stamp
 	began     time.Time
 	sourceAt  int64                      // a time before the ends were read, in ms since 1970
-	groups    map[string][]source.Offset // committed offsets, by group
+	groups    map[string][]source.Offset // committed offsets, by group; nil if they were not read
 	originals map[wire.UUID]original     // by the id of the copy, for all copies of that time
+	aboveCuts map[string]string          // problems of promoted topics, by name
 }
 
 // original is a topic at the source.
 type original struct {
-	visible bool         // false if the topic is hidden, deleted or created again
-	ends    []source.End // high watermarks, by partition
+	visible  bool         // false if the topic is hidden, deleted or created again
+	followed bool         // its copy followed it at the time of the snapshot
+	ends     []source.End // high watermarks, by partition
 }
 
 // hasRecords reports whether a copy has all records that its original had. An open transaction does
@@ -58,6 +60,11 @@ func (v *verdict) waitFor(format string, args ...any) {
 func (snap *snapshot) judge(topics []*meta.Topic, copies positions, latest *snapshot, copying bool) (v verdict) {
 	for _, t := range topics {
 		o, known := snap.originals[t.ID]
+		if o.followed && t.Copy.State == meta.FailedOver {
+			// The offsets of other topics may stand for output that this one has lost.
+			v.waitFor("%s: the topic was failed over, so the source must be read again", t.Name)
+			v.replaceable = true
+		}
 		if !known || !t.Copy.Follows() || (t.Copy.State == meta.Copying && !copying) {
 			continue
 		}
