@@ -325,6 +325,9 @@ func deliveryFailure(err error, d *produceDocument) error {
 	if errors.Is(err, kerr.MessageTooLarge) {
 		f.Hint = "for a higher limit: millrace topic alter " + cli.Printable(d.Topic) + " -c max.message.bytes=BYTES"
 	}
+	if errors.Is(err, kerr.PolicyViolation) { // the client drops the broker's message
+		f.Hint = "the topic may be a read-only copy; millrace link status shows its source, and millrace link promote makes it writable"
+	}
 	if errors.Is(err, kerr.InvalidTopicException) && f.Hint == "" { // a response with metadata has no room for the reason
 		f.Hint = "the name may be invalid, reserved, or too close to another one, as on a volume that ignores case; millrace topic create " +
 			cli.Printable(d.Topic) + " shows the reason"

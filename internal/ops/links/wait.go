@@ -79,7 +79,7 @@ func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (gr
 // known to last. At the deadline of the context the result names the latest obstacles.
 func (s *Session) await(ctx context.Context, step string, check func(context.Context) (obstacles []string, err error)) error {
 	s.Progress(step, "")
-	detail := "no response yet"
+	detail := "a broker here or at the source has not responded"
 	for {
 		obstacles, err := check(ctx)
 		switch {

@@ -2,6 +2,7 @@ package linktest
 
 import (
 	"path/filepath"
+	"strings"
 
 	"github.com/millrace/millrace/internal/testing/testfile"
 )
@@ -13,6 +14,9 @@ func options(s *scenario) {
 	s.target.run(1, "link status @", "does not exist")
 	s.link(1, "")
 	s.target.run(0, "topic describe @", "copied by link options (following)")
+	if _, stderr, _ := s.target.tool.Run("record\n", "produce", s.name); !strings.Contains(stderr, "read-only copy") {
+		s.Errorf("produce has printed %q", stderr)
+	}
 	s.target.run(0, "link alter @ --topic second --exclude tmp* --rate 50MB/s", "topics: options, second except tmp*")
 	s.target.run(2, "link alter @ --remove-topic second,@", "would be empty")
 	s.target.run(0, "link status @ -o json", `"rate_bytes_per_second": 50000000`, `"state": "following"`)
