@@ -35,7 +35,8 @@ var commandGroups = []struct {
 	names []string
 }{
 	{"Run a broker, send and read records", []string{"server", "demo", "produce", "consume"}},
-	{"Show and change a cluster", []string{"topic", "group", "txn", "schema", "user", "acl", "quota", "config", "cluster", "link", "bucket", "backup", "restore"}},
+	{"Show and change a cluster", []string{"topic", "group", "txn", "schema", "user", "acl", "quota", "config", "cluster", "link",
+		"bucket", "backup", "restore"}},
 	{"Find and repair problems", []string{"top", "telemetry", "doctor", "healthcheck", "log"}},
 	{"Measure and test", []string{"bench", "sim", "fuzz"}},
 }

@@ -81,8 +81,8 @@ func (o *Observer) Ask(ctx context.Context, q observe.Query) (report *observe.Re
 	return nil, fmt.Errorf("ask for a report: %w", err)
 }
 
-// Exchange lets ask send one of Millrace's own requests. Successive calls go to the same broker until
-// one of them fails.
+// Exchange lets ask send one of Millrace's own requests. Successive calls go to the same broker
+// until one of them fails.
 func (o *Observer) Exchange(ctx context.Context, ask func(io.ReadWriter) error) error {
 	if o.conn == nil {
 		if err := o.connect(ctx); err != nil {

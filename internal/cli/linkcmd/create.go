@@ -68,9 +68,11 @@ then deleted here is copied again only after --topic with its exact name.`,
 	c.Flags().StringSliceVar(&f.removeConfigs, "remove-config", nil, "take back the setting `KEY` of -c; repeatable")
 	cli.CompleteNoFiles(c, "remove-topic", "remove-exclude", "remove-config")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		// These changes make the link copy nothing new, so they are possible while the source is down.
+		// These changes make the link copy nothing new, so they are possible while the source is
+		// down.
 		local := slices.ContainsFunc([]string{"exclude", "remove-topic", "rate"}, c.Flags().Changed)
-		others := slices.ContainsFunc([]string{"from", "topic", "no-acls", "wide-acls", "replicas", "config", "remove-exclude", "remove-config"}, c.Flags().Changed)
+		others := slices.ContainsFunc([]string{"from", "topic", "no-acls", "wide-acls", "replicas", "config", "remove-exclude", "remove-config"},
+			c.Flags().Changed)
 		if !local && !others {
 			return cli.Usage(c, errors.New("no option to change is given"))
 		}

@@ -46,7 +46,8 @@ type options struct {
 	progress     progress
 }
 
-// addOptions adds the shared flags. waitHelp describes --timeout if it limits more than one response.
+// addOptions adds the shared flags. waitHelp describes --timeout if it limits more than one
+// response.
 func addOptions(c *cobra.Command, timeout time.Duration, waitHelp string) *options {
 	o := &options{Flags: connect.AddFlags(c, timeout), output: cli.AddOutput(c, "text", "json"), waits: waitHelp != ""}
 	if o.waits {
@@ -56,7 +57,8 @@ func addOptions(c *cobra.Command, timeout time.Duration, waitHelp string) *optio
 }
 
 func (o *options) addSourceConfig(c *cobra.Command) {
-	c.Flags().StringVar(&o.sourceConfig, "source-config", "", "`FILE` with the settings of a Kafka client for the source (default: the link's address, no login)")
+	c.Flags().StringVar(&o.sourceConfig, "source-config", "",
+		"`FILE` with the settings of a Kafka client for the source (default: the link's address, no login)")
 }
 
 func (o *options) json() bool { return *o.output == "json" }
@@ -113,7 +115,8 @@ func (p *progress) show(step, detail string) {
 	}
 	p.step = step
 	p.shownAt = time.Now()
-	p.Show(cli.Printable(strings.TrimSuffix(step+": "+detail, ": ")))
+	const maxWidth = 200 // the error at a time-out has all details
+	p.Show(cli.Truncate(cli.Printable(strings.TrimSuffix(step+": "+detail, ": ")), maxWidth))
 }
 
 // printer writes text to stdout, and keeps its first error.

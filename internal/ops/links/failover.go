@@ -24,7 +24,8 @@ type AbortedTransaction struct {
 	FirstOffset int64  `json:"first_offset"`
 }
 
-// PlanFailover plans to take over the named topics, or all if there are no names, without the source.
+// PlanFailover plans to take over the named topics, or all if there are no names, without the
+// source.
 func (s *Session) PlanFailover(ctx context.Context, names []string, timeout time.Duration) (*Plan, error) {
 	link, topics, err := s.choose(ctx, names, meta.Promoted, meta.Returned)
 	if err != nil {

@@ -48,8 +48,8 @@ func (s settings) own() map[string]string {
 	return values
 }
 
-// restored returns the topic's own values without the fence. An operator may have replaced a value of
-// the fence, for example to let a large record return, and that value stays.
+// restored returns the topic's own values without the fence. An operator may have replaced a value
+// of the fence, for example to let a large record return, and that value stays.
 func (s settings) restored(c *meta.TopicCopy) map[string]string {
 	values := s.own()
 	for name, fenceValue := range fenceValues {
@@ -109,8 +109,8 @@ func readSettings(ctx context.Context, broker kmsg.Requestor, topics []linkapi.T
 // fenceChange sets the fence or restores the saved values, or only asks whether the source would.
 type fenceChange struct{ lift, validateOnly bool }
 
-// change checks the ids of the cluster and of the topics before each attempt. A topic that was deleted
-// or created again is left alone.
+// change checks the ids of the cluster and of the topics before each attempt. A topic that was
+// deleted or created again is left alone.
 func (s *source) change(ctx context.Context, topics []linkapi.Topic, change fenceChange) error {
 	for part := range slices.Chunk(topics, topicsPerRequest) {
 		if err := retry.Do(ctx, s.Cluster, func(ctx context.Context) error { return s.changeOnce(ctx, part, change) }); err != nil {
@@ -198,7 +198,8 @@ func (s *Session) lift(ctx context.Context, topics []linkapi.Topic) error {
 	return nil
 }
 
-// stillFenced returns the error for topics that are read-only here, and may be fenced at the source.
+// stillFenced returns the error for topics that are read-only here, and may be fenced at the
+// source.
 func (s *source) stillFenced(cause error, topics []linkapi.Topic) error {
 	remedy := "run millrace link return for these topics, or millrace link failover if the source is gone; Kafka's own tool lifts the fence, too:"
 	lines := []string{remedy}

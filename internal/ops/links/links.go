@@ -1,9 +1,9 @@
-// Package links carries out the commands for cluster links. Nodes only read the source of a link, so
-// every change there is made here, with the operator's login.
+// Package links carries out the commands for cluster links. Nodes only read the source of a link,
+// so every change there is made here, with the operator's login.
 //
-// An operation first makes a plan, which changes nothing, and then runs it. It keeps no state of its
-// own: the metadata of this cluster says that a topic may be fenced before the fence is set, and
-// until it has been lifted. An operation can therefore be killed at any step and repeated.
+// An operation first makes a plan, which changes nothing, and then runs it. It keeps no state of
+// its own: the metadata of this cluster says that a topic may be fenced before the fence is set,
+// and until it has been lifted. An operation can therefore be killed at any step and repeated.
 package links
 
 import (
@@ -25,8 +25,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Session sends the requests of one command. It stays with one broker while that broker responds, so
-// it sees its own changes.
+// Session sends the requests of one command. It stays with one broker while that broker responds,
+// so it sees its own changes.
 type Session struct {
 	Link string // empty for the status of all links
 	// Progress receives the current step of an operation, and what that step still waits for.
@@ -101,8 +101,8 @@ func explainRefusal(r *meta.Refusal, request linkapi.Request) error {
 	return e
 }
 
-// CopyOf returns the state of a topic that belongs to a link. It returns nil for other topics, and if
-// the brokers do not tell at once.
+// CopyOf returns the state of a topic that belongs to a link. It returns nil for other topics, and
+// if the brokers do not tell at once.
 func CopyOf(ctx context.Context, cl *client.Cluster, topic kadm.TopicDetail) *meta.TopicCopy {
 	if topic.Partitions[0].LeaderEpoch < meta.RestoreEpochs { // every copy begins above this epoch
 		return nil

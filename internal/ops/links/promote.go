@@ -24,9 +24,9 @@ const (
 	schemasTopic = "_schemas"
 )
 
-// promotion takes topics over without losing a record. It makes producers here wait, waits until the
-// source is quiet, fences it, proves that the copies are complete, and stores the cuts. A failure
-// before the last of these steps gives the topics back to the source.
+// promotion takes topics over without losing a record. It makes producers here wait, waits until
+// the source is quiet, fences it, proves that the copies are complete, and stores the cuts. A
+// failure before the last of these steps gives the topics back to the source.
 type promotion struct {
 	*Session
 	topics  []linkapi.Topic // those that are not promoted yet
@@ -156,7 +156,8 @@ func (p *promotion) run(ctx context.Context, timeout time.Duration) (err error) 
 func (p *promotion) takeOver(ctx context.Context) error {
 	p.movedAt = map[string]time.Time{}
 	_, _ = p.compare(ctx, quietTime) // starts the quiet time; the next comparison reports any error
-	// The source is not fenced in vain if its groups cannot be read, or another topic holds rounds up.
+	// The source is not fenced in vain if its groups cannot be read, or another topic holds rounds
+	// up.
 	if _, err := p.awaitRound(ctx, "catching up", false); err != nil {
 		return err
 	}

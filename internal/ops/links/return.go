@@ -17,8 +17,9 @@ import (
 )
 
 // handback gives topics back to the source. It makes promoted topics read-only, lifts their fences,
-// and produces the records above their cuts to the source. The source's log is the only record of its
-// progress. For other topics it only cancels a promotion. At the end it carries the groups back.
+// and produces the records above their cuts to the source. The source's log is the only record of
+// its progress. For other topics it only cancels a promotion. At the end it carries the groups
+// back.
 type handback struct {
 	*Session
 	plan       *Plan
@@ -59,7 +60,8 @@ func (s *Session) PlanReturn(ctx context.Context, names []string, appendRest boo
 	return h.plan, nil
 }
 
-// refusal adds a warning to an error if an earlier command has left topics unwritable on both sides.
+// refusal adds a warning to an error if an earlier command has left topics unwritable on both
+// sides.
 func (h *handback) refusal(err error) error {
 	stuck := filter(fenced(slices.Concat(h.promoted, h.copies)), func(t linkapi.Topic) bool { return t.Copy.ReadOnly() })
 	if len(stuck) == 0 {
@@ -255,8 +257,8 @@ func (h *handback) eachTail(ctx context.Context, step string, work func(context.
 	return h.inParallel(ctx, step, "record", len(tails), func(ctx context.Context, i int) error { return work(ctx, tails[i]) })
 }
 
-// inParallel calls work for the numbers below count until one call fails, and shows h.handled as the
-// progress. The number of workers limits the memory, because each holds a few batches.
+// inParallel calls work for the numbers below count until one call fails, and shows h.handled as
+// the progress. The number of workers limits the memory, because each holds a few batches.
 func (h *handback) inParallel(ctx context.Context, step, unit string, count int, work func(context.Context, int) error) error {
 	if count == 0 {
 		return nil

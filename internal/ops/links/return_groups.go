@@ -28,13 +28,14 @@ type movedGroup struct {
 	err            error
 }
 
-// groupTopics returns the topics whose offsets mean the same at the source, unlike a stopped topic's.
+// groupTopics returns the topics whose offsets mean the same at the source, unlike a stopped
+// topic's.
 func (h *handback) groupTopics() []linkapi.Topic {
 	return slices.Concat(h.promoted, inState(h.copies, meta.Following, meta.Promoting))
 }
 
-// readGroups returns the moved groups, and hands their offsets above a cut to the tails, which convert
-// them in place.
+// readGroups returns the moved groups, and hands their offsets above a cut to the tails, which
+// convert them in place.
 func (h *handback) readGroups(ctx context.Context) (groups []movedGroup, err error) {
 	names := namesOf(h.groupTopics())
 	if len(names) == 0 {

@@ -62,8 +62,8 @@ func limitsOf(s settings, c *meta.TopicCopy, authorizedOperations int32) limits 
 	}
 }
 
-// batchBytes returns the size up to which a batch is filled. It leaves room for data that grows when
-// it is compressed. A larger record is sent alone.
+// batchBytes returns the size up to which a batch is filled. It leaves room for data that grows
+// when it is compressed. A larger record is sent alone.
 func (l *limits) batchBytes() int {
 	return min(l.maxBytes, defaultMaxMessageBytes)*3/4 - record.HeaderSize
 }

@@ -122,7 +122,8 @@ func (p partition) committed(ctx context.Context, from, to int64) iter.Seq2[entr
 	}
 }
 
-// yieldBatch yields the committed records of a batch from an offset on, and reports whether to go on.
+// yieldBatch yields the committed records of a batch from an offset on, and reports whether to go
+// on.
 func yieldBatch(b fetch.Batch, from int64, yield func(entry, error) bool) bool {
 	if err := b.CheckHeader(); err != nil {
 		yield(entry{}, err)
@@ -177,7 +178,8 @@ func (p partition) fetch(ctx context.Context, offset int64) (batches []fetch.Bat
 	return batches, err
 }
 
-// produce returns the base offset of a batch. The batch must be idempotent, because it may be repeated.
+// produce returns the base offset of a batch. The batch must be idempotent, because it may be
+// repeated.
 func (p partition) produce(ctx context.Context, batch record.Batch) (base int64, err error) {
 	err = p.withLeader(ctx, func(ctx context.Context, leader kmsg.Requestor) error {
 		request := kmsg.NewPtrProduceRequest()

@@ -33,8 +33,8 @@ type tail struct {
 // translation converts the offsets of groups while the records of a tail pass by in order, so its
 // memory does not depend on the number of records.
 type translation struct {
-	// resume is the source's offset behind the latest of our records. It stops before the first record
-	// of another producer, so that no group skips that one.
+	// resume is the source's offset behind the latest of our records. It stops before the first
+	// record of another producer, so that no group skips that one.
 	resume  int64
 	foreign bool
 	waiting []*int64 // offsets above the cut that are not converted yet, in ascending order
@@ -96,7 +96,8 @@ func sameRecord(ours, theirs entry) bool {
 		slices.EqualFunc(ours.Headers, theirs.Headers, func(a, b record.Header) bool { return a.Key == b.Key && same(a.Value, b.Value) })
 }
 
-// ours returns the committed records of this cluster from an offset on, none of which may be missing.
+// ours returns the committed records of this cluster from an offset on, none of which may be
+// missing.
 func (t *tail) ours(ctx context.Context, from int64) iter.Seq2[entry, error] {
 	return func(yield func(entry, error) bool) {
 		for e, err := range t.here.committed(ctx, from, t.end) {

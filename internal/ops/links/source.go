@@ -65,7 +65,8 @@ func (l *layout) hasOriginal(t linkapi.Topic) bool {
 	return ok && found.ErrorCode == 0 && (t.Copy.SourceID.IsZero() || t.Copy.SourceID == found.TopicID)
 }
 
-// layout fails if the connection leads to another cluster, or if it cannot tell whether a topic exists.
+// layout fails if the connection leads to another cluster, or if it cannot tell whether a topic
+// exists.
 func (s *source) layout(ctx context.Context, topics []linkapi.Topic) (*layout, error) {
 	l, err := readLayout(ctx, s.Cluster, namesOf(topics)...)
 	if err != nil {
@@ -128,8 +129,8 @@ func (s *source) logEnds(ctx context.Context, topics []linkapi.Topic) (map[strin
 	return ends, nil
 }
 
-// logEndWithoutEpochs serves topics in the message formats 0 and 1. Kafka tells its log end, and not
-// its high watermark, to the replica id that is reserved for debugging.
+// logEndWithoutEpochs serves topics in the message formats 0 and 1. Kafka tells its log end, and
+// not its high watermark, to the replica id that is reserved for debugging.
 func (s *source) logEndWithoutEpochs(ctx context.Context, p fetch.Epoch) fetch.End {
 	const debuggingReplica, latest = -2, -1
 	request := kmsg.NewPtrListOffsetsRequest()

@@ -1,4 +1,5 @@
-// Package linktest has the tests of cluster links that run with both Millrace and Kafka as the source.
+// Package linktest has the tests of cluster links that run with both Millrace and Kafka as the
+// source.
 package linktest
 
 import (
@@ -60,11 +61,13 @@ type scenario struct {
 	source, target *side
 }
 
-// link creates the topic at the source, with ten records in partition 0, and lets the target follow it.
+// link creates the topic at the source, with ten records in partition 0, and lets the target follow
+// it.
 func (s *scenario) link(partitions int, settings string) {
 	s.Helper()
 	s.source.run(0, fmt.Sprintf("topic create @ -p %d -r %d --timeout 90s %s", partitions, len(s.source.nodes), settings))
 	s.source.produce(0, "old", 10)
+	s.source.end(0) // waits until the source serves all partitions
 	s.target.run(0, "link create @ --topic @ --from "+s.source.bootstrap())
 	s.target.run(0, "link wait @")
 }
@@ -232,7 +235,8 @@ func expectSame(t *testing.T, got, want []*kgo.Record, describe func(*kgo.Record
 	}
 }
 
-// expectOwnSettings checks the settings that the topic does not inherit, in the order of their names.
+// expectOwnSettings checks the settings that the topic does not inherit, in the order of their
+// names.
 func (s *side) expectOwnSettings(want ...string) {
 	s.t.Helper()
 	described, err := s.admin.DescribeTopicConfigs(s.context(), s.topic)
