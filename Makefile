@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
@@ -109,6 +109,9 @@ bench-against: build ## compare this build with OLD=binary in the main workloads
 bench-bucket: build ## tiered storage with an S3 server that takes 30 ms: latency of produce, catching up, memory; 4 minutes
 	$(WITH_BINARY) $(GO) test ./test/e2e -run '^$$' -bench BucketCatchUp -benchtime 3x
 	$(WITH_BINARY) $(GO) test ./test/e2e -run '^$$' -bench BucketProduce -benchtime 6x -timeout 20m
+
+bench-link: build ## a cluster link into three nodes: throughput of a backlog, memory, and lag at 30 ms RTT; 3 minutes
+	$(WITH_BINARY) $(GO) test ./test/e2e -vet=off -count=1 -v -run '^TestFiguresOfALink$$' -timeout 20m -link-figures
 
 bench-sick: build ## one sick node of three, for BENCHMARKS.md; needs root; 2 minutes a run; SYSTEMS="millrace kafka" FAULTS="slow stuck" RUNS=3 SICK=controller
 	$(if $(filter kafka,$(or $(SYSTEMS),kafka)),@test/compat/setup.sh kafka)
