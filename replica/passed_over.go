@@ -26,9 +26,9 @@ func (p *Partition) isPassedOver(m *meta.Partition) (passedOver, atRisk bool) {
 
 // missedUncleanElection reports whether there was an unclean election after the last record of this
 // log, which has the leader epoch latest. The epoch of a copied batch says nothing about the time of
-// its append, so the list of the election decides then.
+// its append, so the list of the election decides until the topic is taken over.
 func (p *Partition) missedUncleanElection(m *meta.Partition, latest int32) bool {
-	if !p.Topic.Copy().Copied(latest) {
+	if c := p.Topic.Copy(); !c.Copied(latest) || c.TakenOver() {
 		return m.LastUncleanEpoch > latest
 	}
 	_, atRisk := p.isPassedOver(m)
@@ -61,7 +61,8 @@ func (p *Partition) keepBeforeTruncation(offset int64, lossAccepted bool) error 
 	switch {
 	case atRisk:
 		return p.keepRecords(offset, true)
-	case passedOver || missedUnclean:
+	// A linked replica may have left the list, and then have returned with an older disk.
+	case passedOver || m.LastUncleanEpoch > max(latest, 0):
 		return p.keepIfRoom(offset, missedUnclean)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire/record"
 )
 
@@ -328,7 +329,7 @@ func (c *checker) advance(n *node) {
 // were deleted, the state of their producers may be gone, too.
 func (c *checker) once(fresh []place) {
 	for _, b := range fresh {
-		if b.producer < 0 || c.w.policy.deletes {
+		if b.producer < 0 || c.w.policy.deletes || (c.w.linkSource != nil && b.epoch < meta.RestoreEpochs) {
 			continue
 		}
 		if next := c.sequences[b.producer]; b.sequence != next {

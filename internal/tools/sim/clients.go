@@ -59,6 +59,10 @@ func (w *world) produce() {
 	if _, leads := n.leads(); !leads || w.healing || w.transactions != nil {
 		return
 	}
+	if n.partition().Topic.Copy().Follows() {
+		w.linkSource.copyTo(n)
+		return
+	}
 	if w.r.IntN(2) == 0 {
 		batch, _ := w.build(record.BuildOptions{})
 		n.append(batch, w.r.IntN(3) > 0, func(engine.Appended) {})

@@ -77,9 +77,13 @@ func (c *controller) found() {
 	setting := func(name, value string) meta.Record {
 		return meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: topicName}, Name: name, Value: value}
 	}
-	c.commit("a topic", meta.TopicRecord{Name: topicName, ID: topicID}, setting("min.insync.replicas", strconv.Itoa(p.minISR)),
+	rs := []meta.Record{meta.TopicRecord{Name: topicName, ID: topicID}, setting("min.insync.replicas", strconv.Itoa(p.minISR)),
 		setting(modeSetting, p.durability), setting("unclean.leader.election.enable", strconv.FormatBool(p.unclean)),
-		meta.PartitionRecord{TopicID: topicID, Partition: meta.Partition{Replicas: replicas, ISR: replicas, Leader: replicas[0]}})
+		meta.PartitionRecord{TopicID: topicID, Partition: meta.Partition{Replicas: replicas, ISR: replicas, Leader: replicas[0]}}}
+	if c.w.linkSource != nil {
+		rs = c.w.linkSource.link(rs)
+	}
+	c.commit("a topic", rs...)
 	if c.w.transactions != nil {
 		for _, t := range transactionTopics {
 			c.foundTopic(t.name, t.id, t.partitions)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/replica"
 )
 
 // fault causes a fault, or an action of an operator. While the cluster settles, it only starts
@@ -222,6 +223,10 @@ func (w *world) deleteRecords(n *node) {
 	}
 	to := 1 + w.r.Int64N(p.HighWatermark())
 	start, err := p.DeleteRecords(to)
+	if p.Topic.Copy().Follows() {
+		err = replica.CopyWriter{Partition: p, LeaderEpoch: p.LeaderEpoch()}.Trim(to)
+		start = p.LogStart()
+	}
 	if err == nil {
 		w.tell("broker %d deletes records below %d: its log begins at %d", n.id, to, start)
 	}

@@ -35,7 +35,8 @@
 // Two of seven seeds have a bucket, and their brokers run the tiered storage. Type tiering has its
 // invariants. Three of eleven seeds have separate controllers with faults. Type quorum has theirs.
 // Their brokers also forward admin requests, whose invariants are at type forwarding. With six of
-// thirteen seeds the brokers submit writes to the journal, which end late, fail or are torn.
+// thirteen seeds the brokers submit writes to the journal, which end late, fail or are torn. In
+// some runs the topic is the copy of a cluster link, as type linkSource describes.
 package sim
 
 import (
@@ -151,6 +152,7 @@ type world struct {
 	quorum       *quorum     // nil without separate controllers
 	forwarding   *forwarding // nil without separate controllers
 	demotions    *demotions  // nil if no broker is demoted
+	linkSource   *linkSource // nil unless the topic is a copy
 	policy       policy
 	outage       outage
 	healing      bool
@@ -231,9 +233,15 @@ func Run(o Options) (Result, error) {
 	w.tell("%d brokers; the topic has %d replicas, min.insync.replicas=%d, durability %s, unclean elections %v, records deleted %v, hostile network %v",
 		count, w.policy.replicas, w.policy.minISR, w.policy.durability, w.policy.unclean, w.policy.deletes, w.policy.hostile)
 	w.assemble(count)
+	if w.hasOutages() && isLinked(o.Seed) {
+		w.linkSource = &linkSource{w: w}
+	}
 	defer w.end()
 	w.begin()
 	for ; w.event < w.o.Events*count/Fewest && w.failure == nil; w.event++ {
+		if w.linkSource != nil && w.event == w.o.Events*count/Fewest*2/3 {
+			w.linkSource.failOver()
+		}
 		w.step()
 		w.after()
 	}
@@ -249,7 +257,7 @@ func Run(o Options) (Result, error) {
 	s.Hash = w.hash.Sum64()
 	s.Events = w.event
 	s.Committed = w.check.committedEnd()
-	s.Epochs = w.controller.partition().LeaderEpoch
+	s.Epochs = w.controller.partition().LeaderEpoch % meta.RestoreEpochs // a copy begins in that epoch
 	s.Cuts = w.check.cuts
 	return s, nil
 }
