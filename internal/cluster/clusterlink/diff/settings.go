@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/config"
@@ -20,6 +21,16 @@ const timestampDifference = "message.timestamp.difference.max.ms"
 
 // SourceSettings returns the names of the topic settings that Compare needs from the source.
 func SourceSettings() []string { return append(slices.Clone(meta.CopiedSettings), timestampDifference) }
+
+// copiedSettings returns the definitions of meta.CopiedSettings.
+var copiedSettings = sync.OnceValue(func() (all []*config.Setting) {
+	for i := range config.Topic {
+		if slices.Contains(meta.CopiedSettings, config.Topic[i].Name) {
+			all = append(all, &config.Topic[i])
+		}
+	}
+	return all
+})
 
 // changedSettings returns the settings of a copy that need another value.
 func (c *comparison) changedSettings(t *meta.Topic, original *Topic) map[string]string {
@@ -75,11 +86,10 @@ func (c *comparison) settings(topic string, original *Topic, mayBeFenced bool) m
 // translate turns the settings of the source into those of this broker. Older versions of Kafka
 // accept smaller values, such as a segment.bytes below 1 MiB.
 func (c *comparison) translate(topic string, theirs map[string]string) map[string]string {
-	set := map[string]string{}
-	for i := range config.Topic {
-		setting := &config.Topic[i]
+	set := make(map[string]string, len(meta.CopiedSettings)+len(c.link.Configs))
+	for _, setting := range copiedSettings() {
 		value, ok := theirs[setting.Name]
-		if !ok || !slices.Contains(meta.CopiedSettings, setting.Name) {
+		if !ok {
 			continue
 		}
 		if n, err := strconv.ParseInt(value, 10, 64); err == nil && n < setting.Min {

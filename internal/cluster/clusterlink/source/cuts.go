@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/fetch"
@@ -83,7 +82,7 @@ func (c *Client) searchTopic(ctx context.Context, check *cutCheck, name string, 
 			check.next = append(check.next, 0) // the source has got the partition after the promotion
 		}
 		read := func(offset int64) ([]byte, error) {
-			return c.fetchBatches(ctx, original.Partitions[n].Leader, fetch.Position{Topic: name, TopicID: original.ID, Partition: int32(n), Offset: offset})
+			return fetchBatches(ctx, leader{c, original.Partitions[n].Leader}, fetch.Position{Topic: name, TopicID: original.ID, Partition: int32(n), Offset: offset})
 		}
 		idle := func(time.Duration) error { return errors.New("the source has sent no batch") }
 		err := fetch.Scan(check.next[n], ends[n].Offset, read, idle, func(b record.Batch) error {
@@ -106,14 +105,10 @@ func (c *Client) searchTopic(ctx context.Context, check *cutCheck, name string, 
 	return failure
 }
 
-func (c *Client) fetchBatches(ctx context.Context, leader int32, at fetch.Position) ([]byte, error) {
-	kafka, err := c.Kafka()
+func fetchBatches(ctx context.Context, from leader, at fetch.Position) ([]byte, error) {
+	response, err := fetch.One(at, 64<<10, false).RequestWith(ctx, from)
 	if err != nil {
 		return nil, err
-	}
-	response, err := ask[*kmsg.FetchResponse](ctx, kafka.Broker(int(leader)), fetch.One(at, 64<<10, false))
-	if err != nil {
-		return nil, c.Explain(ctx, err)
 	}
 	p := fetch.Only(response)
 	if p == nil {

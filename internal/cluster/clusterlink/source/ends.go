@@ -3,12 +3,13 @@ package source
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
+	"github.com/millrace/millrace/internal/fetch"
 )
 
 // ListOffsets takes these in place of a timestamp.
@@ -18,15 +19,9 @@ const (
 )
 
 // End is the high watermark of a partition, or the reason why it is unknown.
-type End struct {
-	Offset int64
-	Err    error
-}
+type End = fetch.End
 
-var (
-	errNoLeader = errors.New("the partition has no leader at the source")
-	errNoOffset = errors.New("the source has sent no offset for the partition")
-)
+var errNoLeader = errors.New("the partition has no leader at the source")
 
 // Ends returns the ends of the source's partitions, by topic and number. It leaves out the topics
 // that are missing or hidden there.
@@ -36,66 +31,47 @@ func (c *Client) Ends(ctx context.Context, s *diff.Source, topics []string) map[
 
 func (c *Client) listOffsets(ctx context.Context, s *diff.Source, topics []string, timestamp int64) map[string][]End {
 	ends := map[string][]End{}
-	byLeader := map[int32][]kmsg.ListOffsetsRequestTopic{}
+	byLeader := map[int32][]fetch.Epoch{}
 	for _, name := range topics {
 		t := s.Topics[name]
-		if !t.Exists() || ends[name] != nil {
+		if !t.Exists() {
 			continue
 		}
-		ends[name] = slices.Repeat([]End{{-1, errNoLeader}}, len(t.Partitions))
-		led := map[int32][]kmsg.ListOffsetsRequestTopicPartition{}
+		ends[name] = slices.Repeat([]End{{Offset: -1, Err: errNoLeader}}, len(t.Partitions))
 		for n, p := range t.Partitions {
 			if p.Leader >= 0 {
-				led[p.Leader] = append(led[p.Leader], kmsg.ListOffsetsRequestTopicPartition{Partition: int32(n), CurrentLeaderEpoch: p.LeaderEpoch, Timestamp: timestamp})
+				byLeader[p.Leader] = append(byLeader[p.Leader], fetch.Epoch{Topic: name, Partition: int32(n), LeaderEpoch: p.LeaderEpoch})
 			}
-		}
-		for leader, partitions := range led {
-			byLeader[leader] = append(byLeader[leader], kmsg.ListOffsetsRequestTopic{Topic: name, Partitions: partitions})
 		}
 	}
-	leaders := slices.Collect(maps.Keys(byLeader))
-	_ = inParallel(len(leaders), func(i int) error { // the errors are in the result
-		found, err := c.askForOffsets(ctx, leaders[i], byLeader[leaders[i]])
-		if err == nil {
-			err = errNoOffset
-		}
-		for _, t := range byLeader[leaders[i]] {
-			for _, p := range t.Partitions {
-				end, ok := found[partition{t.Topic, p.Partition}]
-				if !ok {
-					end = End{-1, err}
+	var requests sync.WaitGroup
+	for id, led := range byLeader {
+		requests.Go(func() {
+			for i, end := range fetch.ListOffsets(ctx, leader{c, id}, led, timestamp) {
+				if end.Offset >= 0 || end.Err != nil {
+					ends[led[i].Topic][led[i].Partition] = end
 				}
-				ends[t.Topic][p.Partition] = end
 			}
-		}
-		return nil
-	})
+		})
+	}
+	requests.Wait()
 	return ends
 }
 
-type partition struct {
-	topic  string
-	number int32
+// leader sends requests to one broker of the source, and explains their errors.
+type leader struct {
+	client *Client
+	id     int32
 }
 
-func (c *Client) askForOffsets(ctx context.Context, leader int32, topics []kmsg.ListOffsetsRequestTopic) (map[partition]End, error) {
-	kafka, err := c.Kafka()
+func (l leader) Request(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
+	kafka, err := l.client.Kafka()
 	if err != nil {
 		return nil, err
 	}
-	request := kmsg.NewPtrListOffsetsRequest()
-	request.Topics = topics
-	response, err := ask[*kmsg.ListOffsetsResponse](ctx, kafka.Broker(int(leader)), request)
+	response, err := ask[kmsg.Response](ctx, kafka.Broker(int(l.id)), request)
 	if err != nil {
-		return nil, c.Explain(ctx, err)
+		return nil, l.client.Explain(ctx, err)
 	}
-	found := map[partition]End{}
-	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
-			if p.Offset >= 0 || p.ErrorCode != 0 {
-				found[partition{t.Topic, p.Partition}] = End{p.Offset, refusal(p.ErrorCode, "Read on the topic")}
-			}
-		}
-	}
-	return found, nil
+	return response, nil
 }

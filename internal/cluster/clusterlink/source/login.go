@@ -83,7 +83,8 @@ func (l *login) read(from string) error {
 	l.settings = set
 	l.unresolved = unresolved
 	if !slices.Equal(addresses(set["bootstrap.servers"]), addresses(from)) {
-		return fmt.Errorf("its bootstrap.servers must equal --from, %s, so that the login is sent nowhere else", from)
+		return fmt.Errorf("its bootstrap.servers must equal --from, so that the login is sent nowhere else; if that is the source, "+
+			"write bootstrap.servers=%s without quotes", from)
 	}
 	if err := l.readSASL(); err != nil {
 		return err

@@ -54,13 +54,9 @@ func (c *Client) Plan(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 	p.plan.Warnings = slices.Concat(p.plan.Warnings, result.Problems, result.Notes)
 
 	copied := p.addTopics(ctx)
-	groups, err := c.Groups(ctx, false, func(topic string) bool { return copied[topic] })
-	if errors.Is(err, errDenied) {
+	if err := p.countGroups(ctx, copied); err != nil {
 		return nil, err
-	} else if err != nil {
-		p.warn("%v", err)
 	}
-	p.plan.Groups = len(groups)
 	p.warnOfUnusedPatterns()
 	p.addLeftBehind(ctx)
 	return &p.plan, nil
@@ -145,6 +141,22 @@ func (p *planner) addTopics(ctx context.Context) map[string]bool {
 		p.warn("%s: some partitions are not available at the source, so their offsets are not counted", diff.Some(incomplete))
 	}
 	return copied
+}
+
+// countGroups fails only for a missing permission, because the link repeats a read that was slow or
+// has met a leader election.
+func (p *planner) countGroups(ctx context.Context, copied map[string]bool) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	groups, err := p.client.Groups(ctx, false, func(topic string) bool { return copied[topic] })
+	if errors.Is(err, errDenied) {
+		return err
+	}
+	if err != nil {
+		p.warn("the groups are not counted, because %v", err)
+	}
+	p.plan.Groups = len(groups)
+	return nil
 }
 
 // warnOfAlteration names the changes that the existing copies do not get.
