@@ -130,6 +130,7 @@ var observedElsewhere = map[string]string{
 	"millrace.slow.request.ms":                                    "broker/TestTheLimitOfSlowRequestsIsASetting",
 	"millrace.demotion.enable":                                    "test/e2e/TestAHangingFollowerIsDemotedAndRecalled",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
+	"millrace.link.dir":                                           "test/e2e/TestALinkLogsInWithTLSAndSCRAM",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"millrace.read.validation":                                    "broker/TestOneNodeServesNoDamagedBatch",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",
