@@ -21,7 +21,7 @@ type Identity struct {
 }
 
 // Probe logs in at every broker of the source, and checks its version and its cluster id. Some of
-// the bootstrap servers may be down.
+// the bootstrap servers may be down, and the client does not use those afterwards.
 func (c *Client) Probe(ctx context.Context) (Identity, error) {
 	kafka, err := c.Kafka()
 	if err != nil {
@@ -52,13 +52,18 @@ func (c *Client) Probe(ctx context.Context) (Identity, error) {
 
 // probeSeeds returns the cluster id on which the running bootstrap servers agree.
 func (c *Client) probeSeeds(ctx context.Context, kafka *kgo.Client) (cluster string, err error) {
-	seeds, names := kafka.SeedBrokers(), addresses(c.link.From)
+	names := addresses(c.link.From)
+	if err := kafka.UpdateSeedBrokers(names...); err != nil { // an earlier call may have dropped some
+		return "", err
+	}
+	seeds := kafka.SeedBrokers()
 	responses := make([]*kmsg.MetadataResponse, len(seeds))
 	failures := make([]error, len(seeds))
 	_ = inParallel(len(seeds), func(i int) error { // one failure must not end the search
 		responses[i], failures[i] = c.probeBroker(ctx, seeds[i], names[i])
 		return nil
 	})
+	var running []string
 	for i, m := range responses {
 		switch {
 		case m == nil:
@@ -68,12 +73,13 @@ func (c *Client) probeSeeds(ctx context.Context, kafka *kgo.Client) (cluster str
 			return "", fmt.Errorf("the servers %s belong to different clusters; give --from the servers of one", text.Printable(c.link.From))
 		default:
 			cluster = *m.ClusterID
+			running = append(running, names[i])
 		}
 	}
 	if cluster == "" {
 		return "", failures[0]
 	}
-	return cluster, nil
+	return cluster, kafka.UpdateSeedBrokers(running...)
 }
 
 // probeBroker returns the response also if its content is the cause of the error.

@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	dialTimeout = 4 * time.Second
-	// requestTimeout leaves time to ask a second broker after one that has stalled.
+	dialTimeout    = 4 * time.Second
 	requestTimeout = 20 * time.Second
+	// hedgeDelay is the wait for metadata before another broker is asked, too. It doubles each time.
+	hedgeDelay = time.Second
 	// loginCheckInterval is the shortest time between two reads of the login file.
 	loginCheckInterval = 2 * time.Second
 	// namesPerRequest bounds the topics or groups in one request, and with them its response.
@@ -125,14 +126,36 @@ func (c *Client) describe(ctx context.Context, request *kmsg.MetadataRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	limited, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	shard := kafka.RequestSharded(limited, request)[0]
+	shard := askAnyBroker(ctx, kafka, *request)
 	if shard.Err != nil {
 		return nil, c.Explain(ctx, shard.Err)
 	}
 	v := &view{shard.Resp.(*kmsg.MetadataResponse), kafka, kafka.Broker(int(shard.Meta.NodeID))}
 	return v, c.checkCluster(v.MetadataResponse)
+}
+
+// askAnyBroker returns the first result of a hedged request. The client library takes the brokers in
+// turn, but waits half a minute for one that accepts connections and then stalls.
+func askAnyBroker(ctx context.Context, kafka *kgo.Client, request kmsg.MetadataRequest) kgo.ResponseShard {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	results := make(chan kgo.ResponseShard)
+	for delay := hedgeDelay; ; delay *= 2 {
+		own := request // the library sets its version
+		go func() {
+			select {
+			case results <- kafka.RequestSharded(ctx, &own)[0]:
+			case <-ctx.Done():
+			}
+		}()
+		select {
+		case result := <-results:
+			return result
+		case <-ctx.Done():
+			return kgo.ResponseShard{Err: ctx.Err()}
+		case <-time.After(delay):
+		}
+	}
 }
 
 // checkCluster accepts any cluster for a link that has not been created yet.

@@ -1,8 +1,9 @@
-package source
+package source_test
 
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -13,12 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
+	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/kafkatest"
 	"github.com/millrace/millrace/meta"
-	"github.com/millrace/millrace/wire"
 )
+
+var noError, wantError = source.NoError, source.WantError
 
 // fixture is a source with the topic "a", and a link to it.
 type fixture struct {
@@ -37,13 +40,13 @@ func newFixture(t *testing.T, options ...kafkatest.Option) *fixture {
 
 var withAuthorizer = kafkatest.Properties("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true")
 
-func (f *fixture) client(extra ...kgo.Opt) *Client {
-	c := New("", f.link, extra...)
+func (f *fixture) client(extra ...kgo.Opt) *source.Client {
+	c := source.New("", f.link, extra...)
 	f.t.Cleanup(c.Close)
 	return c
 }
 
-func (f *fixture) read(c *Client) *diff.Source {
+func (f *fixture) read(c *source.Client) *diff.Source {
 	f.t.Helper()
 	s, err := c.Read(f.t.Context(), meta.Empty(), f.link)
 	noError(f.t, err)
@@ -74,12 +77,21 @@ func TestGroupsAreReadWithAndWithoutBatches(t *testing.T) {
 	for i := range int64(5) {
 		f.commit(fmt.Sprint("g", i), "a", i)
 	}
-	for _, c := range []*Client{f.client(), f.client(kgo.MaxVersions(kversion.V2_8_0()))} {
-		c.knownGroups = []string{"deleted", "deleted too"}
+	for _, c := range []*source.Client{f.client(), f.client(kgo.MaxVersions(kversion.V2_8_0()))} {
+		f.commit("deleted", "a", 1)
+		_, err := c.Groups(t.Context(), true, onlyA)
+		noError(t, err)
+		_, err = kadm.NewClient(f.kafka).DeleteGroup(t.Context(), "deleted")
+		noError(t, err)
+		unavailable := f.Fail(kafkatest.FindCoordinator, "COORDINATOR_NOT_AVAILABLE")
+		_, err = c.Groups(t.Context(), true, onlyA)
+		wantError(t, err, "COORDINATOR_NOT_AVAILABLE") // only its coordinator can say that the group is gone
+		unavailable.Stop()
+
 		groups, err := c.Groups(t.Context(), true, onlyA)
 		noError(t, err)
 		for i := range int64(5) {
-			if name := fmt.Sprint("g", i); len(groups) != 5 || !slices.Equal(groups[name], []Offset{{"a", 0, i, name}}) {
+			if name := fmt.Sprint("g", i); len(groups) != 5 || !slices.Equal(groups[name], []source.Offset{{Topic: "a", Offset: i, Metadata: name}}) {
 				t.Fatalf("the groups are %v", groups)
 			}
 		}
@@ -150,23 +162,6 @@ func TestHiddenAndMissingTopicsAreToldApartAndNotCreated(t *testing.T) {
 	f.CreateTopic("missing", 2) // fails if the read has created it
 }
 
-func TestATopicIsGoneOnlyIfAllBrokersAgree(t *testing.T) {
-	ours := &meta.Topic{Copy: &meta.TopicCopy{SourceID: wire.UUID{1}}}
-	same, other := &diff.Topic{ID: wire.UUID{1}}, &diff.Topic{ID: wire.UUID{2}}
-	missing, hidden := &diff.Topic{Missing: true}, &diff.Topic{Unreadable: "denied"}
-	for i, test := range []struct{ a, b, want *diff.Topic }{
-		{missing, missing, missing}, {missing, other, other},
-		{missing, same, same}, {other, same, same}, {nil, same, same},
-		{missing, hidden, hidden}, {missing, nil, hidden}, {other, nil, hidden},
-	} {
-		for _, opinions := range [][]*diff.Topic{{test.a, test.b}, {test.b, test.a}} {
-			if got := verdictOf(opinions, ours); got.ID != test.want.ID || got.Missing != test.want.Missing || got.Exists() != test.want.Exists() {
-				t.Errorf("case %d: the verdict is %+v", i, got)
-			}
-		}
-	}
-}
-
 func TestAnotherClusterCountsOnlyIfAllAddressesLeadThere(t *testing.T) {
 	f := newFixture(t)
 	f.link.SourceCluster = "former"
@@ -174,8 +169,18 @@ func TestAnotherClusterCountsOnlyIfAllAddressesLeadThere(t *testing.T) {
 		t.Errorf("the state is %+v", s)
 	}
 	f.link.From += "," + brokertest.FreeAddresses(t, "127.0.0.1")[0]
-	if _, err := f.client().Read(t.Context(), meta.Empty(), f.link); !errors.Is(err, ErrOtherCluster) {
+	if _, err := f.client().Read(t.Context(), meta.Empty(), f.link); !errors.Is(err, source.ErrOtherCluster) {
 		t.Errorf("with a server that is down: %v", err)
+	}
+}
+
+func TestAStalledBootstrapServerIsPassedOver(t *testing.T) {
+	f := newFixture(t)
+	stalled, err := net.Listen("tcp", "127.0.0.1:0")
+	noError(t, err)
+	defer stalled.Close()
+	if s := f.read(f.client(kgo.SeedBrokers(stalled.Addr().String(), f.Addr()))); !s.Topics["a"].Exists() {
+		t.Errorf("the state is %+v", s)
 	}
 }
 
