@@ -83,7 +83,8 @@ func TestALinkThatCannotWorkIsRefused(t *testing.T) {
 	p.Tool().Expect(1, create+inner, nowhere, "advertised.listeners")
 	p.Tool().Expect(1, create+p.From()+","+target.At.Clients[0], "different clusters")
 	p.Tool().Expect(1, create+p.From(), "no authorizer", "--no-acls")
-	p.Tool().Expect(0, create+nowhere+","+p.From()+" --no-acls --topic odrers*", "1 ACL", "odrers* selects no topic")
+	p.Tool().Expect(0, create+nowhere+","+p.From()+" --no-acls --topic odrers* -c retention.ms=-1",
+		"1 ACL", "odrers* selects no topic", "retention.ms applies only after")
 }
 
 func TestLinksWaitForTheLastNodeOfRelease0_5_0(t *testing.T) {

@@ -44,8 +44,10 @@ func Secured(t *testing.T, program string, start func(address string, settings .
 	}
 	writeLogin := func(password, truststore string, files ...string) {
 		for _, file := range files {
-			testfile.Write(t, file, fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_SSL\nssl.truststore.location=%s\nsasl.mechanism=SCRAM-SHA-512\n"+
-				"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"link\" password=%q;\n", from, truststore, passwordMark+password))
+			testfile.Write(t, file, fmt.Sprintf("bootstrap.servers=%s\nsecurity.protocol=SASL_SSL\nssl.truststore.location=%s\n"+
+				"sasl.mechanism=SCRAM-SHA-512\n"+
+				"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"link\" password=%q;\n",
+				from, truststore, passwordMark+password))
 		}
 	}
 	// The source applies users and ACLs a moment after its response, so each command is repeated.

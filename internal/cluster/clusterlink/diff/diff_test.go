@@ -20,10 +20,11 @@ type pair struct {
 	im     *meta.Image
 	link   meta.ClusterLink
 	here   Local
+	random meta.Rand
 }
 
 func newPair(t *testing.T, topics ...string) *pair {
-	p := &pair{t: t, im: meta.Empty()}
+	p := &pair{t: t, im: meta.Empty(), random: rand.NewPCG(1, 1).Uint64}
 	p.source = Source{Cluster: "theirs", Topics: map[string]*Topic{}}
 	p.link = meta.ClusterLink{Name: "old", From: "kafka:9092", SourceCluster: "theirs"}
 	settings, err := config.Text("")
@@ -53,12 +54,12 @@ func (p *pair) apply(rs ...meta.Record) {
 }
 
 func (p *pair) add(name string, partitions int) *Topic {
-	p.source.Topics[name] = &Topic{ID: wire.NewUUID(rand.Uint64), Partitions: make([]Partition, partitions), Configs: map[string]string{}}
+	p.source.Topics[name] = &Topic{ID: wire.NewUUID(p.random), Partitions: make([]Partition, partitions), Configs: map[string]string{}}
 	return p.source.Topics[name]
 }
 
 func (p *pair) addOwn(name string) {
-	rs, _ := meta.CreateTopics(p.im, []meta.NewTopic{{Name: name, Partitions: 1, ReplicationFactor: 1}}, p.here.Rules, rand.Uint64)
+	rs, _ := meta.CreateTopics(p.im, []meta.NewTopic{{Name: name, Partitions: 1, ReplicationFactor: 1}}, p.here.Rules, p.random)
 	p.apply(rs...)
 }
 
@@ -79,7 +80,7 @@ func (p *pair) decide() Result {
 	p.apply(p.link)
 	r := Compare(&p.source, p.im, &p.link, p.here)
 	if r.Findings != nil {
-		rs, reasons, err := meta.ChangeLink(p.im, &meta.LinkChange{Link: "old", Findings: r.Findings}, p.here.Rules, rand.Uint64)
+		rs, reasons, err := meta.ChangeLink(p.im, &meta.LinkChange{Link: "old", Findings: r.Findings}, p.here.Rules, p.random)
 		if err != nil || len(reasons) > 0 {
 			p.t.Fatalf("the controller refuses the findings: %v %v", err, reasons)
 		}

@@ -51,7 +51,8 @@ func (c *comparison) changedSettings(t *meta.Topic, original *Topic) map[string]
 		maps.Copy(all, t.Config)
 		maps.Copy(all, changed)
 		if err := check(all); err != nil {
-			c.problems.add("the settings do not follow the source until they are changed there or with `millrace link alter -c`: "+text.Printable(err.Error()), t.Name)
+			c.problems.add("the settings do not follow the source until they are changed there or with `millrace link alter -c`: "+
+				text.Printable(err.Error()), t.Name)
 			return nil
 		}
 	}

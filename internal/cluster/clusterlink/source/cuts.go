@@ -82,7 +82,8 @@ func (c *Client) searchTopic(ctx context.Context, check *cutCheck, name string, 
 			check.next = append(check.next, 0) // the source has got the partition after the promotion
 		}
 		read := func(offset int64) ([]byte, error) {
-			return fetchBatches(ctx, leader{c, original.Partitions[n].Leader}, fetch.Position{Topic: name, TopicID: original.ID, Partition: int32(n), Offset: offset})
+			at := fetch.Position{Topic: name, TopicID: original.ID, Partition: int32(n), Offset: offset}
+			return fetchBatches(ctx, leader{c, original.Partitions[n].Leader}, at)
 		}
 		idle := func(time.Duration) error { return errors.New("the source has sent no batch") }
 		err := fetch.Scan(check.next[n], ends[n].Offset, read, idle, func(b record.Batch) error {

@@ -62,7 +62,8 @@ func (c *Client) Explain(ctx context.Context, err error) error {
 	case is[x509.CertificateInvalidError](err), is[*certs.NameError](err):
 		return fmt.Errorf("the TLS certificate of the source %s is not valid (%s); give that broker a current certificate for this address", at, cause)
 	case network != nil && network.Op == "remote error":
-		return fmt.Errorf("the source %s has refused the TLS handshake (%s); name a certificate that it trusts with ssl.keystore.location in %s", at, cause, l.file)
+		return fmt.Errorf("the source %s has refused the TLS handshake (%s); name a certificate that it trusts with ssl.keystore.location in %s",
+			at, cause, l.file)
 	case isDial && !slices.Contains(seeds, failed[0]):
 		return fmt.Errorf("the source advertises a broker at %s, which cannot be reached (%s); check that it runs, and that its "+
 			"advertised.listeners has an address that the brokers here can reach", at, cause)

@@ -57,6 +57,11 @@ func (c *Client) Plan(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 	if err := p.countGroups(ctx, copied); err != nil {
 		return nil, err
 	}
+	for _, name := range []string{"retention.bytes", "retention.ms"} {
+		if _, ok := link.Configs[name]; ok {
+			p.warn("-c %s applies only after a topic is taken over; until then the copy deletes the records that the source deletes", name)
+		}
+	}
 	p.warnOfUnusedPatterns()
 	p.addLeftBehind(ctx)
 	return &p.plan, nil

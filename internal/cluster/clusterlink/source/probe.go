@@ -40,7 +40,7 @@ func (c *Client) Probe(ctx context.Context) (Identity, error) {
 		address := addressOf(b)
 		m, err := c.probeBroker(ctx, v.kafka.Broker(int(b.NodeID)), address)
 		if err == nil && *m.ClusterID != first {
-			return fmt.Errorf("the source advertises its broker %d at %s, but from here that address leads to another cluster; correct its advertised.listeners",
+			return fmt.Errorf("the source advertises its broker %d at %s, which from here leads to another cluster; correct its advertised.listeners",
 				b.NodeID, text.Printable(address))
 		}
 		return err

@@ -152,7 +152,8 @@ func (c *Client) readConfigs(ctx context.Context, v *view, s *diff.Source, im *m
 	for name, t := range s.Topics {
 		if ours := im.TopicByName(name); t.Exists() && (ours == nil || ours.Copy.Follows()) {
 			t.ConfigsUnreadable = "the source has not sent the settings of the topic"
-			resources = append(resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
+			resources = append(resources,
+				kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: names})
 		}
 	}
 	for batch := range slices.Chunk(resources, namesPerRequest) {
