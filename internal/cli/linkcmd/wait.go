@@ -39,6 +39,10 @@ or has no copy.`,
 				}{"millrace.link.wait/v1", groups, statusOf(link)})
 			}
 			var out printer
+			if len(link.MovedGroups) > 0 {
+				out.line("warning: these groups have moved here and keep their own offsets: %s; millrace group delete gives a group back to the link",
+					cli.Printable(links.FirstOf(link.MovedGroups)))
+			}
 			out.each("problem", link.Problems)
 			out.line("link %s has caught up, with the offsets of %s", s.Link, cli.Counted(groups, "group"))
 			return out.err

@@ -72,9 +72,12 @@ func (h *handback) refusal(err error) error {
 
 func (h *handback) describe(topics []linkapi.Topic) {
 	unsent := map[string]int64{}
-	var mixed []string
+	var mixed, doubled []string
 	for name, t := range h.tails {
 		unsent[name.Topic] += t.unsent
+		if t.mayDouble() {
+			doubled = append(doubled, t.here.String())
+		}
 		if t.foreign && t.unsent > 0 {
 			mixed = append(mixed, t.here.String())
 		}
@@ -92,6 +95,10 @@ func (h *handback) describe(topics []linkapi.Topic) {
 		if t.Copy.State != meta.Stopped && t.Copy.State != meta.Copying {
 			add("commit the offsets of the groups that have committed here")
 		}
+	}
+	if len(doubled) > 0 {
+		slices.Sort(doubled)
+		h.plan.warn("an earlier return may have sent some of the records already, which then arrive twice, in %s", FirstOf(doubled))
 	}
 	if len(mixed) > 0 {
 		slices.Sort(mixed)
@@ -220,6 +227,8 @@ func (h *handback) locateTails(ctx context.Context, topics []linkapi.Topic) erro
 			one := h.tails[name]
 			if one == nil {
 				one = &tail{here: partition{here, p.Number}, there: partition{there, p.Number}, cut: t.Copy.Cuts[i], handled: &h.handled}
+				one.resumed = t.Copy.State == meta.Returned
+				one.settled = one.resumed && !t.Copy.Fenced
 				h.tails[name] = one
 			}
 			one.limits = limits

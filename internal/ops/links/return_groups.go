@@ -80,6 +80,9 @@ func (h *handback) readGroups(ctx context.Context) (groups []movedGroup, err err
 	for _, t := range h.tails {
 		slices.SortFunc(t.waiting, func(a, b *int64) int { return cmp.Compare(*a, *b) })
 	}
+	if len(groups) > 0 && len(h.copies) > 0 {
+		h.plan.warn("the link does not update a group that has committed here; if it goes back to the source, run millrace group delete here")
+	}
 	if len(running) > 0 {
 		h.plan.warn("these groups still have members here: %s; stop them and repeat the command before you start them at the source", FirstOf(running))
 	}

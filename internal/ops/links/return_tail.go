@@ -23,6 +23,10 @@ type tail struct {
 	end, sourceEnd int64
 	limits         limits
 	handled        *atomic.Int64
+	// resumed means that an earlier command may have sent records, and settled that it may have sent
+	// all of them.
+	resumed, settled bool
+	removed          bool // the source has deleted or compacted records above the cut
 
 	next         int64 // the source has our committed records below this offset
 	checkedTo    int64 // our records below this offset are within the limits
@@ -83,6 +87,7 @@ func (t *tail) compare(ctx context.Context) error {
 				t.next = ours.Offset + 1
 			default:
 				t.foreign = true
+				t.removed = t.removed || err != nil
 			}
 		}
 	}
@@ -118,7 +123,14 @@ func (t *tail) check(ctx context.Context, appendRest bool) error {
 	if err := t.compare(ctx); err != nil {
 		return err
 	}
-	if t.foreign && !appendRest {
+	const unknown = "the source has deleted or compacted records of %s since an earlier return, so it is unknown which of them are missing"
+	switch {
+	case t.mayDouble() && t.settled:
+		return refuse("a topic that has returned needs no repetition, so name only the others; millrace group seek sets offsets at the source",
+			unknown, t.there)
+	case t.mayDouble() && !appendRest:
+		return refuse("--append sends them again, which may double records and put old values after newer ones", unknown, t.there)
+	case t.foreign && !appendRest:
 		return t.differs()
 	}
 	if t.limits.compacted {
@@ -138,6 +150,9 @@ func (t *tail) check(ctx context.Context, appendRest bool) error {
 	return nil
 }
 
+// mayDouble reports whether the records that the source lacks may have been sent before.
+func (t *tail) mayDouble() bool { return t.resumed && t.removed && t.next < t.end }
+
 func (t *tail) differs() error {
 	return refuse(useAppend, "%s differs at the source from offset %d on: another producer has written there, or records were removed", t.there, t.resume)
 }
@@ -146,9 +161,11 @@ func (t *tail) differs() error {
 // the groups.
 func (t *tail) send(ctx context.Context, producer func() (producerID, error), appendRest bool) error {
 	if len(t.waiting) > 0 { // they may lie among the records that an earlier command has sent
+		checked := t.next
 		if err := t.compare(ctx); err != nil {
 			return err
 		}
+		t.next = checked // the source may have compacted its log since the check
 	}
 	var batch record.Builder
 	var offsets []int64 // ours, of the records in the batch

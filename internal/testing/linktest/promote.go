@@ -173,9 +173,10 @@ func canceledPromotion(s *scenario) {
 	s.target.until(3, "link status @", "fenced")
 	s.target.commit("moved", 8)
 	s.source.set("max.message.bytes=9000") // the operator's own change must stay
-	s.target.run(0, "link return @ @ --yes", "canceled the promotion")
+	s.target.run(0, "link return @ @ --yes", "canceled the promotion", "group delete")
 	s.expectFollowing("compression.type=lz4", "max.message.bytes=9000")
 	s.source.expectOffset("moved", 8)
+	s.target.run(0, "link wait @", "keep their own offsets: canceled-promotionmoved")
 }
 
 func undoWithKafkasTool(s *scenario, kafkaConfigs func(*testing.T, []string)) {

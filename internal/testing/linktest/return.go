@@ -51,6 +51,11 @@ func killedReturn(s *scenario) {
 	s.source.commit("late", 5015)
 	s.target.run(0, "link return @ @ --yes", "sent 0 records", "have read further")
 	s.source.expectOffset("late", 5015)
+
+	// Records that retention has removed there are not sent again.
+	_, err := s.source.admin.DeleteRecords(s.source.context(), kadm.Offsets{s.name: {0: {At: 20}}})
+	s.source.check(err)
+	s.target.run(1, "link return @ --all --append --yes", "since an earlier return")
 }
 
 func returnWithTransactions(s *scenario) {
