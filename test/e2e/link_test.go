@@ -3,9 +3,9 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -143,10 +143,12 @@ func linkedTopic(status linkapi.Link, name string) linkapi.Topic {
 	return linkapi.Topic{}
 }
 
+var lastRoundID atomic.Int64
+
 // AwaitRound waits until the target has the topics, records and offsets that the source has now.
 func (p *linkPair) AwaitRound() {
 	p.t.Helper()
-	request := linkapi.Request{Round: &linkapi.RoundRequest{Link: linkName, ID: rand.Int64(), Copying: true}}
+	request := linkapi.Request{Round: &linkapi.RoundRequest{Link: linkName, ID: lastRoundID.Add(1), Copying: true}}
 	wait.ForNoError(p.t, "a round of the link", func() error {
 		round := p.mustAsk(request).Round
 		return errorUnless(round.Done, "the round is %+v", *round)

@@ -234,7 +234,7 @@ func (w *world) ChangeLink(c *meta.LinkChange, done func(map[string]string, erro
 	var reasons map[string]string
 	var err error
 	w.decide(func(im *meta.Image) (rs []meta.Record) {
-		rs, reasons, err = meta.ChangeLink(im, c, testRules, rand.Uint64)
+		rs, reasons, err = meta.ChangeLink(im, c, testRules, rand.NewPCG(uint64(im.Index()), 1).Uint64)
 		return rs
 	})
 	done(reasons, err)
