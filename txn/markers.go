@@ -83,6 +83,12 @@ func (s *Shard) MarkerWritten(now int64, m *Marker, i int, code wire.Code) {
 		return
 	}
 	m.results[i] = true
+	// The read-only copy of a cluster link refuses markers for good. It has refused the records, too,
+	// so there is nothing to abort. A commit is never dropped, because a deposed leader may not know
+	// that the topic was taken over.
+	if code == wire.PolicyViolation && !m.Commit {
+		code = wire.None
+	}
 	switch code {
 	case wire.None,
 		wire.InvalidProducerEpoch,                                 // a later marker has ended the transaction there
