@@ -120,21 +120,49 @@ func (c *TopicCopy) ReadOnly() bool { return c != nil && !c.TakenOver() }
 // Copied reports whether a batch with this leader epoch came from the source.
 func (c *TopicCopy) Copied(leaderEpoch int32) bool { return c != nil && leaderEpoch < c.OwnFrom }
 
-// Selects reports whether the link copies the source's topic of that name. The internal topics of
-// other products match no pattern, because a fence on them could stop the source.
-func (l *ClusterLink) Selects(name string) bool {
-	matches := func(pattern string) bool {
+// Selects is Selector for a single name.
+func (l *ClusterLink) Selects(name string) bool { return l.Selector()(name) }
+
+// Selector returns a func that reports whether the link copies the source's topic of that name. The
+// internal topics of other products match no pattern, because a fence on them could stop the source.
+func (l *ClusterLink) Selector() func(name string) bool {
+	included, excluded := indexNames(l.Topics), indexNames(l.Exclude)
+	return func(name string) bool {
+		_, retired := slices.BinarySearch(l.Retired, name)
+		switch {
+		case retired || Internal(name) || excluded.matches(name):
+			return false
+		case strings.HasPrefix(name, "__") || strings.HasPrefix(name, "_confluent"):
+			return included.exact[name]
+		}
+		return len(l.Topics) == 0 || included.matches(name)
+	}
+}
+
+// nameIndex separates names from patterns, because a link may list thousands of names and tests each
+// topic of its source every few seconds.
+type nameIndex struct {
+	exact    map[string]bool
+	patterns []string
+}
+
+func indexNames(list []string) nameIndex {
+	index := nameIndex{exact: make(map[string]bool, len(list))}
+	for _, name := range list {
+		if strings.ContainsAny(name, "*?") {
+			index.patterns = append(index.patterns, name)
+		} else {
+			index.exact[name] = true
+		}
+	}
+	return index
+}
+
+func (index nameIndex) matches(name string) bool {
+	return index.exact[name] || slices.ContainsFunc(index.patterns, func(pattern string) bool {
 		ok, _ := path.Match(pattern, name) // Check has accepted the pattern
 		return ok
-	}
-	_, retired := slices.BinarySearch(l.Retired, name)
-	switch {
-	case retired || Internal(name) || slices.ContainsFunc(l.Exclude, matches):
-		return false
-	case strings.HasPrefix(name, "__") || strings.HasPrefix(name, "_confluent"):
-		return slices.Contains(l.Topics, name)
-	}
-	return len(l.Topics) == 0 || slices.ContainsFunc(l.Topics, matches)
+	})
 }
 
 // ClusterLink returns the link with that name, or nil.
@@ -142,9 +170,6 @@ func (im *Image) ClusterLink(name string) *ClusterLink {
 	l, _ := im.links.get(name)
 	return l
 }
-
-// ClusterLinkCount returns the number of links.
-func (im *Image) ClusterLinkCount() int { return im.links.count }
 
 // EachClusterLink calls f for every link, ordered by name, until f returns false.
 func (im *Image) EachClusterLink(f func(*ClusterLink) bool) {

@@ -91,10 +91,7 @@ func alterLink(im *Image, was *ClusterLink, l ClusterLink, rules *Rules) ([]Reco
 // RetiredAfter returns the names that stay retired when l replaces the definition was. A name is
 // selected again if l has it in Topics and not in Retired, for example after a rehearsed failover.
 func (l *ClusterLink) RetiredAfter(was *ClusterLink) []string {
-	wanted := map[string]bool{}
-	for _, name := range l.Topics {
-		wanted[name] = true
-	}
+	wanted := indexNames(l.Topics).exact
 	for _, name := range l.Retired {
 		delete(wanted, name)
 	}
@@ -150,6 +147,12 @@ func (l *ClusterLink) Check(im *Image, rules *Rules) error {
 	}
 	if at := slices.IndexFunc(l.Topics, Internal); at >= 0 {
 		return refused(wire.InvalidRequest, "Each cluster has its own %s, so a link cannot copy it. Group offsets are copied without it.", l.Topics[at])
+	}
+	for _, name := range []string{"cleanup.policy", "delete.retention.ms"} {
+		if _, set := l.Configs[name]; set {
+			return refused(wire.InvalidConfig, "A link cannot override %s, because a copy needs the source's value to tell compaction from "+
+				"lost records and to notice a missed tombstone. Change it at the source, or here after the promotion.", name)
+		}
 	}
 	if _, result := checkConfigs(configValues(l.Configs), rules); result.Code != wire.None {
 		return &Refusal{result.Code, result.Message}

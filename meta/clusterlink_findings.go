@@ -94,9 +94,10 @@ func (f *LinkFindings) RefusedCopies(im *Image, l *ClusterLink, rules *Rules, ra
 func (f *LinkFindings) createCopies(im *Image, l *ClusterLink, rules *Rules, rand Rand, reasons map[string]string) []Record {
 	var topics []NewTopic
 	copies := map[string]TopicCopy{}
+	selects := l.Selector()
 	for _, n := range f.New {
 		switch t := im.TopicByName(n.Name); {
-		case !l.Selects(n.Name), t != nil && t.Copy != nil && t.Copy.Link == l.Name:
+		case !selects(n.Name), t != nil && t.Copy != nil && t.Copy.Link == l.Name:
 		case n.LeaderEpoch > math.MaxInt32/2:
 			reasons[n.Name] = fmt.Sprintf("The source's leader epoch %d leaves no room for the epochs of a copy.", n.LeaderEpoch)
 		default:

@@ -175,6 +175,13 @@ func TestSelectionOfALink(t *testing.T) {
 	}
 }
 
+func TestOnlyPatternsAreTriedOneByOne(t *testing.T) {
+	index := indexNames([]string{"a", "b*", "c", "d?"})
+	if !slices.Equal(index.patterns, []string{"b*", "d?"}) || !index.matches("c") || index.matches("cc") {
+		t.Fatal(index)
+	}
+}
+
 func TestRefusedLinks(t *testing.T) {
 	valid := ClusterLink{Name: "old", From: "kafka:9092", SourceCluster: "source"}
 	for want, change := range map[string]func(*ClusterLink){
@@ -182,6 +189,8 @@ func TestRefusedLinks(t *testing.T) {
 		"follow itself":        func(l *ClusterLink) { l.SourceCluster = "test" },
 		"nor a pattern":        func(l *ClusterLink) { l.Exclude = []string{"^orders[0-9]"} },
 		"has its own":          func(l *ClusterLink) { l.Topics = []string{OffsetsTopic} },
+		"override cleanup":     func(l *ClusterLink) { l.Configs = map[string]string{"cleanup.policy": "delete"} },
+		"override delete":      func(l *ClusterLink) { l.Configs = map[string]string{"delete.retention.ms": "604800000"} },
 		"number of brokers, 1": func(l *ClusterLink) { l.ReplicationFactor = 3 },
 	} {
 		l := valid
