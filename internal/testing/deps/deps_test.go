@@ -179,6 +179,7 @@ var packages = []rule{
 	{0, "internal/storage/threshold", ""},
 	{0, "internal/base/cgroup", ""},
 	{0, "internal/base/clock", ""},
+	{0, "internal/base/concurrent", ""},
 	{0, "internal/base/machine", ""},
 	{0, "internal/base/deadline", ""},
 	{0, "internal/base/diskspace", ""},

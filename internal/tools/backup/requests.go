@@ -5,8 +5,8 @@ import (
 	"errors"
 	"io/fs"
 	"sync"
-	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/storage/objstore"
 )
 
@@ -104,21 +104,5 @@ func (r *requests) folders() (names []string, err error) {
 
 // inParallel calls do for the items, on parallelRequests goroutines. It stops after an error.
 func inParallel[T any](items []T, do func(T) error) error {
-	var next atomic.Int64
-	var first atomic.Pointer[error]
-	var workers sync.WaitGroup
-	for range min(len(items), parallelRequests) {
-		workers.Go(func() {
-			for i := next.Add(1); i <= int64(len(items)) && first.Load() == nil; i = next.Add(1) {
-				if err := do(items[i-1]); err != nil {
-					first.CompareAndSwap(nil, &err)
-				}
-			}
-		})
-	}
-	workers.Wait()
-	if err := first.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return concurrent.Each(len(items), parallelRequests, func(i int) error { return do(items[i]) })
 }
