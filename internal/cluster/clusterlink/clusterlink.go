@@ -1,9 +1,10 @@
-// Package clusterlink runs the cluster links of a broker, and serves the requests of package linkapi.
+// Package clusterlink runs the cluster links of a broker, and serves the requests of package
+// linkapi.
 //
-// Each broker has a copier for each link, which fetches the records of the partitions that it leads.
-// One broker, meta.Image.ActingBroker, also makes the rounds that copy topics, settings, ACLs and
-// group offsets (rounds.go). The rounds keep their state in memory only, so another broker can take
-// them over at any time.
+// Each broker has a copier for each link, which fetches the records of the partitions that it
+// leads. One broker, meta.Image.ActingBroker, also makes the rounds that copy topics, settings,
+// ACLs and group offsets (rounds.go). The rounds keep their state in memory only, so another broker
+// can take them over at any time.
 package clusterlink
 
 import (

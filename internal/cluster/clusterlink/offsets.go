@@ -42,8 +42,8 @@ type ownOffsetsRequest struct {
 // offsetsPerRequest limits the size of a storeRequest, unless a single group has more offsets.
 const offsetsPerRequest = 20_000
 
-// store sends offsets to their coordinators, and returns the groups that have moved to this cluster.
-// A coordinator that fails does not keep the offsets from the others.
+// store sends offsets to their coordinators, and returns the groups that have moved to this
+// cluster. A coordinator that fails does not keep the offsets from the others.
 func (s *Service) store(ctx context.Context, link string, at stamp, groups []group.LinkedOffsets) (moved []string, err error) {
 	if len(groups) == 0 {
 		return nil, nil

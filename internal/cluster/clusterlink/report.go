@@ -23,8 +23,8 @@ const (
 	maxListed = 10
 )
 
-// reportRequest asks a broker for its report on a link. The report lists the partitions of the named
-// topics, or of all topics that follow.
+// reportRequest asks a broker for its report on a link. The report lists the partitions of the
+// named topics, or of all topics that follow.
 type reportRequest struct {
 	Link         string
 	Partitions   []string `json:",omitempty"`
@@ -37,11 +37,12 @@ type report struct {
 	Topics  []topicReport `json:",omitempty"`
 
 	// Only the acting broker sets these fields. Most are those of linkapi.Link.
-	Waiting     *linkapi.Round    `json:",omitempty"`
-	MovedGroups []string          `json:",omitempty"`
-	Skipped     []linkapi.Skipped `json:",omitempty"`
-	Notes       []string          `json:",omitempty"`
-	AboveCuts   map[string]string `json:",omitempty"`
+	ContactKnown, OffsetsKnown bool              // the ages of Summary are more than lower bounds
+	Waiting                    *linkapi.Round    `json:",omitempty"`
+	MovedGroups                []string          `json:",omitempty"`
+	Skipped                    []linkapi.Skipped `json:",omitempty"`
+	Notes                      []string          `json:",omitempty"`
+	AboveCuts                  map[string]string `json:",omitempty"`
 }
 
 // topicReport covers the partitions of a topic that one broker leads.
@@ -150,8 +151,9 @@ func copyProblems(node int32, topics []*meta.Topic, led map[wire.UUID][]linkapi.
 func stateProblems(topics []*meta.Topic) (problems []string) {
 	for _, t := range topics {
 		if t.Copy.State == meta.Stopped {
-			problems = append(problems, fmt.Sprintf("The topic %s has stopped: %s Take it over with `millrace link failover`, "+
-				"or copy it again with `millrace topic delete`.", t.Name, sentence(t.Copy.Reason)))
+			problems = append(problems, fmt.Sprintf("The topic %s has stopped: %s Take it over with `millrace link failover`. "+
+				"This copy may have records that exist nowhere else. Only if the source still has all that you need, "+
+				"`millrace topic delete` makes room for a new copy.", t.Name, sentence(t.Copy.Reason)))
 		}
 		if t.Copy.ReadOnly() && t.Copy.Fenced {
 			remedy := "run `millrace link return`"
@@ -170,8 +172,10 @@ func (r *rounds) addTo(out *report, topics []*meta.Topic) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out.Summary.Acting = true
-	out.Summary.ContactAgeMs = time.Since(r.contactAt).Milliseconds()
-	out.Summary.OffsetsAgeMs = time.Since(r.offsetsAt).Milliseconds()
+	out.Summary.ContactAgeMs = r.age(r.contactAt).Milliseconds()
+	out.Summary.OffsetsAgeMs = max(r.age(r.offsetsAt), r.age(r.contactAt)).Milliseconds()
+	out.ContactKnown = !r.contactAt.IsZero()
+	out.OffsetsKnown = !r.offsetsAt.IsZero()
 	out.MovedGroups = r.moved
 	out.Skipped = r.remarks.skipped
 	out.Notes = slices.Clone(r.remarks.notes)
@@ -202,17 +206,17 @@ func (r *rounds) addTo(out *report, topics []*meta.Topic) {
 	}
 }
 
-// delayLocked says why the rounds are late, if they are. A broker that has never read the source does
-// not know how long a failure has lasted, and assumes the worst.
+// delayLocked says why the rounds are late, if they are. A broker that has never read the source
+// does not know how long a failure has lasted, and assumes the worst.
 func (r *rounds) delayLocked() (finding string, lasting bool) {
-	if age := time.Since(r.contactAt); age > staleAfter || r.readError != "" {
-		cause := cmp.Or(r.readError, "its responses are slow. Check its load, and the network between the clusters.")
-		return fmt.Sprintf("The source has not been read for at least %s: %s", text.Duration(age), cause), age > staleAfter || r.latest == nil
+	if age := r.age(r.contactAt); age > staleAfter || r.readError != "" {
+		cause := cmp.Or(r.readError, "it has not responded yet. Check that it runs, and the network between the clusters.")
+		return fmt.Sprintf("No contact with the source is known for %s: %s", text.Duration(age), cause), age > staleAfter || r.latest == nil
 	}
 	if r.latest == nil {
-		return "The first reading of the source is in progress, so the ages are lower bounds.", false
+		return "The source has not yet responded to the broker that now copies the group offsets.", false
 	}
-	age := time.Since(r.offsetsAt)
+	age := r.age(r.offsetsAt)
 	if age <= staleAfter {
 		return "", false
 	}

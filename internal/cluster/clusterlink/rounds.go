@@ -27,18 +27,20 @@ const (
 
 // rounds copies everything but the records of one link, on the acting broker.
 //
-// A round takes a snapshot of the source: first the group offsets, then the topics, then their ends.
-// It stores the offsets only when the copies have reached all those ends. A program that reads one
-// topic and writes another therefore repeats work after a failover, but skips none.
+// A round takes a snapshot of the source: first the group offsets, then the topics, then their
+// ends. It stores the offsets only when the copies have reached all those ends. A program that
+// reads one topic and writes another therefore repeats work after a failover, but skips none.
 //
 // One goroutine takes the snapshots, and applies their topics, settings and ACLs at once
-// (rounds_read.go). Another one waits for the ends and stores the offsets (rounds_wait.go). A waiting
-// round keeps its snapshot, because a link that always lags would never reach the newest ends.
+// (rounds_read.go). Another one waits for the ends and stores the offsets (rounds_wait.go). A
+// waiting round keeps its snapshot, because a link that always lags would never reach the newest
+// ends.
 type rounds struct {
 	service    *Service
 	name       string
 	definition atomic.Pointer[meta.ClusterLink]
 	source     sourceReader
+	began      time.Time
 	log        *slog.Logger
 	cancel     context.CancelFunc
 	wakeReader chan struct{}
@@ -50,8 +52,8 @@ type rounds struct {
 	periodic  round
 	requested map[linkapi.RoundRequest]*round
 	latest    *snapshot
-	contactAt time.Time // when the source was last read, or when the rounds began
-	offsetsAt time.Time // when the stored offsets were read, or when the rounds began
+	contactAt time.Time // the last known time at which the source was read; may be zero
+	offsetsAt time.Time // when the stored offsets were read; zero until the first round is done
 	readError string    // why the last attempt to read the source has failed
 	remarks   remarks
 	moved     []string
@@ -78,17 +80,36 @@ type remarks struct {
 }
 
 func (s *Service) startRounds(ctx context.Context, definition *meta.ClusterLink) *rounds {
-	now := time.Now()
 	r := &rounds{
 		service: s, name: definition.Name, source: s.openSource(definition), log: s.o.Log.With("link", definition.Name),
 		wakeReader: make(chan struct{}, 1), wakeWaiter: make(chan struct{}, 1),
-		requested: map[linkapi.RoundRequest]*round{}, contactAt: now, offsetsAt: now,
+		requested: map[linkapi.RoundRequest]*round{}, began: time.Now(), contactAt: storedContact(s.o.Image(), definition.Name),
 	}
 	r.definition.Store(definition)
 	ctx, r.cancel = context.WithCancel(ctx)
 	s.running.Go(func() { r.runReader(ctx) })
 	s.running.Go(func() { r.runWaiter(ctx) })
 	return r
+}
+
+// storedContact returns the last contact with the source that the metadata proves, or zero.
+func storedContact(im *meta.Image, link string) time.Time {
+	var newest int64
+	for _, t := range im.LinkedTopics(link) {
+		newest = max(newest, t.Copy.CurrentAt)
+	}
+	if newest == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(min(0, time.Until(time.UnixMilli(newest)))) // with the monotonic clock
+}
+
+// age returns the time since an event. If its time is zero, the result is only a lower bound.
+func (r *rounds) age(at time.Time) time.Duration {
+	if at.IsZero() {
+		at = r.began
+	}
+	return time.Since(at)
 }
 
 // define causes a snapshot if the definition of the link has changed.

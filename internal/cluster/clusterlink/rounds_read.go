@@ -17,7 +17,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// runReader takes a snapshot when one is due, when the link was altered, and when a command needs one.
+// runReader takes a snapshot when one is due, when the link was altered, and when a command needs
+// one.
 func (r *rounds) runReader(ctx context.Context) {
 	defer r.source.Close()
 	var due time.Time
@@ -124,8 +125,8 @@ func (r *rounds) logFindings(im *meta.Image, f *meta.LinkFindings, reasons map[s
 	}
 }
 
-// noteRemarks keeps the result of a comparison for the status, with the controller's reasons to refuse
-// parts of it.
+// noteRemarks keeps the result of a comparison for the status, with the controller's reasons to
+// refuse parts of it.
 func (r *rounds) noteRemarks(result *diff.Result, reasons map[string]string) {
 	var refusals []string
 	for _, name := range slices.Sorted(maps.Keys(reasons)) {

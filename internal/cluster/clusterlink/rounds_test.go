@@ -200,7 +200,8 @@ func TestARoundIsNotDoneWithoutItsGroups(t *testing.T) {
 		w.pass(retryEvery)
 		w.wantTexts([]string{w.round(1, true).Error}, `group "billing" (NOT_COORDINATOR)`)
 		w.storeCode = wire.None
-		if round := w.round(1, true); !round.Done || round.Error != "" {
+		w.movedGroups = []string{"billing"}
+		if round := w.round(1, true); !round.Done || round.Error != "" || len(round.MovedGroups) != 1 {
 			w.Errorf("the round is %+v", round)
 		}
 	})
@@ -259,23 +260,30 @@ func TestAnAlteredLinkIsReadAtOnce(t *testing.T) {
 	})
 }
 
-func TestOnlyCurrentCompactedTopicsRenewTheirTime(t *testing.T) {
-	for _, c := range []struct {
-		policy, retention string
-		end               int64
-		renewals          int
-	}{{"compact", "600000", 0, 4}, {"compact", "1000", 0, 10}, {"compact", "1000", 1, 0}, {"delete", "1000", 0, 0}} {
-		withLink(t, func(w *world, in, _ *fakeTopic) {
-			in.settings = map[string]string{"cleanup.policy": c.policy, "delete.retention.ms": c.retention}
-			in.write(c.end)
-			times := map[int64]bool{}
-			for range 10 * time.Minute / roundEvery {
-				w.pass(roundEvery)
-				times[w.here("in").Copy.CurrentAt] = true
+func TestOnlyCurrentTopicsRenewTheirTime(t *testing.T) {
+	withLink(t, func(w *world, _, out *fakeTopic) {
+		out.write(1)
+		created := time.Now().UnixMilli()
+		w.pass(150 * time.Second)
+		if in, out := w.here("in").Copy.CurrentAt-created, w.here("out").Copy.CurrentAt-created; in != 120_000 || out != 0 {
+			w.Errorf("the topics were current after %d and %d ms", in, out)
+		}
+	})
+}
+
+func TestManyTopicsRenewTheirTimeLessOftenUnlessCompactionNeedsIt(t *testing.T) {
+	withLink(t, func(w *world, in, _ *fakeTopic) {
+		in.settings = map[string]string{"cleanup.policy": "compact", "delete.retention.ms": "360000"}
+		for i := range 2*renewalsPerMinute - 2 {
+			w.addTopic(fmt.Sprint("topic-", i))
+		}
+		created := time.Now().UnixMilli()
+		w.round(1, true)
+		_, r := w.services[1].lookUp("old")
+		for age, want := range map[int64]int{89_000: 0, 90_000: 1, 120_000: len(w.topics)} {
+			if due := r.awaitingCaughtUp(&snapshot{sourceAt: created + age}); len(due) != want {
+				w.Errorf("after %d ms, %d topics are due, want %d", age, len(due), want)
 			}
-			if len(times)-1 != c.renewals {
-				w.Errorf("%+v: %d renewals in ten minutes", c, len(times)-1)
-			}
-		})
-	}
+		}
+	})
 }

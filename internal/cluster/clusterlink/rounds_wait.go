@@ -50,7 +50,7 @@ func (r *rounds) advance(ctx context.Context) time.Duration {
 	s := r.service
 	im := s.o.Image()
 	idle := len(waiting) == 1 && len(waiting[latest]) == 0
-	if idle && !slices.ContainsFunc(im.LinkedTopics(r.name), func(t *meta.Topic) bool { return s.needsCaughtUp(t, latest) }) {
+	if idle && len(r.awaitingCaughtUp(latest)) == 0 {
 		return maxPoll
 	}
 	copies := positionsOf(im, s.askAll(ctx, im, nodeRequest{Report: &reportRequest{Link: r.name, AllFollowing: true}}), func(t *meta.Topic) bool {
@@ -78,26 +78,36 @@ func (r *rounds) advance(ctx context.Context) time.Duration {
 	return min(max(time.Since(latest.began)/2, minPoll), limit)
 }
 
-// needsCaughtUp reports whether the metadata should say so when a topic has the records of a snapshot.
-// A compacted topic needs a recent TopicCopy.CurrentAt, from which a new leader learns that it cannot
-// have missed a tombstone.
-func (s *Service) needsCaughtUp(t *meta.Topic, snap *snapshot) bool {
-	if t.Copy.State == meta.Copying {
-		return true
+// renewalsPerMinute limits the metadata records with which a link renews TopicCopy.CurrentAt.
+const renewalsPerMinute = 1000
+
+// awaitingCaughtUp returns the topics for which the metadata should note that they have the records
+// of a snapshot. That ends an initial copy, and later renews TopicCopy.CurrentAt, the recovery
+// point that survives a restart. From that time a new leader of a compacted topic also learns that
+// it cannot have missed a tombstone.
+func (r *rounds) awaitingCaughtUp(snap *snapshot) []*meta.Topic {
+	const minute = 60_000
+	topics := r.service.o.Image().LinkedTopics(r.name)
+	interval := minute * int64(len(topics)) / renewalsPerMinute
+	isDue := func(t *meta.Topic) bool {
+		age := snap.sourceAt - t.Copy.CurrentAt
+		switch {
+		case !t.Copy.Follows() || age < minute:
+			return t.Copy.State == meta.Copying
+		case t.Copy.State == meta.Copying || age >= interval:
+			return true
+		}
+		settings, err := r.service.o.Config.TopicConfig(t.Config)
+		return err == nil && settings.CleanupCompact && age >= settings.DeleteRetentionMs/4
 	}
-	age := snap.sourceAt - t.Copy.CurrentAt
-	if !t.Copy.Follows() || age < time.Minute.Milliseconds() {
-		return false
-	}
-	settings, err := s.o.Config.TopicConfig(t.Config)
-	return err == nil && settings.CleanupCompact && age >= settings.DeleteRetentionMs/4
+	return slices.DeleteFunc(topics, func(t *meta.Topic) bool { return !isDue(t) })
 }
 
 func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies positions) {
 	s := r.service
 	findings := &meta.LinkFindings{SourceCluster: r.definition.Load().SourceCluster, At: snap.sourceAt}
-	for _, t := range s.o.Image().LinkedTopics(r.name) {
-		if s.needsCaughtUp(t, snap) && snap.hasRecords(t, copies[t.ID]) {
+	for _, t := range r.awaitingCaughtUp(snap) {
+		if snap.hasRecords(t, copies[t.ID]) {
 			findings.Changed = append(findings.Changed, meta.CopyChange{ID: t.ID, CaughtUp: true})
 		}
 	}
@@ -118,11 +128,9 @@ func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies posi
 
 // finish stores the offsets of a snapshot for the rounds that have reached its ends.
 func (r *rounds) finish(ctx context.Context, snap *snapshot, topics []*meta.Topic, ready []*round) {
-	var v verdict
-	var err error
-	v.progress.Groups, err = r.storeOffsets(ctx, snap, topics)
-	v.progress.Done = err == nil
-	v.replaceable = err != nil // one group that fails must not keep newer offsets from the others
+	progress, err := r.storeOffsets(ctx, snap, topics)
+	// One group that fails must not keep newer offsets from the others.
+	v := verdict{progress: progress, replaceable: err != nil}
 	overtaken := errors.Is(err, errOutdated.Code)
 	if !overtaken {
 		v.progress.Error = messageOf(err)
@@ -135,21 +143,21 @@ func (r *rounds) finish(ctx context.Context, snap *snapshot, topics []*meta.Topi
 	}
 }
 
-func (r *rounds) storeOffsets(ctx context.Context, snap *snapshot, topics []*meta.Topic) (groups int, err error) {
+func (r *rounds) storeOffsets(ctx context.Context, snap *snapshot, topics []*meta.Topic) (linkapi.Round, error) {
 	if snap.stamp.before(r.stored) {
-		return 0, errOutdated
+		return linkapi.Round{}, errOutdated
 	}
 	r.stored = snap.stamp
 	offsets := snap.offsets(topics)
 	moved, err := r.service.store(ctx, r.name, snap.stamp, offsets)
 	if err != nil {
-		return len(offsets), err
+		return linkapi.Round{}, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.offsetsAt = snap.began
 	r.moved = moved
-	return len(offsets), nil
+	return linkapi.Round{Done: true, Groups: len(offsets), MovedGroups: moved}, nil
 }
 
 // noteVerdict updates a round, unless the reader has given it another snapshot meanwhile.

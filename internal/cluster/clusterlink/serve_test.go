@@ -39,8 +39,10 @@ func TestStatusReportsEachProblemOnce(t *testing.T) {
 		"up to 2 min behind the source in in":     func(_ *world, in *fakeTopic) { in.copy.BehindMs = 120_000 },
 		"old: newer ones wait for in-0":           func(_ *world, in *fakeTopic) { in.write(1) },
 		"old: no groups":                          func(w *world, _ *fakeTopic) { w.groupsErr = errors.New("no groups") },
-		"not been read for at least 2 min: EOF":   func(w *world, _ *fakeTopic) { w.sourceErr = errors.New("EOF") },
+		"is known for 2 min: EOF":                 func(w *world, _ *fakeTopic) { w.sourceErr = errors.New("EOF") },
 		"in is read-only here, and may be fenced": func(w *world, _ *fakeTopic) { w.step("in", meta.BeginPromotion) },
+		"in: read-only here and fenced":           func(_ *world, in *fakeTopic) { in.settings["max.message.bytes"] = linkapi.FenceMaxMessageBytes },
+		"absent: selected but not copied":         func(w *world, _ *fakeTopic) { w.addTopic("absent").settings = nil },
 		"a record above the cut": func(w *world, in *fakeTopic) {
 			w.step("in", meta.BeginPromotion, meta.CompletePromotion)
 			in.aboveCut = "a record above the cut"
@@ -68,6 +70,20 @@ func TestASourceMayBeGoneForAMomentOrWhenNoTopicFollows(t *testing.T) {
 		w.step("out", meta.BeginPromotion, meta.CompletePromotion)
 		w.pass(2 * staleAfter)
 		w.wantTexts(w.status().Problems)
+	})
+}
+
+func TestANewActingBrokerClaimsNoContact(t *testing.T) {
+	withLink(t, func(w *world, _, _ *fakeTopic) {
+		w.pass(10*time.Minute + 30*time.Second)
+		w.sourceErr = errors.New("connection refused")
+		w.pass(5 * time.Minute)
+		w.leader.Store(2)
+		status := w.status()
+		if status.ContactAgeMs != 330_000 || status.OffsetsAgeMs != linkapi.Unknown {
+			w.Errorf("five minutes after the end of the source, the link is %+v", status)
+		}
+		w.wantTexts(status.Problems, "No contact")
 	})
 }
 
@@ -125,8 +141,8 @@ func TestRefusedRequests(t *testing.T) {
 	})
 }
 
-// FuzzLinkRequest gives a client's change to the controller. It runs no service, which would connect
-// to the addresses in its input.
+// FuzzLinkRequest gives a client's change to the controller. It runs no service, which would
+// connect to the addresses in its input.
 func FuzzLinkRequest(f *testing.F) {
 	decide := func(t testing.TB, im *meta.Image, c *meta.LinkChange) *meta.Image {
 		rs, _, err := meta.ChangeLink(im, c, testRules, rand.NewPCG(1, 2).Uint64)

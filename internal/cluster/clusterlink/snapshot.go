@@ -55,8 +55,8 @@ func (v *verdict) waitFor(format string, args ...any) {
 	}
 }
 
-// judge compares the copies with the ends of the snapshot. latest is the newest snapshot, and copying
-// includes the topics in that state.
+// judge compares the copies with the ends of the snapshot. latest is the newest snapshot, and
+// copying includes the topics in that state.
 func (snap *snapshot) judge(topics []*meta.Topic, copies positions, latest *snapshot, copying bool) (v verdict) {
 	for _, t := range topics {
 		o, known := snap.originals[t.ID]
@@ -99,7 +99,8 @@ func (v *verdict) addTopic(name string, ends, latestEnds []source.End, copies []
 	}
 }
 
-// reached reports whether a copy has the records below an end, and the markers of their transactions.
+// reached reports whether a copy has the records below an end, and the markers of their
+// transactions.
 //
 // The source's last stable offset would be too low an end. A transaction's offsets can be committed
 // before its markers are written, and a failover would then abort the output of work that the group
@@ -127,8 +128,8 @@ func (v *verdict) addPartition(topic string, p *linkapi.Partition, end int64) {
 	}
 }
 
-// offsets returns the group offsets for those topics that get any. The coordinator limits the offsets
-// of a promoted topic to its cuts.
+// offsets returns the group offsets for those topics that get any. The coordinator limits the
+// offsets of a promoted topic to its cuts.
 func (snap *snapshot) offsets(topics []*meta.Topic) (groups []group.LinkedOffsets) {
 	type target struct {
 		id         wire.UUID

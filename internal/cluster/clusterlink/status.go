@@ -52,15 +52,21 @@ func (s *Service) status(ctx context.Context, im *meta.Image, q *linkapi.StatusR
 
 // joinSummaries sets the fields of a link that concern no single topic.
 func joinSummaries(l *linkapi.Link, responses map[int32]*nodeResponse) (aboveCuts map[string]string) {
+	hasActing := false
 	for _, response := range responses {
 		if response.Refusal != nil {
 			l.Problems = append(l.Problems, "This status is incomplete. "+response.Refusal.Message)
 		}
 		r := &response.Report
 		l.Problems = append(l.Problems, r.Summary.Problems...)
-		if r.Summary.Acting {
+		if r.ContactKnown {
 			l.ContactAgeMs = r.Summary.ContactAgeMs
+		}
+		if r.OffsetsKnown {
 			l.OffsetsAgeMs = r.Summary.OffsetsAgeMs
+		}
+		if r.Summary.Acting {
+			hasActing = true
 			l.Waiting = r.Waiting
 			l.MovedGroups = r.MovedGroups
 			l.Skipped = r.Skipped
@@ -68,13 +74,14 @@ func joinSummaries(l *linkapi.Link, responses map[int32]*nodeResponse) (aboveCut
 			aboveCuts = r.AboveCuts
 		}
 	}
-	if l.ContactAgeMs == linkapi.Unknown {
+	if !hasActing {
 		l.Problems = append(l.Problems, noActingBroker().Message)
 	}
 	return aboveCuts
 }
 
-// joinTopics sets the topics of a link. The lag of a topic is known only if that of all its partitions is.
+// joinTopics sets the topics of a link. The lag of a topic is known only if that of all its
+// partitions is.
 func joinTopics(l *linkapi.Link, im *meta.Image, responses map[int32]*nodeResponse, listed map[string]bool, aboveCuts map[string]string) {
 	parts := map[wire.UUID][]topicReport{}
 	for _, node := range slices.Sorted(maps.Keys(responses)) {
@@ -110,8 +117,8 @@ func joinTopics(l *linkapi.Link, im *meta.Image, responses map[int32]*nodeRespon
 // positions has the reports of the leaders, by topic id and partition number.
 type positions map[wire.UUID][]linkapi.Partition
 
-// positionsOf returns all partitions of the wanted topics. It ignores the report of a broker that is
-// not the leader in the image.
+// positionsOf returns all partitions of the wanted topics. It ignores the report of a broker that
+// is not the leader in the image.
 func positionsOf(im *meta.Image, responses map[int32]*nodeResponse, wanted func(*meta.Topic) bool) positions {
 	const unknown = linkapi.Unknown
 	all := positions{}

@@ -8,14 +8,15 @@ import (
 // Unknown stands for an offset, a lag or an age that no broker has reported.
 const Unknown = -1
 
-// Link is the state of one link. Ages come from monotonic clocks, and count from the moment at
-// which the broker began the work if nothing has succeeded since.
+// Link is the state of one link.
 type Link struct {
 	Definition meta.ClusterLink `json:"definition"`
 	Topics     []Topic          `json:"topics"`
-	// ContactAgeMs is the time since a round has last reached the source.
+	// ContactAgeMs is the time since a round has last reached the source. After a restart it counts
+	// from the newest TopicCopy.CurrentAt, so it may be too high but is never too low.
 	ContactAgeMs int64 `json:"contact_age_ms"`
-	// OffsetsAgeMs is the time since the stored group offsets were read at the source.
+	// OffsetsAgeMs is the time since the stored group offsets were read at the source. It is
+	// Unknown from a restart until offsets are stored again.
 	OffsetsAgeMs int64 `json:"offsets_age_ms"`
 	// Waiting is the oldest round that has not stored its offsets yet.
 	Waiting *Round `json:"waiting,omitempty"`
@@ -81,4 +82,6 @@ type Round struct {
 	// Behind names some of the partitions that the round waits for, each with the reason.
 	Behind []string `json:"behind,omitempty"`
 	Groups int      `json:"groups"` // groups with offsets for the link's topics
+	// MovedGroups are those of them for which the round has left offsets alone.
+	MovedGroups []string `json:"moved_groups,omitempty"`
 }

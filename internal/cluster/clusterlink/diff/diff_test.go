@@ -201,7 +201,7 @@ func TestSettingsOfACopy(t *testing.T) {
 	for _, test := range []struct{ name, topic, source, link, want, remark string }{
 		{"only copied ones", "a", "retention.ms=5 min.insync.replicas=3 millrace.durability=os", "", "retention.ms=5", ""},
 		{"the link comes first", "a", "retention.ms=5 segment.ms=6", "retention.ms=9 flush.ms=1", "retention.ms=9 segment.ms=6 flush.ms=1", ""},
-		{"found fenced", "a", "max.message.bytes=78 compression.type=gzip segment.ms=6", "", "segment.ms=6", "note a: fenced"},
+		{"found fenced", "a", "max.message.bytes=78 compression.type=gzip segment.ms=6", "", "segment.ms=6", "problem a: read-only here and fenced"},
 		{"gzip alone", "a", "max.message.bytes=900 compression.type=gzip", "", "max.message.bytes=900 compression.type=gzip", ""},
 		{"Kafka 2.8", "a", timestampDifference + "=7", "", before + "=7 " + after + "=7", ""},
 		{"Kafka 3.6", "a", timestampDifference + "=7 " + before + "=3 " + after + "=9223372036854775807", "", before + "=3 " + after + "=7", ""},

@@ -66,7 +66,12 @@ func (c *comparison) settings(topic string, original *Topic, mayBeFenced bool) m
 	if mayBeFenced || set["max.message.bytes"] == linkapi.FenceMaxMessageBytes {
 		delete(set, "max.message.bytes")
 		delete(set, "compression.type")
-		if !mayBeFenced {
+		switch {
+		case mayBeFenced:
+		case c.im.TopicByName(topic) != nil:
+			c.problems.add("read-only here and fenced at the source, but not by this link; take it over with `millrace link failover`, "+
+				"or restore max.message.bytes and compression.type at the source", topic)
+		default:
 			c.notes.add("fenced at the source, which refuses producers; max.message.bytes and compression.type are not copied", topic)
 		}
 	}

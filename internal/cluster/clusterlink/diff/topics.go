@@ -59,9 +59,9 @@ func (c *comparison) newCopies() (fresh []meta.NewCopy) {
 		case t != nil:
 			c.skip(name, "a topic with this name already exists here, and is left alone; delete it to get a copy, or leave it out with --exclude")
 		case original.Unreadable != "":
-			c.refuse(name, original.Unreadable)
+			c.skip(name, original.Unreadable)
 		case original.Configs == nil:
-			c.refuse(name, original.ConfigsUnreadable)
+			c.skip(name, original.ConfigsUnreadable)
 		case slices.ContainsFunc(original.Partitions, func(p Partition) bool { return p.Leader < 0 && p.LeaderEpoch < 0 }):
 			c.skip(name, "a partition has no leader at the source; the topic is copied when all have one")
 		default:
@@ -87,7 +87,7 @@ func (c *comparison) withoutRefused(fresh []meta.NewCopy) (accepted []meta.NewCo
 		reasons := trial.RefusedCopies(c.im, c.link, c.here.Rules, rand.NewPCG(0, 0).Uint64)
 		for _, n := range batch {
 			if reason, refused := reasons[n.Name]; refused {
-				c.refuse(n.Name, "this cluster cannot create the copy: "+text.Printable(reason))
+				c.skip(n.Name, "this cluster cannot create the copy: "+text.Printable(reason))
 			} else {
 				accepted = append(accepted, n)
 			}
@@ -109,12 +109,8 @@ func (c *comparison) create(fresh []meta.NewCopy) {
 	}
 }
 
+// skip reports a selected topic that gets no copy.
 func (c *comparison) skip(topic, reason string) {
 	c.result.Skipped = append(c.result.Skipped, linkapi.Skipped{Topic: topic, Reason: reason})
-}
-
-// refuse skips a topic that stays without a copy until an operator acts.
-func (c *comparison) refuse(topic, reason string) {
-	c.skip(topic, reason)
 	c.problems.add("selected but not copied; remove the cause that is listed with the skipped topics, or use --exclude", topic)
 }
