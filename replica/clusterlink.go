@@ -53,7 +53,8 @@ func (e *ReadOnlyError) Error() string {
 	case meta.Stopped:
 		command = "failover"
 	}
-	return fmt.Sprintf("The topic %s is a read-only copy. Write to its source, or take it over with `millrace link %s %s %[1]s`.", e.topic, command, e.copy.Link)
+	return fmt.Sprintf("The topic %s is a read-only copy. Write to its source, or take it over with `millrace link %s %s %[1]s`.",
+		e.topic, command, e.copy.Link)
 }
 
 // Unwrap returns the error code. During a promotion it is retriable, so that producers wait.
@@ -150,6 +151,11 @@ func (w CopyWriter) appendLocked(b record.Batch, now int64) error {
 		return refuse("overlaps the copied records, which end at offset %d", end)
 	case b.NextOffset()-end > math.MaxInt32:
 		return refuse("follows a gap of %d offsets, and a segment can span only %d", b.BaseOffset()-end, math.MaxInt32)
+	// The source may have changed the setting. This check comes before the log would roll, because an
+	// empty segment keeps its limit while it is open.
+	case len(b) > int(p.Topic.Config().SegmentBytes):
+		return fmt.Errorf("the source's batch at offset %d has %d bytes, more than segment.bytes; raise that at the source, "+
+			"or with `millrace link alter %s -c segment.bytes=BYTES`", b.BaseOffset(), len(b), p.Topic.Copy().Link)
 	case log.NearlyFull():
 		return engine.ErrDiskFull
 	// Every possible successor must have taken a reset first. Otherwise a follower with the new
@@ -168,7 +174,7 @@ func (w CopyWriter) appendLocked(b record.Batch, now int64) error {
 	case wire.FencedLeaderEpoch:
 		return refuse("has the leader epoch %d, which is lower than that of the copied records", b.LeaderEpoch())
 	case wire.RecordListTooLarge:
-		return refuse("has %d bytes, so segment.bytes must be raised from %d", len(b), p.Topic.Config().SegmentBytes)
+		return fmt.Errorf("the source's batch at offset %d exceeds an earlier segment.bytes, which applies until the replicas restart", b.BaseOffset())
 	default:
 		return err
 	}

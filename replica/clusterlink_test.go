@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/millrace/millrace/meta"
@@ -163,6 +164,22 @@ func TestFollowersAndReplaysForgetCopiedProducers(t *testing.T) {
 			t.Errorf("broker %d has the producers %+v, want only the open transaction: %v", id, list, err)
 		}
 	}
+}
+
+func TestCopyWaitsForALargerSegmentBytes(t *testing.T) {
+	x := newLinkedPair(t, meta.Partition{})
+	limit := meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: "t"}, Name: "segment.bytes", Value: "1048576"}
+	x.apply(limit)
+	x.connect()
+	large := sourceBatch(t, record.BuildOptions{}, 1, 120_000, 3)
+	if err := x.copy(sourceBatch(t, record.BuildOptions{}, 0, 1, 3), large); err == nil || errors.Is(err, ErrCannotCopy) {
+		t.Fatalf("a batch above segment.bytes gives %v", err)
+	}
+	x.settleAt(0, 1)
+	limit.Value = "4000000"
+	x.apply(limit)
+	x.must(x.copy(large))
+	x.settleAt(0, large.NextOffset())
 }
 
 func TestCleanerWaitsWhileATopicIsCopiedOrReturned(t *testing.T) {

@@ -61,7 +61,8 @@ func (m *Mirror) readLogEnds(ctx context.Context) error {
 	}
 	var err error
 	for i, end := range fetch.LogEnds(ctx, m.options.Source, epochs) {
-		if p := asked[i]; end.Err == nil {
+		p := asked[i]
+		if end.Err == nil {
 			p.written, p.waitUntil = end.Offset, time.Now().Add(m.options.Timeout)
 		} else if err == nil {
 			err = fmt.Errorf("the end of the log of %s: %w", p, end.Err)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	comparedBytes = 1 << 20 // of one read from either log
-	comparedKeys  = 400_000 // in memory at a time, which is about 10 MB
+	comparedBytes = 1 << 20 // the size of one read from either log
+	comparedKeys  = 400_000 // the keys in memory at a time, which take about 10 MB
 	// comparisonPatience limits each wait of a comparison, because other partitions wait for their turn.
 	comparisonPatience = 30 * time.Second
 )

@@ -64,7 +64,14 @@ func TestProgressIsPendingUntilTheKeysAreCompared(t *testing.T) {
 		expect("after a lower setting has arrived", false, true)
 		s.advance(sourceState{end: 200, at: time.Now()}, 150)
 		expect("at an earlier end of a growing source", true, true)
-		s.noteComparison(errReconnected)
+		for attempt := 1; attempt <= problemAttempts; attempt++ {
+			s.noteComparison(errReconnected)
+			var r linkapi.Partition
+			s.describe(&r, c, true)
+			if (r.Problem != "") != (attempt == problemAttempts) {
+				t.Errorf("after %d attempts the problem is %q", attempt, r.Problem)
+			}
+		}
 		expect("after an interrupted comparison", false, true)
 		s.noteComparison(nil)
 		expect("after the comparison", false, false)
@@ -98,7 +105,8 @@ func partitionEndingWith(t *testing.T, last record.Batch, compacted bool) *parti
 }
 
 func TestSignsOfALoss(t *testing.T) {
-	whole, other, later := batchAt(t, 9, "a"), batchAt(t, 9, "b"), batchAt(t, 12, "a")
+	whole, other := batchAt(t, 9, "a"), batchAt(t, 9, "b")
+	later := batchAt(t, 12, "a")
 	emptied := record.Batch(record.AppendEmpty(nil, whole))
 	for name, c := range map[string]struct {
 		ours, theirs       record.Batch

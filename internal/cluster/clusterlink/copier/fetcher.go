@@ -151,6 +151,9 @@ func (f *fetcher) next(ctx context.Context) ([]*partition, *fetch.Many, error) {
 		r.mu.Lock()
 		share := linkBytes / 2 / len(r.fetchers) // one response arrives while another is appended
 		delay := f.throttle.delay()
+		if delay > 0 { // a topic that has caught up must not wait for the throttle
+			f.pruneLocked()
+		}
 		if !f.urgent {
 			delay = max(delay, time.Until(f.pollAt))
 		}
@@ -171,16 +174,20 @@ func (f *fetcher) next(ctx context.Context) ([]*partition, *fetch.Many, error) {
 	return nil, nil, ctx.Err()
 }
 
-func (f *fetcher) takeReadyLocked() (list []*partition) {
-	for _, p := range f.ready {
-		switch {
-		case p.ctx.Err() != nil:
-		case p.isCopying() != f.copying:
+// pruneLocked removes the ready partitions that have ended, or now belong to another fetcher.
+func (f *fetcher) pruneLocked() {
+	f.ready = slices.DeleteFunc(f.ready, func(p *partition) bool {
+		leaves := p.ctx.Err() != nil || p.isCopying() != f.copying
+		if leaves {
 			f.router.addLocked(p)
-		default:
-			list = append(list, p)
 		}
-	}
+		return leaves
+	})
+}
+
+func (f *fetcher) takeReadyLocked() []*partition {
+	f.pruneLocked()
+	list := f.ready
 	f.ready = nil
 	f.urgent = false
 	return list

@@ -40,7 +40,7 @@ type partition struct {
 	end         int64        // the end of the copy
 	last        record.Batch // the header of the batch before end; empty if the log has none
 	sendsEpoch  bool         // the source can judge the leader epoch of last
-	commit      outcome      // of the latest append, until somebody has waited for it
+	commit      outcome      // the commit of the latest append; nil once it was awaited
 
 	servedAt     time.Time // when a response last had records
 	doubtedSince time.Time // see doubt

@@ -17,6 +17,8 @@ const (
 	// problemAfter is how long failures last before they are reported as a problem. Elections on either
 	// side cause shorter ones.
 	problemAfter = 5 * time.Second
+	// problemAttempts is the same for the attempts of a comparison by key.
+	problemAttempts = 4
 )
 
 // sourceState is what a response has shown of the source's partition.
@@ -48,6 +50,7 @@ type progress struct {
 	gapLagMs        int64
 	comparing       bool
 	comparisonError string
+	failedAttempts  int // the failures of the running comparison
 }
 
 func (s *progress) begin(currentAt time.Time) {
@@ -122,6 +125,7 @@ func (s *progress) beginComparison(c *config.TopicConfig) bool {
 		return false
 	}
 	s.comparing = true
+	s.failedAttempts = 0
 	s.gapLagMs = -1
 	return true
 }
@@ -133,6 +137,7 @@ func (s *progress) noteComparison(err error) {
 	s.comparing = err != nil
 	s.comparisonError = ""
 	if err != nil {
+		s.failedAttempts++
 		s.comparisonError = "the comparison of the keys with the source has failed: " + err.Error()
 	}
 }
@@ -152,6 +157,8 @@ func (s *progress) describe(r *linkapi.Partition, c *config.TopicConfig, follows
 	}
 	if !s.failingSince.IsZero() && time.Since(s.failingSince) >= problemAfter {
 		r.Problem = s.pending
+	} else if s.failedAttempts >= problemAttempts {
+		r.Problem = s.comparisonError
 	}
 	behind := time.Since(s.began)
 	if s.caughtUp {
