@@ -170,7 +170,7 @@ func TestLinkRateLimitsOnlyTheFirstCopy(t *testing.T) {
 		t.Error("that is not within 20 %")
 	}
 	p.AwaitState("t", meta.Following)
-	p.Tool().Must(0, "link alter old --rate 10KB/s")
+	p.Tool().Must(0, "link alter old --rate 1KB/s")
 	produce()
 	p.awaitSameBatches("t")
 }
@@ -248,6 +248,8 @@ func TestLinkWaitsForRoomOnAFullDisk(t *testing.T) {
 	p.Tool().Until(3, "cluster health", "is full")
 	p.Produce(p.Source, "t", 0, 10)
 	p.Tool().Until(3, "link status", "the disk of broker 1 is full")
+	p.Produce(p.Source, "t", 0, 10)
+	wait.For(t, "the lag", func() bool { return linkedTopic(p.Status(), "t").Lag == 20 })
 	trimPartition(t, p.SourceAdmin, "t", 5)
 	wait.For(t, "the start to follow on the full disk", func() bool { return linkedTopic(p.Status("t"), "t").Partitions[0].LogStart == 5 })
 	if err := os.Remove(filepath.Join(disk, "other")); err != nil {

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
@@ -61,6 +64,48 @@ func TestLinkStopsTopicsWhoseSourceHasLostRecords(t *testing.T) {
 	p.awaitSameBatches("whole")
 	p.AwaitState("whole", meta.Following)
 	p.Tool().Until(3, "cluster health", "shorter")
+}
+
+// A single replica continues behind its lost files, so its start moves as after a deletion.
+func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
+	t.Parallel()
+	p := newLinkPair(t, 1, 1)
+	for _, topic := range []string{"there", "here", "hole", "trimmed"} {
+		createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"segment.bytes": new("1048576")}, topic)
+		produceValues(t, p.Source.Client(), topic, "a", "b")
+	}
+	produceSegments(t, p.Source.Nodes[0], "hole", 3)
+	p.Create()
+	p.AwaitRound()
+	remove := func(n *brokertest.Node, names ...string) {
+		n.Stop()
+		for _, name := range names {
+			if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.StartAndAwait()
+	}
+	awaitPending := func(topic, text string) {
+		wait.ForNoError(t, "the doubt about "+topic, func() error {
+			status := linkedTopic(p.Status(topic), topic)
+			return errorUnless(strings.Contains(status.Partitions[0].Pending+status.Copy.Reason, text), "it is %+v", status)
+		})
+	}
+	remove(p.Target.Nodes[0], "here-0", "hole-0/00000000000000000003.log")
+	awaitPending("here", "the copy lacks records")
+	p.awaitStopped("hole", "in this cluster has lost records")
+
+	remove(p.Source.Nodes[0], "there-0")
+	awaitPending("there", "which retention does not explain")
+	if effort.Full() {
+		p.awaitStopped("there", "starts at offset 2")
+	}
+	wantValues(t, p.Target.At.Clients[0], "there", "a b")
+	p.Produce(p.Source, "trimmed", 0, 1)
+	p.awaitSameBatches("trimmed")
+	trimPartition(t, p.SourceAdmin, "trimmed", 2)
+	p.awaitSameBatches("trimmed")
 }
 
 // firstBatchOffset returns the base offset of the first batch on broker 1, or -1.

@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
@@ -34,7 +36,7 @@ func (p *partition) takeEmpty(r *kmsg.FetchResponseTopicPartition, sent time.Tim
 		return false
 	}
 	startMoves := min(r.LogStartOffset, p.end) > p.local.LogStart() || (p.end < p.sourceStart && r.HighWatermark == p.sourceStart)
-	if p.step != comparesLast && startMoves {
+	if (p.step != comparesLast && startMoves) || p.checkLosses() != nil {
 		return false
 	}
 	p.sourceEnd = r.HighWatermark
@@ -45,8 +47,11 @@ func (p *partition) takeEmpty(r *kmsg.FetchResponseTopicPartition, sent time.Tim
 		if p.step == fetchesFirst {
 			p.step = fetches
 		}
-		p.progress.noteFailure(fmt.Sprintf("the source has records up to offset %d and sends none; if they are in a bucket, that may be failing", p.sourceEnd))
+		p.progress.noteFailure(fmt.Sprintf("the source ends at offset %d but sends no records; it has lost them, or its bucket is failing", p.sourceEnd))
 	default:
+		if p.step != comparesLast {
+			p.sourceStart = r.LogStartOffset
+		}
 		p.noteResponse(sent)
 	}
 	return true
@@ -59,15 +64,15 @@ func (p *partition) take(r *kmsg.FetchResponseTopicPartition, sent time.Time, re
 	earlier := p.commit
 	p.commit = nil
 	compares := p.step == comparesLast
-	err := p.read(r)
+	err := cmp.Or(p.read(r), p.checkLosses())
 	release()
 	if offset, ok := errors.AsType[resetNeeded](err); ok {
 		return p.reset(int64(offset))
 	}
 	if errors.Is(err, replica.ErrWait) {
-		ready := newSignal()
-		p.local.WhenReady(ready.notify)
-		ready.wait(p.ctx, nil)
+		ready := concurrent.NewSignal()
+		p.local.WhenReady(ready.Notify)
+		ready.Wait(p.ctx, nil)
 		return p.awaitReplicas()
 	}
 	if err != nil || compares {
@@ -89,7 +94,7 @@ func (p *partition) read(r *kmsg.FetchResponseTopicPartition) error {
 	case fetch.Diverged:
 		return p.diverged(r.DivergingEpoch)
 	case fetch.Unreadable:
-		return fmt.Errorf("the source cannot read its records at offset %d; see the log of its broker %d", p.end, p.leader.broker)
+		return fmt.Errorf("the source cannot read its records at offset %d; see the log of its broker %d: %w", p.end, p.leader.broker, err)
 	default: // after OutOfRange the next attempt finds out which end of the log has moved
 		return refusal(err)
 	}
@@ -226,6 +231,11 @@ func (p *partition) noteResponse(sent time.Time) {
 	}
 	p.step = fetches
 	p.doubtedSince = time.Time{}
+	p.hasFetched, p.interrupted = true, false
+	// The source's start may also go back for a while after an election, so this stops nothing. Only a
+	// gap that no segment can span makes a complete copy begin above that start.
+	lacking := p.local.LogStart() - p.sourceStart
+	p.progress.startsLate.Store(p.sourceStart >= 0 && lacking > 0 && lacking < math.MaxInt32)
 	p.progress.advance(sourceState{p.leader, p.sourceEnd, sent}, p.end)
 	if p.progress.beginComparison(p.local.Topic.Config()) {
 		p.c.running.Go(p.compareKeys)

@@ -18,6 +18,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -47,7 +48,7 @@ type Copier struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	image   atomic.Pointer[meta.Image]
-	changed signal
+	changed concurrent.Signal
 
 	throttle    throttle
 	diskJobs    semaphore
@@ -61,7 +62,7 @@ type Copier struct {
 // Start returns a Copier that waits for its first image.
 func Start(o Options) *Copier {
 	ctx, cancel := context.WithCancel(context.Background())
-	c := &Copier{o: o, cancel: cancel, changed: newSignal(),
+	c := &Copier{o: o, cancel: cancel, changed: concurrent.NewSignal(),
 		diskJobs: make(semaphore, maxDiskJobs), comparisons: make(semaphore, 1), stops: make(semaphore, 1)}
 	c.image.Store(meta.Empty())
 	c.partitions.Store(&map[*replica.Partition]*partition{})
@@ -72,7 +73,7 @@ func Start(o Options) *Copier {
 // Apply takes an image that Options.Table has applied. It does not block.
 func (c *Copier) Apply(im *meta.Image) {
 	c.image.Store(im)
-	c.changed.notify()
+	c.changed.Notify()
 }
 
 // Close stops the copying, and waits for its goroutines.
@@ -83,7 +84,7 @@ func (c *Copier) Close() {
 
 func (c *Copier) run(ctx context.Context) {
 	var r *router
-	for c.changed.wait(ctx, nil) {
+	for c.changed.Wait(ctx, nil) {
 		im := c.image.Load()
 		link := im.ClusterLink(c.o.Link)
 		if link == nil {
@@ -166,6 +167,9 @@ func (c *Copier) Report() map[wire.UUID][]linkapi.Partition {
 			report.Pending = "the leader has not opened its log yet"
 		} else if t.Copy.Follows() && (p == nil || p.writer != w) {
 			report.Pending = notFetched
+		}
+		if t.Copy.Follows() && (hasLosses(local) || (p != nil && p.progress.startsLate.Load())) {
+			report.Pending, report.Problem = lostHere, lostHere
 		}
 		reports[t.ID] = append(reports[t.ID], report)
 	})

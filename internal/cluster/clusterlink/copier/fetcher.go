@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/replica"
@@ -52,7 +53,7 @@ type fetcher struct {
 	client      *source.Client
 	throttle    *throttle
 	connections atomic.Int64 // the connections that client has opened to the broker
-	changed     signal
+	changed     concurrent.Signal
 
 	// These fields belong to the goroutine of the fetcher.
 	checkedAt  int64 // the value of connections when the cluster ID was checked
@@ -69,7 +70,7 @@ type fetcher struct {
 }
 
 func startFetcher(r *router, to route) *fetcher {
-	f := &fetcher{route: to, router: r, throttle: new(throttle), changed: newSignal(), size: minResponse}
+	f := &fetcher{route: to, router: r, throttle: new(throttle), changed: concurrent.NewSignal(), size: minResponse}
 	if to.copying {
 		f.throttle = &r.c.throttle
 	}
@@ -103,7 +104,7 @@ func (f *fetcher) run(ctx context.Context) {
 	list = append(list, f.ready...)
 	r.mu.Unlock()
 	for _, p := range list {
-		p.fail(err)
+		p.interrupt(err)
 	}
 }
 
@@ -169,7 +170,7 @@ func (f *fetcher) next(ctx context.Context) ([]*partition, *fetch.Many, error) {
 		if unused {
 			return nil, nil, errUnused
 		}
-		f.changed.wait(ctx, time.After(delay))
+		f.changed.Wait(ctx, time.After(delay))
 	}
 	return nil, nil, ctx.Err()
 }
@@ -337,5 +338,5 @@ func (f *fetcher) update(change func()) {
 	f.router.mu.Lock()
 	change()
 	f.router.mu.Unlock()
-	f.changed.notify()
+	f.changed.Notify()
 }

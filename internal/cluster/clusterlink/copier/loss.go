@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -47,20 +48,26 @@ func (p *partition) doubt(sign string) error {
 // prepare compares the copy with the ends of the source's log. logEnd is -1 if the source does not
 // tell it. The high watermark would not do, because it may fall after an election.
 func (p *partition) prepare(logStart, logEnd int64) error {
-	if err := p.awaitReplicas(); err != nil {
+	p.progress.noteSourceEnd(logEnd)
+	err := p.awaitReplicas()
+	if err := cmp.Or(p.checkLosses(), err); err != nil {
 		return err
 	}
 	if end := p.local.Log().LogEnd(); end != p.end {
-		if err := p.onDisk(func() error { return p.readLast(end) }); err != nil {
-			return fmt.Errorf("the last batch of the copy cannot be read: %w", err)
+		last, err := p.headerBefore(end)
+		if err != nil {
+			return err
 		}
-		p.end = end
+		p.last, p.end = last, end
 		if p.local.Topic.Config().CleanupCompact {
 			p.progress.noteGap() // an earlier leader may have copied one
 		}
 	}
 	if logEnd >= 0 && logEnd < p.end {
 		return p.lost("its log ends at offset %d, and the copy at %d", logEnd, p.end)
+	}
+	if err := p.checkStart(logStart, logEnd); err != nil {
+		return err
 	}
 	p.sourceStart = logStart
 	if p.local.Log().NearlyFull() { // only the source's retention frees the space of a copy
@@ -75,29 +82,68 @@ func (p *partition) prepare(logStart, logEnd int64) error {
 	return nil
 }
 
-// readLast reads the header of the batch before end, which is committed.
-func (p *partition) readLast(end int64) error {
-	p.last = nil
+// checkStart judges a start that has passed the whole copy while the partition was not fetching. A broker
+// that has lost the files of its only replica continues at their end, which looks just like a deletion.
+// So after an outage of such a source, the copy gives up its records only if retention explains that.
+// A new leader knows of no outage, and suspects a start exactly at its end.
+func (p *partition) checkStart(logStart, logEnd int64) error {
+	suspect := (p.interrupted && logStart >= p.end) || (!p.hasFetched && logStart == p.end)
+	if !suspect || !p.leader.alone || p.local.LogStart() >= p.end || len(p.last) == 0 {
+		return nil
+	}
+	c := p.local.Topic.Config()
+	bySize := c.RetentionBytes >= 0 && logStart < logEnd
+	byTime := c.RetentionMs >= 0 && p.last.MaxTimestamp() <= time.Now().UnixMilli()-c.RetentionMs
+	if c.CleanupDelete && (bySize || byTime) {
+		return nil
+	}
+	return p.doubt(fmt.Sprintf("its only replica starts at offset %d after an outage, which retention does not explain", logStart))
+}
+
+// headerBefore returns the header of the copy's batch before an offset, or nil if there is none.
+func (p *partition) headerBefore(end int64) (header record.Batch, err error) {
 	if p.local.LogStart() >= end {
+		return nil, nil
+	}
+	options := replica.ReadOptions{Offset: end - 1, LeaderEpoch: p.writer.LeaderEpoch, LastFetchedEpoch: -1, MinOne: true, Block: true}
+	err = p.onDisk(func() error {
+		var r replica.ReadResult
+		err := p.local.Read(&options, &r)
+		defer r.Slice.Release()
+		if err == nil && r.HighWatermark < end {
+			return errors.New("it is not committed yet")
+		}
+		if err == nil && r.Slice.Length > 0 {
+			header = make(record.Batch, record.HeaderSize)
+			_, err = r.Slice.ReadAt(header, 0)
+		}
+		return err
+	})
+	if err != nil && err != io.EOF {
+		return nil, fmt.Errorf("the copy cannot be read at offset %d: %w", end-1, err)
+	}
+	return header, nil
+}
+
+// lostHere is the problem of a copy that must not be promoted.
+const lostHere = "the copy lacks records that the source may still have; unless it recovers, `millrace topic delete` here copies it again"
+
+// hasLosses reports whether a log lacks records below its end. A lost end is simply fetched again.
+func hasLosses(p *replica.Partition) bool {
+	return slices.ContainsFunc(engine.Losses(p.Log()), func(l engine.Loss) bool { return l.To > p.LogStart() })
+}
+
+// checkLosses stops a topic whose only replica here has lost records, because `cluster accept-loss`
+// would make them look like a gap of compaction.
+func (p *partition) checkLosses() error {
+	if !hasLosses(p.local) {
 		return nil
 	}
-	var r replica.ReadResult
-	err := p.local.Read(&replica.ReadOptions{Offset: end - 1, LeaderEpoch: p.writer.LeaderEpoch, LastFetchedEpoch: -1, MinOne: true, Block: true}, &r)
-	defer r.Slice.Release()
-	switch {
-	case err != nil:
-		return err
-	case r.HighWatermark < end:
-		return errors.New("it is not committed yet")
-	case r.Slice.Length == 0:
+	t := p.c.image.Load().TopicByID(p.local.Topic.ID)
+	if t == nil || len(t.Partitions[p.local.Index].Replicas) > 1 {
 		return nil
 	}
-	header := make(record.Batch, record.HeaderSize)
-	if _, err := r.Slice.ReadAt(header, 0); err != nil && err != io.EOF {
-		return err
-	}
-	p.last = header
-	return nil
+	return fmt.Errorf("%w: its only replica in this cluster has lost records", replica.ErrCannotCopy)
 }
 
 // compareLast compares the last batch of the copy with the first one of a response. Leader epochs are

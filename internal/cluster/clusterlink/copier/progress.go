@@ -30,14 +30,14 @@ type sourceState struct {
 
 // progress is the state of a partition that reports and the comparison by key read.
 type progress struct {
-	missed atomic.Int64
+	missed     atomic.Int64
+	startsLate atomic.Bool // the source has records below the start of the copy
 
 	mu     sync.Mutex
 	source sourceState
 	// goal is an earlier state of the source, which the copy has not reached yet. Under a steady load
 	// it may never reach the latest one.
 	goal      sourceState
-	began     time.Time
 	currentAt time.Time // the copy has all that the source had at this time
 	caughtUp  bool      // this leader has set currentAt
 
@@ -55,7 +55,6 @@ type progress struct {
 
 func (s *progress) begin(currentAt time.Time) {
 	s.source.end = linkapi.Unknown
-	s.began = time.Now()
 	s.currentAt = currentAt
 	s.pending = notFetched
 	s.gapLagMs = -1
@@ -75,6 +74,13 @@ func (s *progress) advance(source sourceState, end int64) {
 		s.caughtUp = true
 		s.goal = source
 	}
+}
+
+// noteSourceEnd keeps the lag current while the partition cannot fetch.
+func (s *progress) noteSourceEnd(end int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.source.end = max(s.source.end, end)
 }
 
 func (s *progress) latest() sourceState {
@@ -160,10 +166,7 @@ func (s *progress) describe(r *linkapi.Partition, c *config.TopicConfig, follows
 	} else if s.failedAttempts >= problemAttempts {
 		r.Problem = s.comparisonError
 	}
-	behind := time.Since(s.began)
-	if s.caughtUp {
-		behind = time.Since(s.currentAt)
-	}
+	behind := max(time.Since(s.currentAt), 0)
 	// A request that waits at the source for new records is no lag.
 	if s.pending != "" || r.LogEnd < r.SourceEnd || behind > 4*maxWait {
 		r.BehindMs = behind.Milliseconds()

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/meta"
 )
@@ -30,7 +31,7 @@ type router struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	client *source.Client // for all requests but the fetches of the fetchers
-	added  signal
+	added  concurrent.Signal
 
 	mu       sync.Mutex // also guards the queues of the fetchers
 	waiting  []*partition
@@ -46,7 +47,7 @@ type route struct {
 }
 
 func startRouter(ctx context.Context, c *Copier, link *meta.ClusterLink) *router {
-	r := &router{c: c, link: link, client: source.New(c.o.Dir, link), added: newSignal(), fetchers: map[route]*fetcher{}}
+	r := &router{c: c, link: link, client: source.New(c.o.Dir, link), added: concurrent.NewSignal(), fetchers: map[route]*fetcher{}}
 	r.ctx, r.cancel = context.WithCancel(ctx)
 	c.running.Go(r.run)
 	return r
@@ -61,12 +62,12 @@ func (r *router) add(p *partition) {
 
 func (r *router) addLocked(list ...*partition) {
 	r.waiting = append(r.waiting, list...)
-	r.added.notify()
+	r.added.Notify()
 }
 
 func (r *router) run() {
 	defer r.client.Close()
-	for r.added.wait(r.ctx, nil) {
+	for r.added.Wait(r.ctx, nil) {
 		if due := r.takeDue(); len(due) > 0 {
 			r.route(due)
 		}
@@ -99,7 +100,7 @@ func (r *router) route(list []*partition) {
 	response, err := r.client.Metadata(r.ctx, slices.Collect(maps.Keys(names)))
 	if err != nil {
 		for _, p := range list {
-			p.fail(err)
+			p.interrupt(err)
 		}
 		return
 	}
@@ -122,7 +123,7 @@ func (r *router) route(list []*partition) {
 			to := route{p.leader.broker, address, p.isCopying()}
 			routed[to] = append(routed[to], p)
 		} else {
-			p.fail(errors.New("the partition has no leader at the source"))
+			p.interrupt(errors.New("the partition has no leader at the source"))
 		}
 	}
 	r.assign(routed)
@@ -140,7 +141,7 @@ func (p *partition) findLeader(t kmsg.MetadataResponseTopic) error {
 		return errors.New("the source has another topic with this name now")
 	}
 	found := &t.Partitions[p.local.Index]
-	p.leader = sourceLeader{found.Leader, found.LeaderEpoch, t.TopicID}
+	p.leader = sourceLeader{found.Leader, found.LeaderEpoch, t.TopicID, len(found.Replicas) == 1}
 	p.step = readsEnds
 	return nil
 }
@@ -164,6 +165,6 @@ func (r *router) assign(routed map[route][]*partition) {
 		}
 		f.ready = append(f.ready, list...)
 		f.urgent = true
-		f.changed.notify()
+		f.changed.Notify()
 	}
 }

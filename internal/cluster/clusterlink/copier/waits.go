@@ -2,33 +2,9 @@ package copier
 
 import (
 	"context"
-	"time"
 
 	"github.com/millrace/millrace/replica"
 )
-
-// signal wakes one goroutine. Several notifications before its next wait count as one.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-// wait returns false if the context or the time-out, which may be nil, ends before a notification.
-func (s signal) wait(ctx context.Context, timeout <-chan time.Time) bool {
-	select {
-	case <-s:
-		return ctx.Err() == nil
-	case <-timeout:
-	case <-ctx.Done():
-	}
-	return false
-}
 
 // semaphore limits the concurrent calls of run to its capacity.
 type semaphore chan struct{}
