@@ -74,6 +74,8 @@ type TopicCopy struct {
 	// that the fence has replaced. It lacks a setting that the topic inherited from its broker.
 	Fenced bool
 	Saved  map[string]string
+	// Returning means that a return has begun, and that the source may lack records from the cuts on.
+	Returning bool
 	// Cuts has the log end of each partition at the promotion.
 	Cuts []int64
 }

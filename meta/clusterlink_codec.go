@@ -56,13 +56,14 @@ func (r *TopicCopyRecord) append(dst []byte) []byte {
 	dst = appendVarints(dst, c.CurrentAt, c.Attempt)
 	dst = appendFlag(dst, c.Fenced)
 	dst = appendSettings(dst, c.Saved)
+	dst = appendFlag(dst, c.Returning)
 	dst = binary.AppendUvarint(dst, uint64(len(c.Cuts)))
 	return appendVarints(dst, c.Cuts...)
 }
 
 func (d *decoder) topicCopy() TopicCopyRecord {
 	r := TopicCopyRecord{d.uuid(), TopicCopy{Link: d.string(), SourceID: d.uuid(), OwnFrom: d.int32(), State: d.copyState(),
-		Reason: d.string(), CurrentAt: d.int64(), Attempt: d.int64(), Fenced: d.flag(), Saved: d.settings()}}
+		Reason: d.string(), CurrentAt: d.int64(), Attempt: d.int64(), Fenced: d.flag(), Saved: d.settings(), Returning: d.flag()}}
 	if n := d.length(1); n > 0 {
 		r.Copy.Cuts = make([]int64, n)
 	}
@@ -83,8 +84,8 @@ func (d *decoder) copyState() CopyState {
 
 func (r *TopicCopyRecord) describe() string {
 	c := &r.Copy
-	return fmt.Sprintf("copy %s link=%q source=%s ownFrom=%d %s reason=%q currentAt=%d attempt=%d cuts=%v fenced=%t%s",
-		r.TopicID, c.Link, c.SourceID, c.OwnFrom, c.State, c.Reason, c.CurrentAt, c.Attempt, c.Cuts, c.Fenced, settings(c.Saved))
+	return fmt.Sprintf("copy %s link=%q source=%s ownFrom=%d %s reason=%q currentAt=%d attempt=%d cuts=%v returning=%t fenced=%t%s",
+		r.TopicID, c.Link, c.SourceID, c.OwnFrom, c.State, c.Reason, c.CurrentAt, c.Attempt, c.Cuts, c.Returning, c.Fenced, settings(c.Saved))
 }
 
 func appendNames(dst []byte, names []string) []byte {

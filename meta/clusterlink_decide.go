@@ -175,9 +175,9 @@ func checkCopiedSettings(im *Image, resource Resource, rs []Record) ResourceResu
 	return ResourceResult{Resource: resource}
 }
 
-// holdsFence reports whether neither cluster may accept producers. Such a topic is not deleted,
-// because it has the settings that lift the fence.
-func (t *Topic) holdsFence() bool { return t.Copy.ReadOnly() && t.Copy.Fenced }
+// isInTransit reports whether a promotion or a return is unfinished. Such a topic is not deleted,
+// because it has the settings that lift the fence, or records that the source lacks.
+func (t *Topic) isInTransit() bool { return t.Copy.ReadOnly() && (t.Copy.Fenced || t.Copy.Returning) }
 
-const fenceInPlace = "The topic may still be fenced at the source of its link. Run `millrace link return` first, " +
-	"or `millrace link failover` if the source is gone."
+const inTransit = "The topic may still be fenced at the source of its link, or have records that were not returned. " +
+	"Run `millrace link return` first, or `millrace link failover` if the source is gone."

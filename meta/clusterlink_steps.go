@@ -33,7 +33,7 @@ const (
 	BeginPromotion    StepKind = "begin"       // from Following or Promoting to Promoting
 	CancelPromotion   StepKind = "cancel"      // from Promoting to Following; Stopped stays
 	CompletePromotion StepKind = "complete"    // from Promoting to Promoted
-	FenceLifted       StepKind = "unfence"     // clears Fenced and Saved, except in Promoting
+	FenceLifted       StepKind = "unfence"     // clears Fenced, Saved, Returning; not in Promoting
 	FailOver          StepKind = "failover"    // from each read-only state to FailedOver
 	BeginReturn       StepKind = "return"      // from Promoted to Returned
 	CancelReturn      StepKind = "undo-return" // from Returned to Promoted
@@ -90,14 +90,18 @@ func (s *LinkStep) next(t *Topic, named *StepTopic) (TopicCopy, error) {
 		c.Cuts = named.Cuts
 	case s.Kind == FenceLifted && !in(Promoting):
 		c.Fenced, c.Saved = false, nil
+		c.Returning = false
 	case s.Kind == FailOver && c.ReadOnly():
 		c.State = FailedOver
 		c.Reason = ""
 		c.Cuts = nil
+		c.Returning = false
 	case s.Kind == BeginReturn && in(Promoted, Returned):
+		c.Returning = c.Returning || in(Promoted)
 		c.State = Returned
 	case s.Kind == CancelReturn && in(Promoted, Returned):
 		c.State = Promoted
+		c.Returning = false
 	case s.Kind == CancelPromotion && in(Following, Stopped), s.Kind == CompletePromotion && in(Promoted), s.Kind == FailOver:
 		// The step was made before.
 	default:

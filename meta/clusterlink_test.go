@@ -129,6 +129,22 @@ func TestARepeatedPromotionKeepsTheFirstSettings(t *testing.T) {
 	}
 }
 
+func TestATopicIsKeptUntilItsReturnHasFinished(t *testing.T) {
+	l := newLinked(t)
+	l.change(CopyChange{CaughtUp: true})
+	for _, kind := range []StepKind{BeginPromotion, CompletePromotion, BeginReturn} {
+		l.step(wire.None, kind, 1, StepTopic{Cuts: []int64{0, 0}}) // without a fence
+	}
+	if code := l.deleteOrders(); code != wire.PolicyViolation {
+		t.Fatalf("the deletion during the return: %v", code)
+	}
+	l.step(wire.None, FenceLifted, 1, StepTopic{})
+	l.step(wire.None, BeginReturn, 1, StepTopic{})
+	if code := l.deleteOrders(); code != wire.None {
+		t.Fatalf("the deletion after the return: %v", code)
+	}
+}
+
 func TestADeletedTopicIsCopiedAgainUnlessItWasTakenOver(t *testing.T) {
 	l := newLinked(t)
 	again := LinkFindings{New: []NewCopy{{Name: "orders", Partitions: 1}}}

@@ -270,8 +270,8 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.ID = t.ID
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
-			case t.holdsFence():
-				r.Code, r.Message = wire.PolicyViolation, fenceInPlace
+			case t.isInTransit():
+				r.Code, r.Message = wire.PolicyViolation, inTransit
 			default:
 				r.ID = t.ID
 				ids[t.ID] = -1
@@ -293,8 +293,8 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.Named = true
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
-			case t.holdsFence():
-				r.Code, r.Message = wire.PolicyViolation, fenceInPlace
+			case t.isInTransit():
+				r.Code, r.Message = wire.PolicyViolation, inTransit
 			default:
 				r.Name, r.Named = t.Name, true
 				records = append(records, RemoveTopicRecord{t.ID})

@@ -85,6 +85,7 @@ func newReturn() *cobra.Command {
 transactions, lifts the fence, and produces the records that were committed since the promotion to the source. They keep their order
 and their timestamps, and also their offsets unless transactions lie between them. The groups that have committed here get the
 matching offsets at the source. A topic that is not promoted yet goes on following, and only its fence and its groups are handled.
+A source with LogAppendTime gives the records new timestamps.
 
 The command refuses before any change if the source has other records after the promotion, if records here were deleted or compacted,
 if partitions were added, or if the source would refuse a record. If it was interrupted, run it again: it sends only the missing records.

@@ -155,7 +155,10 @@ func stateProblems(topics []*meta.Topic) (problems []string) {
 				"This copy may have records that exist nowhere else. Only if the source still has all that you need, "+
 				"`millrace topic delete` makes room for a new copy.", t.Name, sentence(t.Copy.Reason)))
 		}
-		if t.Copy.ReadOnly() && t.Copy.Fenced {
+		if t.Copy.Returning {
+			problems = append(problems, fmt.Sprintf("The return of the topic %s has not finished, so the source may lack records and may be fenced. "+
+				"Unless the command is still running, run `millrace link return` again.", t.Name))
+		} else if t.Copy.ReadOnly() && t.Copy.Fenced {
 			remedy := "run `millrace link return`"
 			if t.Copy.Follows() {
 				remedy = "repeat `millrace link promote`, or cancel it with `millrace link return`"

@@ -45,9 +45,7 @@ func (s *Session) PlanFailover(ctx context.Context, names []string, timeout time
 			plan.warn("--all leaves out the topics that were given back to the source: %s", FirstOf(namesOf(returned)))
 		}
 	}
-	if link.ContactAgeMs != linkapi.Unknown {
-		plan.warn("the source was last reached %s ago", text.Duration(time.Duration(link.ContactAgeMs)*time.Millisecond))
-	}
+	plan.warnOfAges(link, topics)
 	plan.warn("records that were not copied are lost here, and the source is not fenced; millrace link promote loses nothing")
 	plan.warn("a failover is not atomic across partitions: a transaction may be committed in one and aborted in another")
 	plan.warnOfFences(topics)
@@ -64,6 +62,26 @@ func (s *Session) PlanFailover(ctx context.Context, names []string, timeout time
 		return nil
 	}
 	return plan, nil
+}
+
+// warnOfAges states the recovery point. It gives an absolute time, because an operator needs it days
+// later to save the lost records from the source.
+func (p *Plan) warnOfAges(link *linkapi.Link, topics []linkapi.Topic) {
+	age := func(ms int64) string {
+		if ms == linkapi.Unknown {
+			return "unknown"
+		}
+		return text.Duration(time.Duration(ms) * time.Millisecond)
+	}
+	p.warn("time since the last known contact with the source: %s; age of the group offsets: %s", age(link.ContactAgeMs), age(link.OffsetsAgeMs))
+	var times []int64
+	for _, t := range inState(topics, meta.Following, meta.Promoting) {
+		times = append(times, t.Copy.CurrentAt)
+	}
+	if len(times) > 0 {
+		p.warn("the recovery point is %s: the topics that follow had caught up with the source at that time or later",
+			time.UnixMilli(slices.Min(times)).UTC().Format(time.RFC3339))
+	}
 }
 
 // abortCopied aborts the transactions that the source has left open. A partition without a leader

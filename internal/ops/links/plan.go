@@ -47,6 +47,9 @@ func newPlan(link *linkapi.Link, topics []linkapi.Topic) *Plan {
 	p := &Plan{Link: link.Definition.Name, From: link.Definition.From, Topics: []PlannedTopic{}}
 	for _, t := range topics {
 		p.Topics = append(p.Topics, Summarize(t))
+		if t.Missed > 0 && t.Copy.ReadOnly() {
+			p.warn("%s lacks %s that the source deleted before they were copied", t.Name, text.Counted(t.Missed, "offset"))
+		}
 	}
 	return p
 }

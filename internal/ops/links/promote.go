@@ -159,7 +159,7 @@ func (p *promotion) takeOver(ctx context.Context) error {
 	// The source is not fenced in vain if its groups cannot be read, or another topic holds rounds
 	// up.
 	if _, err := p.awaitRound(ctx, "catching up", false); err != nil {
-		return err
+		return problem.WithRemedy(err, "the group offsets wait for all topics that follow, also for those that this command does not name")
 	}
 	isQuiet := func(ctx context.Context) ([]string, error) { return p.compare(ctx, quietTime) }
 	if err := p.await(ctx, "waiting for the producers to leave the source", isQuiet); err != nil {
@@ -304,7 +304,7 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 		return cause
 	}
 	return withOutcome(cause, "the promotion of "+FirstOf(namesOf(topics))+" is canceled, and the source accepts producers",
-		"run the command again when the source has no producers and no open transactions")
+		"run the command again when all topics have caught up, and the named ones have no producers and no open transactions at the source")
 }
 
 // cancelRemaining cancels the promotion of the topics that no other command has taken, and returns

@@ -2,6 +2,8 @@ package links
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/fetch"
@@ -47,6 +49,19 @@ func TestReturnNoticesCompaction(t *testing.T) {
 		if removed != c.removed {
 			t.Errorf("%d records, read from offset %d: removed is %t", c.batch.Count(), c.from, removed)
 		}
+	}
+}
+
+func TestThePlanOfAFailoverSaysWhatIsMissing(t *testing.T) {
+	link := &linkapi.Link{ContactAgeMs: 5000, OffsetsAgeMs: linkapi.Unknown, Topics: []linkapi.Topic{
+		{Name: "a", Missed: 3, Copy: meta.TopicCopy{State: meta.Following, CurrentAt: 120_000}},
+		{Name: "b", Copy: meta.TopicCopy{State: meta.Following, CurrentAt: 60_000}},
+		{Name: "c", Copy: meta.TopicCopy{State: meta.Copying}},
+	}}
+	plan := newPlan(link, link.Topics)
+	plan.warnOfAges(link, link.Topics)
+	if !slices.EqualFunc(plan.Warnings, []string{"a lacks 3 offsets", "group offsets: unknown", "1970-01-01T00:01:00Z"}, strings.Contains) {
+		t.Errorf("got %q", plan.Warnings)
 	}
 }
 

@@ -72,15 +72,8 @@ func (h *handback) refusal(err error) error {
 
 func (h *handback) describe(topics []linkapi.Topic) {
 	unsent := map[string]int64{}
-	var mixed, doubled []string
 	for name, t := range h.tails {
 		unsent[name.Topic] += t.unsent
-		if t.mayDouble() {
-			doubled = append(doubled, t.here.String())
-		}
-		if t.foreign && t.unsent > 0 {
-			mixed = append(mixed, t.here.String())
-		}
 	}
 	for _, t := range topics {
 		add := func(change string) {
@@ -96,13 +89,22 @@ func (h *handback) describe(topics []linkapi.Topic) {
 			add("commit the offsets of the groups that have committed here")
 		}
 	}
-	if len(doubled) > 0 {
-		slices.Sort(doubled)
-		h.plan.warn("an earlier return may have sent some of the records already, which then arrive twice, in %s", FirstOf(doubled))
+	h.warnOfTails("an earlier return may have sent some of the records already, which then arrive twice", (*tail).mayDouble)
+	h.warnOfTails("the records get other offsets, and follow newer ones with the same key", func(t *tail) bool { return t.foreign && t.unsent > 0 })
+	h.warnOfTails("the records get new timestamps, because the source uses LogAppendTime", func(t *tail) bool { return t.limits.logAppendTime })
+}
+
+// warnOfTails adds a warning that names the partitions to which it applies.
+func (h *handback) warnOfTails(warning string, applies func(*tail) bool) {
+	var names []string
+	for _, t := range h.tails {
+		if applies(t) {
+			names = append(names, t.here.String())
+		}
 	}
-	if len(mixed) > 0 {
-		slices.Sort(mixed)
-		h.plan.warn("the records get other offsets, and follow newer ones with the same key, in %s", FirstOf(mixed))
+	if len(names) > 0 {
+		slices.Sort(names)
+		h.plan.warn("%s, in %s", warning, FirstOf(names))
 	}
 }
 
@@ -128,7 +130,7 @@ func (h *handback) run(ctx context.Context, timeout time.Duration) error {
 	}
 	// Until this step the topics count as a problem and cannot be deleted, so a kill does not go
 	// unnoticed while only this cluster has some of the records.
-	if err := h.stepByAttempt(ctx, meta.FenceLifted, fenced(h.promoted)); err != nil {
+	if err := h.stepByAttempt(ctx, meta.FenceLifted, h.promoted); err != nil {
 		return withOutcome(err, "the source has all records, but not the group offsets", "run the command again")
 	}
 	return h.carry(ctx, groups)
@@ -228,7 +230,7 @@ func (h *handback) locateTails(ctx context.Context, topics []linkapi.Topic) erro
 			if one == nil {
 				one = &tail{here: partition{here, p.Number}, there: partition{there, p.Number}, cut: t.Copy.Cuts[i], handled: &h.handled}
 				one.resumed = t.Copy.State == meta.Returned
-				one.settled = one.resumed && !t.Copy.Fenced
+				one.settled = one.resumed && !t.Copy.Returning
 				h.tails[name] = one
 			}
 			one.limits = limits

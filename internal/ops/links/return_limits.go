@@ -36,6 +36,7 @@ type limits struct {
 	maxBytes          int
 	compression       string
 	compacted         bool
+	logAppendTime     bool
 	beforeMs, afterMs int64
 }
 
@@ -46,19 +47,21 @@ func limitsOf(s settings, c *meta.TopicCopy, authorizedOperations int32) limits 
 		}
 		return otherwise
 	}
+	logAppendTime := s.value(timestampType) == "LogAppendTime"
 	timeLimit := func(name string) int64 {
-		if s.value(timestampType) == "LogAppendTime" {
+		if logAppendTime {
 			return math.MaxInt64
 		}
 		return min(number(s.value(name), math.MaxInt64), number(s.value(maxDifference), math.MaxInt64))
 	}
 	return limits{
-		mayWrite:    authorizedOperations <= 0 || authorizedOperations&(1<<kmsg.ACLOperationWrite) != 0, // not every source tells
-		maxBytes:    int(min(number(s.unfenced(c, maxMessageBytes), defaultMaxMessageBytes), number(s.value(segmentBytes), math.MaxInt32))),
-		compression: s.unfenced(c, compressionType),
-		compacted:   strings.Contains(s.value(cleanupPolicy), "compact"),
-		beforeMs:    timeLimit(maxBefore),
-		afterMs:     timeLimit(maxAfter),
+		mayWrite:      authorizedOperations <= 0 || authorizedOperations&(1<<kmsg.ACLOperationWrite) != 0, // not every source tells
+		maxBytes:      int(min(number(s.unfenced(c, maxMessageBytes), defaultMaxMessageBytes), number(s.value(segmentBytes), math.MaxInt32))),
+		compression:   s.unfenced(c, compressionType),
+		compacted:     strings.Contains(s.value(cleanupPolicy), "compact"),
+		logAppendTime: logAppendTime,
+		beforeMs:      timeLimit(maxBefore),
+		afterMs:       timeLimit(maxAfter),
 	}
 }
 

@@ -23,7 +23,7 @@ type tail struct {
 	end, sourceEnd int64
 	limits         limits
 	handled        *atomic.Int64
-	// resumed means that an earlier command may have sent records, and settled that it may have sent
+	// resumed means that an earlier command may have sent records, and settled that it has sent
 	// all of them.
 	resumed, settled bool
 	removed          bool // the source has deleted or compacted records above the cut

@@ -26,7 +26,8 @@ const (
 func (s *Session) Wait(ctx context.Context, timeout time.Duration) (link *linkapi.Link, groups int, err error) {
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if groups, err = s.awaitRound(limited, "copying records and group offsets", true); err != nil {
+	round, err := s.awaitRound(limited, "copying records and group offsets", true)
+	if err != nil {
 		return nil, 0, err
 	}
 	if link, err = s.Read(ctx); err != nil {
@@ -42,11 +43,12 @@ func (s *Session) Wait(ctx context.Context, timeout time.Duration) (link *linkap
 	if len(skipped) > 0 {
 		return nil, 0, s.unhealthy("not_copied", "the link has caught up, except for selected topics that have no copy: %s", FirstOf(skipped))
 	}
-	return link, groups, nil
+	link.MovedGroups = round.MovedGroups // the status lacks them if another broker makes the rounds now
+	return link, round.Groups, nil
 }
 
 // awaitRound begins a round, and waits until it has stored the offsets of the groups.
-func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (groups int, err error) {
+func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (round *linkapi.Round, err error) {
 	request := linkapi.Request{Round: &linkapi.RoundRequest{Link: s.Link, ID: randomID(), Copying: copying}}
 	workedAt := time.Now()
 	err = s.await(ctx, step, func(ctx context.Context) ([]string, error) {
@@ -54,12 +56,11 @@ func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (gr
 		if err != nil {
 			return nil, err
 		}
-		round := response.Round
+		round = response.Round
 		switch {
 		case round == nil:
 			return nil, errors.New("the response of the broker has no round")
 		case round.Done:
-			groups = round.Groups
 			return nil, nil
 		case round.Error != "" && time.Since(workedAt) > roundErrorPatience:
 			return nil, s.unhealthy("groups_unread", "the group offsets cannot be copied: %s", round.Error)
@@ -72,7 +73,7 @@ func (s *Session) awaitRound(ctx context.Context, step string, copying bool) (gr
 		}
 		return append([]string{text.Counted(round.Remaining, "offset") + " to go"}, round.Behind...), nil
 	})
-	return groups, err
+	return round, err
 }
 
 // await polls until check returns no obstacles. An error counts as an obstacle unless its cause is

@@ -137,7 +137,7 @@ func forgottenProducer(s *scenario) {
 func openTransaction(s *scenario) {
 	s.link(1, "")
 	producer := s.source.begin(numbered(0, "open", 3)...)
-	s.target.until(3, "link promote @ @ --yes --timeout 4s", "open-transaction-0", "open transaction", "is canceled")
+	s.target.until(3, "link promote @ @ --yes --timeout 4s", "open-transaction-0", "open transaction", "does not name", "is canceled")
 	s.expectFollowing()
 	s.target.run(3, "link wait @ --timeout 200ms")
 	s.source.check(producer.EndTransaction(s.source.context(), kgo.TryCommit))

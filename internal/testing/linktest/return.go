@@ -31,7 +31,7 @@ func killedReturn(s *scenario) {
 	s.target.check(process.Kill())
 	end()
 	if s.source.end(0) < 5010 {
-		s.target.run(3, "link status @", "link return")
+		s.target.run(3, "link status @", "has not finished", "link return")
 		s.target.run(1, "topic delete @ --yes", "link return")
 	}
 	s.target.signalAt("link return @ @ --yes", "committing the group offsets", syscall.SIGKILL)
@@ -72,7 +72,7 @@ func returnWithTransactions(s *scenario) {
 	s.target.until(3, "link return @ @ --yes --timeout 1s", "has an open transaction from offset 18", "still accepts the producers")
 	s.target.signalAt("link return @ @ --yes", "waiting for open transactions", syscall.SIGKILL)
 	s.target.check(open.EndTransaction(s.target.context(), kgo.TryCommit))
-	s.target.run(0, "link return @ @ --yes", "sent 6 records and the offsets of 8 groups")
+	s.target.run(0, "link return @ @ --yes", "sent 6 records and the offsets of 8 groups", "get new timestamps")
 	s.target.run(0, "link return @ @ --yes", "sent 0 records and the offsets of 0 groups")
 	s.source.expectValues(numbered(0, "old", 10), numbered(0, "first", 3), numbered(0, "last", 3))
 	for here, there := range translated {
