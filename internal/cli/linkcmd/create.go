@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/base/notation"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/ops/links"
 	"github.com/millrace/millrace/internal/ops/throttle"
@@ -169,7 +170,7 @@ func editList(list, add, remove []string, flag string) ([]string, error) {
 	for _, pattern := range remove {
 		at, found := slices.BinarySearch(list, pattern)
 		if !found {
-			return nil, fmt.Errorf("--remove-%s %s: the link has no such entry, only [%s]", flag, pattern, links.FirstOf(list))
+			return nil, fmt.Errorf("--remove-%s %s: the link has no such entry, only [%s]", flag, pattern, client.FirstFew(list))
 		}
 		list = slices.Delete(list, at, at+1)
 	}

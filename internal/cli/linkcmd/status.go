@@ -142,12 +142,12 @@ func (p *printer) status(s linkStatus) {
 	}
 	p.table(rows)
 	if len(s.MovedGroups) > 0 {
-		p.line("moved groups: %s", cli.Printable(links.FirstOf(s.MovedGroups)))
+		p.line("moved groups: %s", cli.Printable(client.FirstFew(s.MovedGroups)))
 	}
 	p.each("the group offsets wait", s.WaitingFor)
 	p.skipped(s.Skipped)
 	if len(s.Retired) > 0 {
-		p.line("taken over and deleted here: %s; millrace link alter %s --topic NAME copies such a topic again", links.FirstOf(s.Retired), s.Name)
+		p.line("taken over and deleted here: %s; millrace link alter %s --topic NAME copies such a topic again", client.FirstFew(s.Retired), s.Name)
 	}
 	p.each("note", s.Notes)
 	p.each("problem", s.Problems)
@@ -157,10 +157,10 @@ func (p *printer) definition(d definition) {
 	p.line("link %s from %s (cluster %s)", d.Name, d.From, d.SourceCluster)
 	parts := []string{"topics: all"}
 	if len(d.Include) > 0 {
-		parts[0] = "topics: " + links.FirstOf(d.Include)
+		parts[0] = "topics: " + client.FirstFew(d.Include)
 	}
 	if len(d.Exclude) > 0 {
-		parts[0] += " except " + links.FirstOf(d.Exclude)
+		parts[0] += " except " + client.FirstFew(d.Exclude)
 	}
 	parts = append(parts, "ACLs: "+d.ACLs)
 	if d.Rate > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/ops/links"
 )
 
@@ -41,7 +42,7 @@ or has no copy.`,
 			var out printer
 			if len(link.MovedGroups) > 0 {
 				out.line("warning: these groups have moved here and keep their own offsets: %s; millrace group delete gives a group back to the link",
-					cli.Printable(links.FirstOf(link.MovedGroups)))
+					cli.Printable(client.FirstFew(link.MovedGroups)))
 			}
 			out.each("problem", link.Problems)
 			out.line("link %s has caught up, with the offsets of %s", s.Link, cli.Counted(groups, "group"))

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/txninfo"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
@@ -42,7 +43,7 @@ func (s *Session) PlanFailover(ctx context.Context, names []string, timeout time
 		}
 		plan.warnOfSkipped(link)
 		if returned := inState(link.Topics, meta.Returned); len(returned) > 0 {
-			plan.warn("--all leaves out the topics that were given back to the source: %s", FirstOf(namesOf(returned)))
+			plan.warn("--all leaves out the topics that were given back to the source: %s", client.FirstFew(namesOf(returned)))
 		}
 	}
 	plan.warnOfAges(link, topics)

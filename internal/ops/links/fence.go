@@ -207,7 +207,7 @@ func (s *source) stillFenced(cause error, topics []linkapi.Topic) error {
 		lines = append(lines, liftCommand(s.link.From, t))
 	}
 	return problem.New(problem.Unhealthy, "still_fenced", fmt.Sprintf("BOTH CLUSTERS MAY REFUSE PRODUCERS of %s, because the fence was not lifted: %s",
-		FirstOf(namesOf(topics)), problem.Explain(cause).Message), strings.Join(lines, "\n  "))
+		client.FirstFew(namesOf(topics)), problem.Explain(cause).Message), strings.Join(lines, "\n  "))
 }
 
 // unfence lifts the fences, and then records that they are gone.

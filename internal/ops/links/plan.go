@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 )
@@ -159,14 +159,5 @@ func withStates(topics []linkapi.Topic) string {
 	for _, t := range topics {
 		parts = append(parts, fmt.Sprintf("%s (%s)", t.Name, t.Copy.State))
 	}
-	return FirstOf(parts)
-}
-
-// FirstOf joins the first entries of a list for a message, and counts the others.
-func FirstOf(list []string) string {
-	const shown = 8
-	if len(list) <= shown {
-		return strings.Join(list, ", ")
-	}
-	return fmt.Sprintf("%s, and %d more", strings.Join(list[:shown], ", "), len(list)-shown)
+	return client.FirstFew(parts)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/ops/retry"
@@ -303,7 +304,7 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 	if len(topics) == 0 {
 		return cause
 	}
-	return withOutcome(cause, "the promotion of "+FirstOf(namesOf(topics))+" is canceled, and the source accepts producers",
+	return withOutcome(cause, "the promotion of "+client.FirstFew(namesOf(topics))+" is canceled, and the source accepts producers",
 		"run the command again when all topics have caught up, and the named ones have no producers and no open transactions at the source")
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/linkapi"
@@ -47,7 +48,7 @@ func (s *Session) PlanReturn(ctx context.Context, names []string, appendRest boo
 	h := &handback{Session: s, plan: newPlan(link, topics), appendRest: appendRest, tails: map[client.PartitionName]*tail{},
 		promoted: inState(topics, meta.Promoted, meta.Returned), copies: inState(topics, meta.Following, meta.Promoting, meta.Stopped)}
 	if failedOver := inState(link.Topics, meta.FailedOver); len(names) == 0 && len(failedOver) > 0 {
-		h.plan.warn("--all leaves out the topics that have failed over: %s", FirstOf(namesOf(failedOver)))
+		h.plan.warn("--all leaves out the topics that have failed over: %s", client.FirstFew(namesOf(failedOver)))
 	}
 	if err := s.source.change(ctx, fenced(topics), fenceChange{lift: true, validateOnly: true}); err != nil {
 		return nil, h.refusal(err)
@@ -67,7 +68,7 @@ func (h *handback) refusal(err error) error {
 	if len(stuck) == 0 {
 		return err
 	}
-	return withOutcome(err, "BOTH CLUSTERS MAY REFUSE PRODUCERS of "+FirstOf(namesOf(stuck)), "millrace link failover makes these topics writable here")
+	return withOutcome(err, "BOTH CLUSTERS MAY REFUSE PRODUCERS of "+client.FirstFew(namesOf(stuck)), "millrace link failover makes these topics writable here")
 }
 
 func (h *handback) describe(topics []linkapi.Topic) {
@@ -104,7 +105,7 @@ func (h *handback) warnOfTails(warning string, applies func(*tail) bool) {
 	}
 	if len(names) > 0 {
 		slices.Sort(names)
-		h.plan.warn("%s, in %s", warning, FirstOf(names))
+		h.plan.warn("%s, in %s", warning, client.FirstFew(names))
 	}
 }
 
@@ -155,9 +156,9 @@ func (h *handback) reopen(ctx context.Context, cause error) error {
 		return h.refusal(cause)
 	}
 	if err := h.step(ctx, meta.CancelReturn, 0, topics); err != nil {
-		return withOutcome(cause, fmt.Sprintf("BOTH CLUSTERS MAY REFUSE PRODUCERS of %s: %v", FirstOf(namesOf(topics)), err), "run the command again")
+		return withOutcome(cause, fmt.Sprintf("BOTH CLUSTERS MAY REFUSE PRODUCERS of %s: %v", client.FirstFew(namesOf(topics)), err), "run the command again")
 	}
-	return h.refusal(withOutcome(cause, "this cluster still accepts the producers of "+FirstOf(namesOf(topics)), "then run the command again"))
+	return h.refusal(withOutcome(cause, "this cluster still accepts the producers of "+client.FirstFew(namesOf(topics)), "then run the command again"))
 }
 
 // inspect compares the records above the cuts with those of the source, and checks that the source
@@ -274,30 +275,26 @@ func (h *handback) inParallel(ctx context.Context, step, unit string, count int,
 	if count == 0 {
 		return nil
 	}
-	workers := min(count, 8)
+	const workers = 8
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	h.handled.Store(0)
 	h.Progress(step, "")
-	var taken atomic.Int64
-	ended := make(chan struct{})
-	for range workers {
-		go func() {
-			for i := taken.Add(1) - 1; i < int64(count) && ctx.Err() == nil; i = taken.Add(1) - 1 {
-				if err := work(ctx, int(i)); err != nil {
-					cancel(err)
-				}
+	ended := make(chan error)
+	go func() {
+		ended <- concurrent.Each(count, workers, func(i int) error {
+			if err := work(ctx, i); err != nil {
+				cancel(err)
 			}
-			ended <- struct{}{}
-		}()
-	}
-	for ticks := time.Tick(pollInterval); workers > 0; {
+			return context.Cause(ctx)
+		})
+	}()
+	for ticks := time.Tick(pollInterval); ; {
 		select {
-		case <-ended:
-			workers--
+		case err := <-ended:
+			return err
 		case <-ticks:
 			h.Progress(step, text.Counted(h.handled.Load(), unit))
 		}
 	}
-	return context.Cause(ctx)
 }

@@ -84,7 +84,7 @@ func (h *handback) readGroups(ctx context.Context) (groups []movedGroup, err err
 		h.plan.warn("the link does not update a group that has committed here; if it goes back to the source, run millrace group delete here")
 	}
 	if len(running) > 0 {
-		h.plan.warn("these groups still have members here: %s; stop them and repeat the command before you start them at the source", FirstOf(running))
+		h.plan.warn("these groups still have members here: %s; stop them and repeat the command before you start them at the source", client.FirstFew(running))
 	}
 	return groups, nil
 }
@@ -118,10 +118,10 @@ func (h *handback) carry(ctx context.Context, groups []movedGroup) error {
 		}
 	}
 	if len(ahead) > 0 {
-		h.plan.warn("these groups have read further at the source, and keep those offsets: %s", FirstOf(ahead))
+		h.plan.warn("these groups have read further at the source, and keep those offsets: %s", client.FirstFew(ahead))
 	}
 	if err == nil && len(refused) > 0 {
-		err = problem.New(problem.Unhealthy, "groups_refused", "the source refuses the offsets of "+FirstOf(refused),
+		err = problem.New(problem.Unhealthy, "groups_refused", "the source refuses the offsets of "+client.FirstFew(refused),
 			"a group must be stopped there, and the login needs Read on it; millrace group delete drops offsets that are not needed here")
 	}
 	if err != nil {

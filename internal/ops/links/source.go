@@ -92,7 +92,7 @@ func (s *source) originals(ctx context.Context, topics []linkapi.Topic) (*layout
 	}
 	if gone := filter(topics, func(t linkapi.Topic) bool { return !l.hasOriginal(t) }); len(gone) > 0 {
 		return nil, refuse("millrace link failover makes a read-only topic writable without its source",
-			"the source has deleted or re-created %s", FirstOf(namesOf(gone)))
+			"the source has deleted or re-created %s", client.FirstFew(namesOf(gone)))
 	}
 	return l, nil
 }

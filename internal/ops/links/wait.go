@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/meta"
@@ -34,14 +35,14 @@ func (s *Session) Wait(ctx context.Context, timeout time.Duration) (link *linkap
 		return nil, 0, err
 	}
 	if stopped := inState(link.Topics, meta.Stopped); len(stopped) > 0 {
-		return nil, 0, s.unhealthy("stopped", "stopped topics get neither records nor offsets: %s", FirstOf(namesOf(stopped)))
+		return nil, 0, s.unhealthy("stopped", "stopped topics get neither records nor offsets: %s", client.FirstFew(namesOf(stopped)))
 	}
 	var skipped []string
 	for _, t := range link.Skipped {
 		skipped = append(skipped, fmt.Sprintf("%s (%s)", t.Topic, t.Reason))
 	}
 	if len(skipped) > 0 {
-		return nil, 0, s.unhealthy("not_copied", "the link has caught up, except for selected topics that have no copy: %s", FirstOf(skipped))
+		return nil, 0, s.unhealthy("not_copied", "the link has caught up, except for selected topics that have no copy: %s", client.FirstFew(skipped))
 	}
 	link.MovedGroups = round.MovedGroups // the status lacks them if another broker makes the rounds now
 	return link, round.Groups, nil
@@ -92,7 +93,7 @@ func (s *Session) await(ctx context.Context, step string, check func(context.Con
 		case err != nil:
 			detail = err.Error()
 		default:
-			detail = FirstOf(obstacles)
+			detail = client.FirstFew(obstacles)
 		}
 		s.Progress(step, detail)
 		if clock.Sleep(ctx, pollInterval) == nil {

@@ -95,11 +95,12 @@ type Result struct {
 
 // comparison is the state of one call of Compare.
 type comparison struct {
-	source *Source
-	im     *meta.Image
-	link   *meta.ClusterLink
-	here   Local
-	linked []*meta.Topic
+	source  *Source
+	im      *meta.Image
+	link    *meta.ClusterLink
+	here    Local
+	linked  []*meta.Topic
+	selects func(topic string) bool
 
 	result          Result
 	findings        meta.LinkFindings
@@ -109,7 +110,8 @@ type comparison struct {
 // Compare returns the changes that this cluster needs. The image must not be newer than the state
 // of the source, which would otherwise lack the latest topics and partitions.
 func Compare(s *Source, im *meta.Image, link *meta.ClusterLink, here Local) Result {
-	c := &comparison{source: s, im: im, link: link, here: here, linked: im.LinkedTopics(link.Name), problems: remarks{}, notes: remarks{}}
+	c := &comparison{source: s, im: im, link: link, here: here, linked: im.LinkedTopics(link.Name), selects: link.Selector(),
+		problems: remarks{}, notes: remarks{}}
 	c.findings = meta.LinkFindings{SourceCluster: link.SourceCluster, At: s.At}
 	if s.Cluster == link.SourceCluster {
 		c.compareCopies()

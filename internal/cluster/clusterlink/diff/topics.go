@@ -34,7 +34,7 @@ func (c *comparison) stop(t *meta.Topic, reason string) {
 }
 
 func (c *comparison) follow(t *meta.Topic, original *Topic) {
-	if !c.link.Selects(t.Name) {
+	if !c.selects(t.Name) {
 		c.notes.add("no longer selected, but a copy follows its source until it is deleted here or promoted", t.Name)
 	}
 	change := meta.CopyChange{ID: t.ID, Configs: c.changedSettings(t, original)}
@@ -51,7 +51,7 @@ func (c *comparison) newCopies() (fresh []meta.NewCopy) {
 	for _, name := range slices.Sorted(maps.Keys(c.source.Topics)) {
 		original := c.source.Topics[name]
 		switch t := c.im.TopicByName(name); {
-		case t != nil && t.Copy != nil && t.Copy.Link == c.link.Name, !c.link.Selects(name):
+		case t != nil && t.Copy != nil && t.Copy.Link == c.link.Name, !c.selects(name):
 		case original.Missing:
 			c.skip(name, "the source has no such topic; it is copied when it appears")
 		case t != nil && t.Copy.ReadOnly():

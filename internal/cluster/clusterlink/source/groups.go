@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -78,7 +79,7 @@ func (r *groupReader) read(ctx context.Context) error {
 		byBroker[id] = append(byBroker[id], group)
 	}
 	ids := slices.Collect(maps.Keys(byBroker))
-	return inParallel(len(ids), func(i int) error {
+	return concurrent.Each(len(ids), parallelRequests, func(i int) error {
 		for batch := range slices.Chunk(byBroker[ids[i]], namesPerRequest) {
 			if err := r.fetchStable(ctx, r.view.kafka.Broker(int(ids[i])), batch); err != nil {
 				return err
@@ -118,7 +119,7 @@ func (r *groupReader) checkAllAreListed(ctx context.Context) error {
 // list returns the coordinator of each group that can have offsets.
 func (r *groupReader) list(ctx context.Context) (map[string]int32, error) {
 	coordinators := map[string]int32{}
-	return coordinators, inParallel(len(r.view.Brokers), func(i int) error {
+	return coordinators, concurrent.Each(len(r.view.Brokers), parallelRequests, func(i int) error {
 		b := &r.view.Brokers[i]
 		response, err := ask[*kmsg.ListGroupsResponse](ctx, r.view.kafka.Broker(int(b.NodeID)), kmsg.NewPtrListGroupsRequest())
 		if err != nil {
@@ -219,7 +220,7 @@ func (r *groupReader) fetch(ctx context.Context, coordinator *kgo.Broker, groups
 		}
 		all[0].Topics = append(all[0].Topics, topic)
 	}
-	return all, inParallel(len(groups)-1, func(i int) error {
+	return all, concurrent.Each(len(groups)-1, parallelRequests, func(i int) error {
 		one, err := r.fetch(ctx, coordinator, groups[i+1:i+2])
 		copy(all[i+1:], one)
 		return err

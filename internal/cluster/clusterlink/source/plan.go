@@ -240,13 +240,14 @@ func (p *planner) hiddenTopics(ctx context.Context, kafka *kgo.Client) (names []
 	if err != nil {
 		return nil, err
 	}
+	selects := p.link.Selector()
 	unlisted := map[string]bool{}
 	for _, dirs := range brokers {
 		if len(dirs) == 0 { // Kafka before 3.2 has no error code for a denial
 			return nil, denied("Describe on the cluster")
 		}
 		dirs.EachPartition(func(stored kadm.DescribedLogDirPartition) {
-			if p.state.Topics[stored.Topic] == nil && p.link.Selects(stored.Topic) {
+			if p.state.Topics[stored.Topic] == nil && selects(stored.Topic) {
 				unlisted[stored.Topic] = true
 			}
 		})

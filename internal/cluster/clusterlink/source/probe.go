@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/base/text"
 )
 
@@ -35,7 +36,7 @@ func (c *Client) Probe(ctx context.Context) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	err = inParallel(len(v.Brokers), func(i int) error {
+	err = concurrent.Each(len(v.Brokers), parallelRequests, func(i int) error {
 		b := &v.Brokers[i]
 		address := addressOf(b)
 		m, err := c.probeBroker(ctx, v.kafka.Broker(int(b.NodeID)), address)
@@ -59,7 +60,7 @@ func (c *Client) probeSeeds(ctx context.Context, kafka *kgo.Client) (cluster str
 	seeds := kafka.SeedBrokers()
 	responses := make([]*kmsg.MetadataResponse, len(seeds))
 	failures := make([]error, len(seeds))
-	_ = inParallel(len(seeds), func(i int) error { // one failure must not end the search
+	_ = concurrent.Each(len(seeds), parallelRequests, func(i int) error { // one failure must not end the search
 		responses[i], failures[i] = c.probeBroker(ctx, seeds[i], names[i])
 		return nil
 	})

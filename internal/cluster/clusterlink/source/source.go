@@ -27,6 +27,8 @@ const (
 	loginCheckInterval = 2 * time.Second
 	// namesPerRequest bounds the topics or groups in one request, and with them its response.
 	namesPerRequest = 500
+	// parallelRequests bounds the requests that one step of a read sends at a time.
+	parallelRequests = 32
 )
 
 // ErrOtherCluster means that the address of a link leads to another cluster than its source.
@@ -99,14 +101,10 @@ func (c *Client) renewLocked() error {
 	return nil
 }
 
-// Metadata returns the brokers and the named topics, or all topics for nil. It uses no cache and
-// creates no topic. It fails with ErrOtherCluster if the cluster id is not that of the link's source.
+// Metadata returns the brokers and the named topics. It uses no cache and creates no topic. It
+// fails with ErrOtherCluster if the cluster id is not that of the link's source.
 func (c *Client) Metadata(ctx context.Context, topics []string) (*kmsg.MetadataResponse, error) {
-	request := metadataOf(topics...)
-	if topics == nil {
-		request.Topics = nil
-	}
-	v, err := c.describe(ctx, request)
+	v, err := c.describe(ctx, metadataOf(topics...))
 	if err != nil {
 		return nil, err
 	}
@@ -192,24 +190,4 @@ func ask[R kmsg.Response](ctx context.Context, broker *kgo.Broker, request kmsg.
 		return response, err
 	}
 	return raw.(R), nil
-}
-
-// inParallel calls f for the numbers below n. It returns the first error, and begins no call after it.
-func inParallel(n int, f func(i int) error) error {
-	const width = 32
-	var calls sync.WaitGroup
-	running := make(chan struct{}, width)
-	failures := make(chan error, n+1)
-	for i := 0; i < n && len(failures) == 0; i++ {
-		running <- struct{}{}
-		calls.Go(func() {
-			if err := f(i); err != nil {
-				failures <- err
-			}
-			<-running
-		})
-	}
-	calls.Wait()
-	failures <- nil
-	return <-failures
 }

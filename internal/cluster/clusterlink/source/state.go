@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/meta"
 )
@@ -32,13 +33,14 @@ func (c *Client) Read(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 	for _, t := range im.LinkedTopics(link.Name) {
 		expected[t.Name] = t
 	}
+	selects := link.Selector()
 	for _, name := range link.Topics {
-		if expected[name] == nil && meta.CheckName(name) == "" && link.Selects(name) {
+		if expected[name] == nil && meta.CheckName(name) == "" && selects(name) {
 			expected[name] = nil
 		}
 	}
 	for i, t := range v.Topics {
-		if t.Topic != nil && meta.CheckName(*t.Topic) == "" && (expected[*t.Topic] != nil || link.Selects(*t.Topic)) {
+		if t.Topic != nil && meta.CheckName(*t.Topic) == "" && (expected[*t.Topic] != nil || selects(*t.Topic)) {
 			s.Topics[*t.Topic] = topicOf(&v.Topics[i])
 		}
 	}
@@ -58,7 +60,7 @@ func (c *Client) Read(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 // single address that another cluster has taken must not stop all topics for good.
 func (c *Client) isReplaced(ctx context.Context, v *view) bool {
 	seeds := v.kafka.SeedBrokers()
-	return inParallel(len(seeds), func(i int) error {
+	return concurrent.Each(len(seeds), parallelRequests, func(i int) error {
 		m, err := ask[*kmsg.MetadataResponse](ctx, seeds[i], metadataOf())
 		if err == nil && !errors.Is(c.checkCluster(m), ErrOtherCluster) {
 			return errors.New("this server still belongs to the source")
@@ -102,7 +104,7 @@ func (c *Client) confirmAbsences(ctx context.Context, v *view, s *diff.Source, e
 		return
 	}
 	opinions := make([]map[string]*diff.Topic, len(v.Brokers))
-	_ = inParallel(len(v.Brokers), func(i int) error { // a broker that fails has no opinion
+	_ = concurrent.Each(len(v.Brokers), parallelRequests, func(i int) error { // a broker that fails has no opinion
 		m, err := ask[*kmsg.MetadataResponse](ctx, v.kafka.Broker(int(v.Brokers[i].NodeID)), metadataOf(absent...))
 		if err != nil || c.checkCluster(m) != nil {
 			return nil
