@@ -66,7 +66,7 @@ type TopicCopy struct {
 	State   CopyState
 	Reason  string // why the topic is Stopped
 	// CurrentAt is a time at which the copy had all records of the source, or the time of its
-	// creation, in ms since 1970. It is renewed only for compacted topics.
+	// creation, in ms since 1970. It is renewed while the topic follows.
 	CurrentAt int64
 	// Attempt identifies the command that has begun the latest promotion.
 	Attempt int64

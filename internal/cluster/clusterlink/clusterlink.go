@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/copier"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
@@ -167,7 +168,7 @@ func (s *Service) startLinkLocked(definition *meta.ClusterLink) *link {
 	s.links[l.name] = l
 	s.running.Go(func() {
 		defer l.copier.Close()
-		for pause(l.ctx, time.Second, nil) {
+		for clock.Sleep(l.ctx, time.Second) == nil {
 			s.Changed() // the quorum can lose or change its leader without a new image
 		}
 	})
@@ -224,22 +225,4 @@ func (s *Service) BeginStop() {
 func (s *Service) Stop() {
 	s.BeginStop()
 	s.running.Wait()
-}
-
-// pause waits for a time or for a value on wake. It returns false if ctx has ended.
-func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	select {
-	case <-ctx.Done():
-	case <-wake:
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}
-
-// signal ends the present or the next pause on a channel with room for one value.
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/nodecall"
@@ -76,7 +77,7 @@ func (s *Service) respondToNode(ctx context.Context, q *nodeRequest) *nodeRespon
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for s.o.Image().Index() < q.Index {
-		if !pause(ctx, 2*time.Millisecond, nil) {
+		if clock.Sleep(ctx, 2*time.Millisecond) != nil {
 			return &nodeResponse{Refusal: temporary("Broker %d lacks the newest metadata.", s.o.NodeID)}
 		}
 	}

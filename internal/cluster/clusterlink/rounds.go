@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -43,8 +44,8 @@ type rounds struct {
 	began      time.Time
 	log        *slog.Logger
 	cancel     context.CancelFunc
-	wakeReader chan struct{}
-	wakeWaiter chan struct{}
+	wakeReader concurrent.Signal
+	wakeWaiter concurrent.Signal
 
 	stored stamp // the newest snapshot that was sent to coordinators; only the waiter uses it
 
@@ -82,7 +83,7 @@ type remarks struct {
 func (s *Service) startRounds(ctx context.Context, definition *meta.ClusterLink) *rounds {
 	r := &rounds{
 		service: s, name: definition.Name, source: s.openSource(definition), log: s.o.Log.With("link", definition.Name),
-		wakeReader: make(chan struct{}, 1), wakeWaiter: make(chan struct{}, 1),
+		wakeReader: concurrent.NewSignal(), wakeWaiter: concurrent.NewSignal(),
 		requested: map[linkapi.RoundRequest]*round{}, began: time.Now(), contactAt: storedContact(s.o.Image(), definition.Name),
 	}
 	r.definition.Store(definition)
@@ -115,7 +116,7 @@ func (r *rounds) age(at time.Time) time.Duration {
 // define causes a snapshot if the definition of the link has changed.
 func (r *rounds) define(definition *meta.ClusterLink) {
 	if r.definition.Swap(definition) != definition {
-		signal(r.wakeReader)
+		r.wakeReader.Notify()
 	}
 }
 
@@ -130,7 +131,7 @@ func (r *rounds) poll(q linkapi.RoundRequest) (linkapi.Round, error) {
 		}
 		rd = &round{copying: q.Copying}
 		r.requested[q] = rd
-		signal(r.wakeReader)
+		r.wakeReader.Notify()
 	}
 	rd.polledAt = time.Now()
 	progress := rd.progress

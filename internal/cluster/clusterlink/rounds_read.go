@@ -33,7 +33,7 @@ func (r *rounds) runReader(ctx context.Context) {
 			due = time.Now().Add(roundEvery)
 			r.read(ctx, definition, takers)
 		}
-		if !pause(ctx, retryEvery, r.wakeReader) {
+		if !r.wakeReader.Sleep(ctx, retryEvery) {
 			return
 		}
 	}
@@ -46,9 +46,10 @@ func (r *rounds) read(ctx context.Context, definition *meta.ClusterLink, takers 
 	snap := &snapshot{stamp: stamp{s.o.NodeID, im.Index(), s.snapshots.Add(1)}, began: time.Now()}
 	var groupsErr error
 	if len(takers) > 0 {
+		selects := definition.Selector()
 		snap.groups, groupsErr = r.source.Groups(ctx, slices.ContainsFunc(takers, r.isRequested), func(topic string) bool {
 			t := im.TopicByName(topic)
-			return (t != nil && t.Copy != nil && t.Copy.Link == r.name) || definition.Selects(topic)
+			return (t != nil && t.Copy != nil && t.Copy.Link == r.name) || selects(topic)
 		})
 	}
 	state, err := r.copyMetadata(ctx, definition)
@@ -188,7 +189,7 @@ func (r *rounds) publish(snap *snapshot, takers []*round, groupsErr error) {
 			rd.replaceable = false
 		}
 	}
-	signal(r.wakeWaiter)
+	r.wakeWaiter.Notify()
 }
 
 func namesOf(topics []*meta.Topic) []string {

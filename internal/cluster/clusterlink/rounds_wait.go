@@ -22,7 +22,7 @@ const (
 
 // runWaiter follows the progress of the copies, and ends the rounds whose ends they have reached.
 func (r *rounds) runWaiter(ctx context.Context) {
-	for delay := maxPoll; pause(ctx, delay, r.wakeWaiter); {
+	for delay := maxPoll; r.wakeWaiter.Sleep(ctx, delay); {
 		began := time.Now()
 		delay = r.advance(ctx)
 		delay = min(max(delay, 2*time.Since(began)), maxPoll) // reports on many partitions are costly
@@ -122,7 +122,7 @@ func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies posi
 	defer r.mu.Unlock()
 	if r.periodic.snapshot == nil && r.latest.groups != nil {
 		r.periodic.snapshot = r.latest
-		signal(r.wakeWaiter)
+		r.wakeWaiter.Notify()
 	}
 }
 
@@ -139,7 +139,7 @@ func (r *rounds) finish(ctx context.Context, snap *snapshot, topics []*meta.Topi
 		r.noteVerdict(rd, snap, v)
 	}
 	if overtaken {
-		signal(r.wakeReader)
+		r.wakeReader.Notify()
 	}
 }
 

@@ -19,7 +19,8 @@ func options(s *scenario) {
 	}
 	s.target.run(0, "link alter @ --topic second --exclude tmp* --rate 50MB/s", "topics: options, second except tmp*")
 	s.target.run(2, "link alter @ --remove-topic second,@", "would be empty")
-	s.target.run(0, "link status @ -o json", `"rate_bytes_per_second": 50000000`, `"state": "following"`)
+	s.target.run(3, "link wait @", "no copy: second")
+	s.target.run(3, "link status @ -o json", "second: selected but not copied", `"rate_bytes_per_second": 50000000`, `"state": "following"`)
 	s.target.run(2, "link promote @", "either TOPIC... or --all")
 	s.target.run(1, "link promote @ option --yes", `no topic "option"`)
 	s.target.run(2, "link promote @ --all", "--delete-config max.message.bytes,compression.type", "nothing was promoted")
