@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
@@ -18,6 +19,7 @@ const (
 	// requestsAtOnce limits the client requests that a broker works on at the same time.
 	requestsAtOnce = 8
 	catchUpTimeout = 2 * time.Second
+	levelTimeout   = 3 * time.Second
 	planTimeout    = 40 * time.Second
 )
 
@@ -56,6 +58,9 @@ func encodeRefusal(r *meta.Refusal) []byte {
 func (s *Service) respondToClient(ctx context.Context, q *linkapi.Request) (r linkapi.Response, err error) {
 	// The client may have made its last change through another broker.
 	outdated := awaitController(ctx, catchUpTimeout, s.o.Controller.CatchUp)
+	if q.Status == nil {
+		s.awaitLevel(ctx)
+	}
 	im := s.o.Image()
 	switch {
 	case q.Status != nil:
@@ -76,6 +81,18 @@ func (s *Service) respondToClient(ctx context.Context, q *linkapi.Request) (r li
 		_, err = s.changeLink(ctx, q.Change)
 	}
 	return r, err
+}
+
+// awaitLevel waits briefly for the level of links. A new or upgraded cluster reaches it only some
+// heartbeats after its last node has begun to serve.
+func (s *Service) awaitLevel(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	defer cancel()
+	for s.o.Image().CheckLinkLevel() != nil {
+		if clock.Sleep(ctx, minPoll) != nil {
+			return
+		}
+	}
 }
 
 func unknownLink(name string) *meta.Refusal {

@@ -131,6 +131,9 @@ func TestRefusedRequests(t *testing.T) {
 			want(wire.ClusterAuthorizationFailed, q, meta.OpAlter)
 			want(wire.UnsupportedVersion, q)
 		}
+		upgraded := twoBrokers(w, meta.LinkLevel)
+		time.AfterFunc(time.Second, func() { w.image.Store(upgraded) })
+		want(wire.None, linkapi.Request{Change: &meta.LinkChange{Delete: true}})
 
 		for _, body := range []string{"", "{}", `{"status":{},"change":{}}`, `{"Store":{"Link":"old"}}`,
 			`{"status":{"partitions":[` + strings.Repeat(`"",`, 500_000) + `""]}}`} {
