@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/millrace/millrace/internal/cluster/clusterlink"
+	"github.com/millrace/millrace/internal/node/clusterlink"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/wire"
 )

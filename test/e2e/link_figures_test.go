@@ -92,7 +92,11 @@ func measureLinkBacklog(t *testing.T, partitions int) {
 // measureLinkLag produces 2 MB/s at a source that is 30 ms away, and measures the time from each append
 // there until a consumer of the copy has the record.
 func measureLinkLag(t *testing.T, partitions int) {
-	const size, interval, count = 20_000, 10 * time.Millisecond, 2000
+	const (
+		size     = 20_000
+		interval = 10 * time.Millisecond
+		count    = 2000
+	)
 	source := defaultCluster(t, 1)
 	source.Set("advertised.listeners=PLAINTEXT://" + startDelayingProxy(t, source.At.Clients[0], 15*time.Millisecond))
 	p := startLinkPair(t, source, defaultCluster(t, 3))

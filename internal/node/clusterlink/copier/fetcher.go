@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/concurrent"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
 )

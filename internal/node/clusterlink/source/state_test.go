@@ -3,7 +3,7 @@ package source
 import (
 	"testing"
 
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

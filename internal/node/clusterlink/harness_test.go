@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/cluster/leftbehind"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"

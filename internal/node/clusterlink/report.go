@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"

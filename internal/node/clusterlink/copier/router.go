@@ -16,7 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/concurrent"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/meta"
 )
 

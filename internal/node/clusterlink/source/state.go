@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/concurrent"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/meta"
 )
 

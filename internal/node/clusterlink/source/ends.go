@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
 	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 )
 
 // ListOffsets takes these in place of a timestamp.

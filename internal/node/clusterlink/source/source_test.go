@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"github.com/millrace/millrace/internal/cluster/clusterlink/diff"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
+	"github.com/millrace/millrace/internal/node/clusterlink/diff"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/kafkatest"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/clock"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/meta"

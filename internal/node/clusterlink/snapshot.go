@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
-	"github.com/millrace/millrace/internal/cluster/clusterlink/source"
+	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
