@@ -358,6 +358,7 @@ func (f *following) resume() {
 			return
 		}
 		first := f.held[0]
+		f.held[0] = held{} // otherwise the array would keep the frame for as long as the partition follows
 		f.held = f.held[1:]
 		f.heldBytes -= len(first.body)
 		var wake woken
