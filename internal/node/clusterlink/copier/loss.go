@@ -97,6 +97,10 @@ func (p *partition) checkStart(logStart, logEnd int64) error {
 	if c.CleanupDelete && (bySize || byTime) {
 		return nil
 	}
+	// Kafka starts again at offset 0 after such a loss, so its start always means a deletion.
+	if millrace, err := p.router.client.IsMillrace(p.ctx, p.leader.broker, p.local.Topic.Name); err != nil || !millrace {
+		return err
+	}
 	return p.doubt(fmt.Sprintf("its only replica starts at offset %d after an outage, which retention does not explain", logStart))
 }
 
