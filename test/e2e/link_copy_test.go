@@ -246,6 +246,8 @@ func TestLinkWaitsForRoomOnAFullDisk(t *testing.T) {
 	p.AwaitRound()
 	fillDisk(t, disk, size*2/100)
 	p.Tool().Until(3, "cluster health", "is full")
+	// Health reads the free space itself, up to a second before the broker does.
+	wait.For(t, "the broker to refuse records", func() bool { return strings.Contains(p.Target.Nodes[0].Log(), "the volume is nearly full") })
 	p.Produce(p.Source, "t", 0, 10)
 	p.Tool().Until(3, "link status", "the disk of broker 1 is full")
 	p.Produce(p.Source, "t", 0, 10)
