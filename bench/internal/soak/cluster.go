@@ -55,6 +55,7 @@ func (c *cluster) start(ctx context.Context, o options) error {
 		}
 		settings := append(at.Settings(i), "millrace.admin.listener=127.0.0.1:0", "group.initial.rebalance.delay.ms=0",
 			"log.retention.check.interval.ms=5000", "log.segment.delete.delay.ms=5000", fmt.Sprint("log.cleaner.backoff.ms=", o.interval.Milliseconds()/4))
+		settings = append(settings, o.settings...)
 		data := filepath.Join(dir, "data")
 		p := brokerproc.Server(dir, append([]string{o.binary, "server", "--data-dir", data}, brokerproc.Options(settings...)...)...)
 		p.Env = []string{} // variables such as GOGC would change the figures

@@ -26,6 +26,7 @@ type options struct {
 	rate           float64 // rate of the stream, in MB/s
 	length         time.Duration
 	interval       time.Duration // duration of one sample
+	settings       []string      // further settings of the nodes
 }
 
 // longestRun bounds the memory of the generator, which keeps a histogram of each second.

@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/testing/binary"
+	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
+// tiny keeps the leaders in place beside other tests, because the stream does not follow them.
 func tiny(t *testing.T, length time.Duration) options {
-	return options{binary: binary.Path(t), dir: t.TempDir(), rate: 1, length: length, interval: time.Second}
+	return options{binary: binary.Path(t), dir: t.TempDir(), rate: 1, length: length, interval: time.Second, settings: []string{brokertest.NoDemotion}}
 }
 
 func TestShortRunVerifiesItsRecordsAndDoesNotPass(t *testing.T) {
