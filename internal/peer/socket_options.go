@@ -1,7 +1,7 @@
 package peer
 
 import (
-	"net"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,23 +17,39 @@ const (
 	// recover. Any finite maximum rate turns that pacing on.
 	longPath      = 5 * time.Millisecond
 	maxPacingRate = 1<<40 + 1<<31 // bytes a second; older kernels read only 32 bits
+	// The kernel keeps the lowest round-trip time for minutes after a route has changed. The smoothed
+	// one follows at once, but includes delayed acknowledgements of 40 ms.
+	reroutedPath = 50 * time.Millisecond
 )
 
-// tuneSocket sets the options of a stream's socket. The stream works without them, so errors are ignored.
-func tuneSocket(conn net.Conn) {
-	socket := socketBelow(conn)
-	if socket == nil {
+// tuner sets the options of a stream's socket. The stream works without them, so errors are ignored.
+type tuner struct {
+	raw   syscall.RawConn // nil if the connection has no socket
+	paced bool
+}
+
+func newTuner(raw syscall.RawConn) tuner {
+	t := tuner{raw: raw}
+	if raw != nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
+	}
+	t.paceLongPath()
+	return t
+}
+
+// paceLongPath turns pacing on if the path is long by now. The kernel cannot turn it off again.
+func (t *tuner) paceLongPath() {
+	if t.paced || t.raw == nil {
 		return
 	}
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+	_ = t.raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil && time.Duration(info.Min_rtt)*time.Microsecond >= longPath {
+		if t.paced = err == nil && isLongPath(info); t.paced {
 			_ = unix.SetsockoptUint64(int(fd), unix.SOL_SOCKET, unix.SO_MAX_PACING_RATE, maxPacingRate)
 		}
 	})
+}
+
+func isLongPath(info *unix.TCPInfo) bool {
+	return time.Duration(info.Min_rtt)*time.Microsecond >= longPath || time.Duration(info.Rtt)*time.Microsecond >= reroutedPath
 }

@@ -36,21 +36,26 @@ type Stream struct {
 	piece []byte     // see scratch; nil before its first use
 	rest  []byte     // the part of out that a visit could not send
 	over  bool       // Close was called
+	tuner tuner
 }
 
 // NewStream returns a stream that owns the connection.
 func NewStream(conn net.Conn) (*Stream, error) {
 	s := &Stream{liveness: liveness{created: time.Now()}}
-	tuneSocket(conn)
 	switch c := conn.(type) {
 	case *tls.Conn:
 		s.conn = c
+		if socket := socketBelow(c); socket != nil {
+			raw, _ := socket.SyscallConn() // it is nil after an error
+			s.tuner = newTuner(raw)
+		}
 		s.r = bufio.NewReaderSize(timedReader{c, &s.liveness}, readBuffer)
 	case *net.TCPConn:
 		var err error
 		if s.socket, err = takeSocket(c, &s.liveness); err != nil {
 			return nil, err
 		}
+		s.tuner = newTuner(s.socket.raw)
 		s.r = bufio.NewReaderSize(s.socket, readBuffer)
 	default:
 		return nil, fmt.Errorf("peer: %T is not a TCP connection", conn)
@@ -145,6 +150,9 @@ func (s *Stream) More() bool {
 // Write sends frames. The body of the last one may be in a file, which goes by sendfile. The caller
 // keeps the slice. It holds turn, or Talk has not begun.
 func (s *Stream) Write(frames []byte, file vfs.Slice) error {
+	if len(frames)+file.Length >= maxUnsent {
+		s.tuner.paceLongPath()
+	}
 	if s.socket == nil {
 		return s.encrypt(frames, file)
 	}
