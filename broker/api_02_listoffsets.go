@@ -1,8 +1,12 @@
 package broker
 
 import (
+	"strings"
+
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/barrier"
+	copying "github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -204,6 +208,10 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	at, err := p.OffsetFor(rp.Timestamp, rp.CurrentLeaderEpoch, s.req.IsolationLevel == 1, block)
 	if node && err == nil && rp.Timestamp == replica.LatestTimestamp && s.req.IsolationLevel == 0 {
 		at.Offset = max(at.Offset, p.Acknowledged())
+	}
+	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
+	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp && engine.IsLostStart(p.Log(), at.Offset) {
+		at.Timestamp = copying.LostStartTimestamp
 	}
 	return at, err
 }

@@ -441,7 +441,7 @@ func (l *Log) moveAside(suffix string, unlink func(path string) error) (name str
 		}
 	}
 	l.slot.clear(&l.files)
-	if err := errors.Join(l.files.forgetLosses(-1), l.files.dir.forgetCleaned(l.files.dirName)); err != nil {
+	if err := errors.Join(l.files.forgetLosses(-1), l.files.recordLostStart(0), l.files.dir.forgetCleaned(l.files.dirName)); err != nil {
 		return name, err
 	}
 	// The marks must not apply to a new topic with the same name.

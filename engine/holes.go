@@ -110,6 +110,7 @@ func (l *Log) noteMissingStart(o *opened, m *manifest, start int64) (holeList, e
 		return nil, nil
 	}
 	if pf.config.Load().Alone {
+		pf.noteLostStart(first)
 		return nil, pf.recordLoss(Loss{From: start, To: first})
 	}
 	base := start

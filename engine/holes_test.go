@@ -261,13 +261,14 @@ func TestALogWithoutReplicasSaysWhatItHasLost(t *testing.T) {
 		do   func(*world)
 		left int // batches
 	}{
-		"directory":      {func(w *world) { must(w.t, w.fs.RemoveAll("/data/t-0")) }, 0},
-		"first segment":  {remove(0), 9},
-		"second segment": {remove(4), 9},
-		"third segment":  {remove(8), 9},
-		"last segment":   {remove(12), 12},
-		"last segments":  {remove(8, 12), 8},
-		"all segments":   {remove(0, 4, 8, 12), 0},
+		"directory":             {func(w *world) { must(w.t, w.fs.RemoveAll("/data/t-0")) }, 0},
+		"first segment":         {remove(0), 9},
+		"first segment emptied": {func(w *world) { must(w.t, writeFile(w.fs, segmentPath(0), nil)) }, 9},
+		"second segment":        {remove(4), 9},
+		"third segment":         {remove(8), 9},
+		"last segment":          {remove(12), 12},
+		"last segments":         {remove(8, 12), 8},
+		"all segments":          {remove(0, 4, 8, 12), 0},
 	} {
 		for _, stop := range []string{"clean", "killed", "power cut"} {
 			t.Run(name+", "+stop, func(t *testing.T) {
@@ -282,6 +283,7 @@ func TestALogWithoutReplicasSaysWhatItHasLost(t *testing.T) {
 					if len(Losses(l)) == 0 && !l.Damaged() {
 						t.Fatalf("no loss after %d restarts: %v", restart, err)
 					}
+					wantLostStart(t, l, l.LogStart() > 0)
 					if restart < 2 {
 						w.close()
 					}
@@ -299,8 +301,18 @@ func TestALogWithoutReplicasSaysWhatItHasLost(t *testing.T) {
 					t.Errorf("%d batches, damaged %v: %v", len(all), l.Damaged(), err)
 				}
 				wantLosses(t, l)
+				wantLostStart(t, l, l.LogStart() > 0)
+				must(t, l.DeleteBefore(14))
+				wantLostStart(t, l, false)
 			})
 		}
+	}
+}
+
+func wantLostStart(t *testing.T, l *Log, want bool) {
+	t.Helper()
+	if got := IsLostStart(l, l.LogStart()); got != want {
+		t.Errorf("IsLostStart is %v for the start %d", got, l.LogStart())
 	}
 }
 

@@ -35,39 +35,51 @@ type lossFile struct {
 	writing sync.Mutex // held while the file is written, after all locks of a log but Log.mu
 	mu      sync.Mutex // a leaf
 	losses  map[lossKey][]Loss
+	starts  map[lossKey]int64 // see IsLostStart
 	unsaved bool
 	// removed has the records of partition directories that were removed. Their slots remember
 	// these losses until the logs get new directories.
 	removed map[lossKey]Loss
 }
 
-func encodeLosses(losses map[lossKey][]Loss) []byte {
+func encodeLosses(losses map[lossKey][]Loss, starts map[lossKey]int64) []byte {
 	var lines []string
 	for key, list := range losses {
 		for _, loss := range list {
 			lines = append(lines, fmt.Sprintf("lost: %s %s %d %d\n", strconv.Quote(key.dirName), key.id, loss.From, loss.To))
 		}
 	}
+	for key, start := range starts {
+		lines = append(lines, fmt.Sprintf("start: %s %s %d\n", strconv.Quote(key.dirName), key.id, start))
+	}
 	slices.Sort(lines)
 	return []byte("version: 0\n" + strings.Join(lines, ""))
 }
 
 // parseLosses skips invalid lines, so that one of them does not hide the other losses.
-func parseLosses(b []byte) map[lossKey][]Loss {
-	losses := map[lossKey][]Loss{}
+func parseLosses(b []byte) (map[lossKey][]Loss, map[lossKey]int64) {
+	losses, starts := map[lossKey][]Loss{}, map[lossKey]int64{}
 	for line := range bytes.Lines(b) {
-		var key lossKey
 		var loss Loss
-		var id string
-		_, err := fmt.Sscanf(string(line), "lost: %q %s %d %d", &key.dirName, &id, &loss.From, &loss.To)
-		if err == nil {
-			key.id, err = wire.ParseUUID(id)
-		}
-		if err == nil && len(losses[key]) < maxLosses {
+		if key, ok := scanLossLine(line, "lost: %q %s %d %d", &loss.From, &loss.To); ok && len(losses[key]) < maxLosses {
 			losses[key] = append(losses[key], loss)
 		}
+		var start int64
+		if key, ok := scanLossLine(line, "start: %q %s %d", &start); ok && start > 0 {
+			starts[key] = start
+		}
 	}
-	return losses
+	return losses, starts
+}
+
+// scanLossLine reads a line whose format has the name and the topic ID of a log before the offsets.
+func scanLossLine(line []byte, format string, offsets ...any) (key lossKey, ok bool) {
+	var id string
+	_, err := fmt.Sscanf(string(line), format, append([]any{&key.dirName, &id}, offsets...)...)
+	if err == nil {
+		key.id, err = wire.ParseUUID(id)
+	}
+	return key, err == nil
 }
 
 func (d *Dir) readLosses(entries []fs.DirEntry) error {
@@ -75,7 +87,7 @@ func (d *Dir) readLosses(entries []fs.DirEntry) error {
 		return nil
 	}
 	b, err := readFile(d.fs, d.path(lossesName))
-	d.losses.losses = parseLosses(b)
+	d.losses.losses, d.losses.starts = parseLosses(b)
 	return err
 }
 
@@ -85,15 +97,16 @@ func (d *Dir) saveLosses() error {
 	lf.writing.Lock()
 	defer lf.writing.Unlock()
 	lf.mu.Lock()
-	unsaved, losses := lf.unsaved, maps.Clone(lf.losses)
+	unsaved := lf.unsaved
+	losses, starts := maps.Clone(lf.losses), maps.Clone(lf.starts)
 	lf.unsaved = false
 	lf.mu.Unlock()
 	if !unsaved {
 		return nil
 	}
 	var err error
-	if len(losses) > 0 {
-		err = d.withReserve(func() error { return writeFile(d.fs, d.path(lossesName), encodeLosses(losses)) })
+	if len(losses)+len(starts) > 0 {
+		err = d.withReserve(func() error { return writeFile(d.fs, d.path(lossesName), encodeLosses(losses, starts)) })
 	} else if err = d.fs.Remove(d.path(lossesName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -203,4 +216,11 @@ func (pf *partitionFiles) setRemovedDir(loss Loss) {
 
 // ForgetLossesBelow removes the recorded losses that end at or below an offset, because those
 // records are kept in another place. It blocks.
-func ForgetLossesBelow(l *Log, offset int64) error { return l.files.forgetLosses(max(offset, 0)) }
+func ForgetLossesBelow(l *Log, offset int64) error {
+	if l.files.lostStart() <= offset {
+		if err := l.files.recordLostStart(0); err != nil {
+			return err
+		}
+	}
+	return l.files.forgetLosses(max(offset, 0))
+}

@@ -63,6 +63,7 @@ func (l *Log) noteRemoved(loss Loss) {
 // recordRemoved makes the loss of the partition directory durable, before the log gets a new one.
 func (l *Log) recordRemoved() error {
 	if loss, ok := l.files.removedDir(); ok {
+		l.files.noteLostStart(loss.To)
 		if err := l.files.recordLoss(loss); err != nil {
 			return err
 		}
@@ -135,6 +136,11 @@ func (rc *recovery) skipTo(end int64) error {
 	ls, err := pf.list()
 	if err != nil {
 		return err
+	}
+	if len(ls.bases) == 0 && end > rc.offsets.logStart.Load() {
+		if err := pf.recordLostStart(end); err != nil {
+			return err
+		}
 	}
 	rc.slot.mu.Lock()
 	defer rc.slot.mu.Unlock()
@@ -258,6 +264,11 @@ func (l *Log) acceptHoles(o *opened) error {
 	}
 	if isInside || start == o.list.active().Base() { // a recovery also reads the segment before an empty one
 		if err := l.noteOffsetGaps(); err != nil {
+			return err
+		}
+	}
+	if start > l.LogStart() {
+		if err := l.files.recordLostStart(start); err != nil {
 			return err
 		}
 	}

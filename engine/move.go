@@ -293,6 +293,7 @@ func (m *Move) register(next *Log) error {
 	for _, loss := range l.files.recordedLosses() {
 		next.files.noteLoss(loss)
 	}
+	next.files.noteLostStart(l.files.lostStart())
 	if err := errors.Join(to.saveLosses(), next.slot.write(to.table)); err != nil {
 		return err
 	}
@@ -410,7 +411,8 @@ func (m *Move) retireSource() {
 	err := from.table.release(l.slot.index)
 	l.slot.clear(&l.files)
 	l.slot.mu.Unlock()
-	if err = errors.Join(err, l.files.forgetLosses(-1), from.forgetCleaned(l.files.dirName), from.table.sync()); err != nil {
+	err = errors.Join(err, l.files.forgetLosses(-1), l.files.recordLostStart(0))
+	if err = errors.Join(err, from.forgetCleaned(l.files.dirName), from.table.sync()); err != nil {
 		_ = from.fail(err) // the new log does not depend on this directory
 	}
 	forget(l)

@@ -60,6 +60,9 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 		return false, rc.files.dir.fail(err)
 	}
 	if rc.offsets.logStart.Load() >= end { // all of the copy was deleted from the log that it replaces
+		if err := rc.files.recordLostStart(0); err != nil {
+			return false, err
+		}
 		rc.offsets.logStart.Store(first)
 		rc.slot.mu.Lock()
 		rc.slot.record.logStart = first

@@ -9,6 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// Kafka gives the start of a log the timestamp -1. Millrace sends LostStartTimestamp instead if it
+// has lost the records below that start, but only to client IDs that begin with OwnClientPrefix.
+const (
+	LostStartTimestamp = -1000
+	OwnClientPrefix    = "millrace-"
+)
+
 var errNotInResponse = errors.New("the response of the leader lacks the partition")
 
 // Epoch is a partition with its present leader epoch. A leader in another epoch refuses the request.
@@ -22,6 +29,8 @@ type Epoch struct {
 type End struct {
 	Offset int64
 	Err    error
+	// IsLostStart means that the log starts here because of a loss, and not because of a deletion.
+	IsLostStart bool
 }
 
 // LogEnds returns the ends of the logs in the order of the list. They include the records above the
@@ -51,7 +60,7 @@ func EpochEnds(ctx context.Context, to kmsg.Requestor, list []Epoch, epoch func(
 	if response != nil { // some leaders may have responded in spite of an error
 		for _, t := range response.Topics {
 			for _, p := range t.Partitions {
-				found[partitionName{t.Topic, p.Partition}] = End{p.EndOffset, kerr.ErrorForCode(p.ErrorCode)}
+				found[partitionName{t.Topic, p.Partition}] = End{Offset: p.EndOffset, Err: kerr.ErrorForCode(p.ErrorCode)}
 			}
 		}
 	}
@@ -76,7 +85,7 @@ func ListOffsets(ctx context.Context, to kmsg.Requestor, list []Epoch, timestamp
 	if response != nil {
 		for _, t := range response.Topics {
 			for _, p := range t.Partitions {
-				found[partitionName{t.Topic, p.Partition}] = End{p.Offset, kerr.ErrorForCode(p.ErrorCode)}
+				found[partitionName{t.Topic, p.Partition}] = End{p.Offset, kerr.ErrorForCode(p.ErrorCode), p.Timestamp == LostStartTimestamp}
 			}
 		}
 	}
@@ -105,7 +114,7 @@ func (found ends) inOrder(list []Epoch, err error) []End {
 	for i, p := range list {
 		end, ok := found[partitionName{p.Topic, p.Partition}]
 		if !ok {
-			end = End{-1, cmp.Or(err, errNotInResponse)}
+			end = End{Offset: -1, Err: cmp.Or(err, errNotInResponse)}
 		}
 		results[i] = end
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/testing/brokertest"
-	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
@@ -70,11 +69,12 @@ func TestLinkStopsTopicsWhoseSourceHasLostRecords(t *testing.T) {
 func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 	t.Parallel()
 	p := newLinkPair(t, 1, 1)
-	for _, topic := range []string{"there", "here", "hole", "trimmed"} {
+	for _, topic := range []string{"there", "here", "hole", "first", "accepted", "trimmed"} {
 		createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"segment.bytes": new("1048576")}, topic)
 		produceValues(t, p.Source.Client(), topic, "a", "b")
 	}
 	produceSegments(t, p.Source.Nodes[0], "hole", 3)
+	produceSegments(t, p.Source.Nodes[0], "first", 2)
 	p.Create()
 	p.AwaitRound()
 	remove := func(n *brokertest.Node, names ...string) {
@@ -96,15 +96,19 @@ func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 	awaitPending("here", "the copy lacks records")
 	p.awaitStopped("hole", "in this cluster has lost records")
 
-	remove(p.Source.Nodes[0], "there-0")
-	awaitPending("there", "which retention does not explain")
-	if effort.Full() {
-		p.awaitStopped("there", "starts at offset 2")
-	}
-	wantValues(t, p.Target.At.Clients[0], "there", "a b")
-	p.Produce(p.Source, "trimmed", 0, 1)
-	p.awaitSameBatches("trimmed")
+	// The link sees only the state after all of this.
+	p.Target.Nodes[0].Stop()
+	remove(p.Source.Nodes[0], "there-0", "first-0/00000000000000000000.log", "accepted-0/00000000000000000000.log")
+	brokertest.Tool{T: t, Program: millrace}.With("-b", p.Source.At.Clients[0]).Must(0, "cluster accept-loss accepted --yes")
 	trimPartition(t, p.SourceAdmin, "trimmed", 2)
+	remove(p.Source.Nodes[0])
+	p.Target.Nodes[0].StartAndAwait()
+	p.awaitStopped("first", "its files below offset 3 are gone")
+	for _, topic := range []string{"there", "accepted"} {
+		p.awaitStopped(topic, "its files below offset 2 are gone")
+		wantValues(t, p.Target.At.Clients[0], topic, "a b")
+	}
+	p.Produce(p.Source, "trimmed", 0, 1)
 	p.awaitSameBatches("trimmed")
 }
 

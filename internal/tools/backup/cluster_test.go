@@ -66,6 +66,7 @@ func serve(t *testing.T, dir string, settings ...string) *node {
 }
 
 func (n *node) connect(options ...kgo.Opt) *kgo.Client {
+	options = append([]kgo.Opt{kgo.ClientID("millrace-cli")}, options...)
 	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(n.address), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	must(n.t, err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/node/backupapi"
 	"github.com/millrace/millrace/meta"
 )
@@ -34,12 +35,7 @@ func (s *saver) cut(ctx context.Context) error {
 	}
 	s.moment = time.Now()
 	s.source.readSettings(ctx)
-	s.source.listOffsets(ctx, s.sorted(all), earliest, func(r *replica, offset int64, err error) {
-		r.failure = err
-		if err == nil {
-			r.sourceStart = offset
-		}
-	})
+	s.readStarts(ctx)
 	s.readLogEnds(ctx, s.sorted((*replica).working))
 	s.awaitCommitted(ctx, s.sorted((*replica).working), (*replica).takesProducers)
 	s.findLosses(ctx)
@@ -62,6 +58,26 @@ func (s *saver) cut(ctx context.Context) error {
 // takesProducers reports whether records above the high watermark may be acknowledged. That is the
 // case with acks=1. The coordinators respond only for records below it.
 func (r *replica) takesProducers() bool { return !meta.Internal(r.Topic) }
+
+// readStarts sets the fields sourceStart and startIsLost of all partitions.
+func (s *saver) readStarts(ctx context.Context) {
+	ask := func(to leader, list []*replica, epochs []fetch.Epoch) []fetch.End {
+		starts := fetch.ListOffsets(ctx, to, epochs, earliest)
+		for i, r := range list {
+			r.startIsLost = starts[i].IsLostStart
+		}
+		return starts
+	}
+	s.source.askLeaders(ctx, s.sorted(all), ask, func(r *replica, offset int64, err error) {
+		r.failure = err
+		if err == nil {
+			r.sourceStart = offset
+		}
+		if r.lostStartOf(&r.partition) { // an accepted loss moves the start under the same leader
+			r.compared = false
+		}
+	})
+}
 
 // readLogEnds sets the field written of the partitions.
 func (s *saver) readLogEnds(ctx context.Context, list []*replica) {

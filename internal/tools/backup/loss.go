@@ -14,7 +14,8 @@ import (
 
 // The backup may have the last copy of records that the cluster has lost. So a call drops a copy
 // only for a reason that the user has chosen: retention, compaction, a deletion, or
-// Options.AcceptLoss. A log loses its end, so the last batch of a copy shows a loss.
+// Options.AcceptLoss. The last batch of a copy shows whether a log has lost its end, and the leader
+// reports a lost start.
 
 var (
 	errLost   = errors.New("the cluster has lost records that the backup has")
@@ -42,6 +43,8 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 		case !r.working() || !c.hasRecords():
 		case r.written < c.End:
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the records from offset %d on", max(r.written, c.Start)))
+		case r.lostStartOf(c):
+			s.lose(r, c, fmt.Sprintf("the cluster has lost the records below offset %d", r.sourceStart))
 		case r.committed < c.End:
 			r.failure = errBehind
 		// Otherwise tiering was turned off, which deletes the segments.
@@ -87,6 +90,9 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 		return nil
 	})
 }
+
+// lostStartOf reports whether the cluster has lost the first records of a copy.
+func (r *replica) lostStartOf(c *partition) bool { return r.startIsLost && c.Start < r.sourceStart }
 
 // compareBatch compares the last batch of a copy with the first one of a response. It returns false
 // if the response has none.

@@ -28,6 +28,7 @@ type replica struct {
 	leader, leaderEpoch int32
 	earlier             *partition // the copy in the last complete backup, or nil
 	sourceStart         int64      // first offset in the cluster
+	startIsLost         bool       // the cluster has lost the records below sourceStart
 	written             int64      // end of the leader's log at the moment of the cut
 	committed           int64      // high watermark after that moment
 	standsStill         bool       // a wait for the high watermark has timed out at committed

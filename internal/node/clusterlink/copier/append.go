@@ -213,6 +213,9 @@ func (p *partition) reset(offset int64) error {
 
 // moveStart calls Trim or Reset of the writer, after the controller if the topic is tiered.
 func (p *partition) moveStart(offset int64, move func(int64) error) error {
+	if err := p.confirmDeletion(offset); err != nil {
+		return err
+	}
 	return p.onDisk(func() error {
 		if err := move(offset); !errors.Is(err, replica.ErrRemote) {
 			return err
@@ -231,7 +234,6 @@ func (p *partition) noteResponse(sent time.Time) {
 	}
 	p.step = fetches
 	p.doubtedSince = time.Time{}
-	p.hasFetched, p.interrupted = true, false
 	// The source's start may also go back for a while after an election, so this stops nothing. Only a
 	// gap that no segment can span makes a complete copy begin above that start.
 	lacking := p.local.LogStart() - p.sourceStart

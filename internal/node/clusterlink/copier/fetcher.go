@@ -104,7 +104,7 @@ func (f *fetcher) run(ctx context.Context) {
 	list = append(list, f.ready...)
 	r.mu.Unlock()
 	for _, p := range list {
-		p.interrupt(err)
+		p.fail(err)
 	}
 }
 

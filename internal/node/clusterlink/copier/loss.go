@@ -66,9 +66,6 @@ func (p *partition) prepare(logStart, logEnd int64) error {
 	if logEnd >= 0 && logEnd < p.end {
 		return p.lost("its log ends at offset %d, and the copy at %d", logEnd, p.end)
 	}
-	if err := p.checkStart(logStart, logEnd); err != nil {
-		return err
-	}
 	p.sourceStart = logStart
 	if p.local.Log().NearlyFull() { // only the source's retention frees the space of a copy
 		return cmp.Or(p.trim(), engine.ErrDiskFull)
@@ -82,26 +79,27 @@ func (p *partition) prepare(logStart, logEnd int64) error {
 	return nil
 }
 
-// checkStart judges a start that has passed the whole copy while the partition was not fetching. A broker
-// that has lost the files of its only replica continues at their end, which looks just like a deletion.
-// So after an outage of such a source, the copy gives up its records only if retention explains that.
-// A new leader knows of no outage, and suspects a start exactly at its end.
-func (p *partition) checkStart(logStart, logEnd int64) error {
-	suspect := (p.interrupted && logStart >= p.end) || (!p.hasFetched && logStart == p.end)
-	if !suspect || !p.leader.alone || p.local.LogStart() >= p.end || len(p.last) == 0 {
-		return nil
+// confirmDeletion returns nil if the source has deleted its records below an offset on purpose.
+// Millrace also moves its start when a single replica loses its first files, and then says so. Kafka
+// does not tell that difference.
+func (p *partition) confirmDeletion(offset int64) error {
+	if p.local.LogStart() >= p.end {
+		return nil // the copy has no records to lose
 	}
-	c := p.local.Topic.Config()
-	bySize := c.RetentionBytes >= 0 && logStart < logEnd
-	byTime := c.RetentionMs >= 0 && p.last.MaxTimestamp() <= time.Now().UnixMilli()-c.RetentionMs
-	if c.CleanupDelete && (bySize || byTime) {
-		return nil
-	}
-	// Kafka starts again at offset 0 after such a loss, so its start always means a deletion.
-	if millrace, err := p.router.client.IsMillrace(p.ctx, p.leader.broker, p.local.Topic.Name); err != nil || !millrace {
+	kafka, err := p.router.client.Kafka()
+	if err != nil {
 		return err
 	}
-	return p.doubt(fmt.Sprintf("its only replica starts at offset %d after an outage, which retention does not explain", logStart))
+	asked := []fetch.Epoch{{Topic: p.local.Topic.Name, Partition: p.local.Index, LeaderEpoch: p.leader.epoch}}
+	switch start := fetch.ListOffsets(p.ctx, kafka.Broker(int(p.leader.broker)), asked, replica.EarliestTimestamp)[0]; {
+	case start.Err != nil:
+		return refusal(start.Err)
+	case start.IsLostStart:
+		return p.lost("its files below offset %d are gone", start.Offset)
+	case start.Offset < offset:
+		return fmt.Errorf("the start of the source's log has gone back to offset %d", start.Offset)
+	}
+	return nil
 }
 
 // headerBefore returns the header of the copy's batch before an offset, or nil if there is none.

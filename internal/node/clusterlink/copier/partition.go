@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/base/concurrent"
@@ -45,8 +43,6 @@ type partition struct {
 	sendsEpoch  bool         // the source can judge the leader epoch of last
 	commit      outcome      // the commit of the latest append; nil once it was awaited
 
-	hasFetched   bool      // the source has served this leader
-	interrupted  bool      // the source has been unavailable since it last did so
 	servedAt     time.Time // when a response last had records
 	doubtedSince time.Time // see doubt
 	retryAt      time.Time
@@ -56,7 +52,6 @@ type partition struct {
 type sourceLeader struct {
 	broker, epoch int32
 	topicID       [16]byte
-	alone         bool // the partition has no other replica there
 }
 
 // step is the purpose of a partition's next request.
@@ -131,12 +126,6 @@ func (p *partition) onDisk(call func() error) error {
 	return p.whenReady(nil, func() error { return p.c.diskJobs.run(p.ctx, call) })
 }
 
-// interrupt is fail for a source that is unavailable.
-func (p *partition) interrupt(err error) {
-	p.interrupted = true
-	p.fail(err)
-}
-
 // fail ends the present attempt. The topic stops if the source contradicts the copy, and otherwise the
 // router gets the partition back.
 func (p *partition) fail(err error) {
@@ -149,8 +138,6 @@ func (p *partition) fail(err error) {
 	}
 	problem := err.Error()
 	switch {
-	case err == errReconnected, errors.As(err, new(*kerr.Error)) && !errors.Is(err, kerr.OffsetOutOfRange):
-		p.interrupted = true
 	case errors.Is(err, engine.ErrDiskFull):
 		problem = fmt.Sprintf("the disk of broker %d is full; the copy continues when it has room", p.c.o.NodeID)
 	case errors.Is(err, wire.NotEnoughReplicas):

@@ -100,7 +100,7 @@ func (r *router) route(list []*partition) {
 	response, err := r.client.Metadata(r.ctx, slices.Collect(maps.Keys(names)))
 	if err != nil {
 		for _, p := range list {
-			p.interrupt(err)
+			p.fail(err)
 		}
 		return
 	}
@@ -123,7 +123,7 @@ func (r *router) route(list []*partition) {
 			to := route{p.leader.broker, address, p.isCopying()}
 			routed[to] = append(routed[to], p)
 		} else {
-			p.interrupt(errors.New("the partition has no leader at the source"))
+			p.fail(errors.New("the partition has no leader at the source"))
 		}
 	}
 	r.assign(routed)
@@ -141,7 +141,7 @@ func (p *partition) findLeader(t kmsg.MetadataResponseTopic) error {
 		return errors.New("the source has another topic with this name now")
 	}
 	found := &t.Partitions[p.local.Index]
-	p.leader = sourceLeader{found.Leader, found.LeaderEpoch, t.TopicID, len(found.Replicas) == 1}
+	p.leader = sourceLeader{found.Leader, found.LeaderEpoch, t.TopicID}
 	p.step = readsEnds
 	return nil
 }

@@ -172,26 +172,6 @@ func (c *Client) readConfigs(ctx context.Context, v *view, s *diff.Source, im *m
 	return nil
 }
 
-// IsMillrace reports whether a broker shows a setting of a topic that Kafka lacks.
-func (c *Client) IsMillrace(ctx context.Context, broker int32, topic string) (bool, error) {
-	kafka, err := c.Kafka()
-	if err != nil {
-		return false, err
-	}
-	const setting = "millrace.durability"
-	asked := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{setting}}}
-	response, err := ask[*kmsg.DescribeConfigsResponse](ctx, kafka.Broker(int(broker)), &kmsg.DescribeConfigsRequest{Resources: asked})
-	if err != nil {
-		return false, c.Explain(ctx, err)
-	}
-	if len(response.Resources) != 1 {
-		return false, errors.New("the source has not sent the settings of the topic")
-	}
-	r := &response.Resources[0]
-	shown := slices.ContainsFunc(r.Configs, func(s kmsg.DescribeConfigsResponseResourceConfig) bool { return s.Name == setting })
-	return shown, refusal(r.ErrorCode, "DescribeConfigs on the topic")
-}
-
 func takeConfigs(t *diff.Topic, r *kmsg.DescribeConfigsResponseResource) {
 	if err := refusal(r.ErrorCode, "DescribeConfigs on the topic"); err != nil {
 		t.ConfigsUnreadable = "the settings of the topic cannot be read: " + err.Error()

@@ -1,0 +1,51 @@
+package engine
+
+// A log without other replicas begins behind its first records if it has lost them. Clients cannot
+// tell that from a deletion, but a cluster link and a backup must, because they may have the last
+// copy. So the log remembers such a start, also after the loss was accepted.
+
+// IsLostStart reports whether a loss, and no deletion, has moved the start of a log to an offset.
+// It does no file work.
+func IsLostStart(l *Log, offset int64) bool {
+	if removed, ok := l.files.removedDir(); ok && removed.To == offset {
+		return true
+	}
+	return offset > 0 && offset == l.files.lostStart()
+}
+
+// lostStart returns 0 if no loss has moved the start.
+func (pf *partitionFiles) lostStart() int64 {
+	lf := &pf.dir.losses
+	lf.mu.Lock()
+	defer lf.mu.Unlock()
+	return lf.starts[lossKey{pf.dirName, pf.id}]
+}
+
+// noteLostStart sets the result of lostStart in memory. The caller saves the losses before the
+// start moves.
+func (pf *partitionFiles) noteLostStart(offset int64) {
+	lf, key := &pf.dir.losses, lossKey{pf.dirName, pf.id}
+	lf.mu.Lock()
+	defer lf.mu.Unlock()
+	if lf.starts[key] == offset {
+		return
+	}
+	lf.unsaved = true
+	if offset == 0 {
+		delete(lf.starts, key)
+		return
+	}
+	if lf.starts == nil {
+		lf.starts = map[lossKey]int64{}
+	}
+	lf.starts[key] = offset
+}
+
+// recordLostStart durably sets the result of lostStart.
+func (pf *partitionFiles) recordLostStart(offset int64) error {
+	if pf.lostStart() == offset {
+		return nil
+	}
+	pf.noteLostStart(offset)
+	return pf.dir.saveLosses()
+}
