@@ -57,3 +57,16 @@ func TestLinkedRegistrySkipsIDsOnceAfterAFailover(t *testing.T) {
 	back.Step(meta.FailOver, schemas.Topic)
 	wantNewSchemaID(back.Target, "E", 2*schemas.LostIDs+5)
 }
+
+func TestLinkFencesTheRegistryOfTheSource(t *testing.T) {
+	t.Parallel()
+	p := startLinkPair(t, newRegistryCluster(t), newRegistryCluster(t))
+	wantNewSchemaID(p.Source, "A", 1)
+	p.Create()
+	p.AwaitRound()
+	p.Tool().Must(0, "link promote --yes "+linkName+" _schemas")
+	firstRegistry(p.Source).Want(42205, "POST /subjects/C/versions", brokertest.AvroBody("C"), "is fenced")
+	wantNewSchemaID(p.Target, "B", 2)
+	p.Tool().Must(0, "link return --yes "+linkName+" _schemas")
+	wantNewSchemaID(p.Source, "C", 3)
+}

@@ -4,16 +4,22 @@ import (
 	"context"
 	"errors"
 
+	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/meta"
 )
 
-// checkNotLinked refuses a change while a cluster link copies the topic, or is expected to create it.
+// checkNotLinked refuses a change while a cluster link copies the topic or is expected to create it,
+// and after another cluster has taken it over. The registry's own appends would pass that fence.
 func checkNotLinked(im *meta.Image) error {
 	t := im.TopicByName(schemas.Topic)
 	if t != nil && t.Copy.ReadOnly() {
 		return schemas.Errorf(schemas.NotPermitted, "The topic _schemas is a read-only copy of the link %s. "+
 			"Make the change in the registry of the source, or take the topic over: `millrace link promote %[1]s _schemas`.", t.Copy.Link)
+	}
+	if t != nil && t.Config["max.message.bytes"] == linkapi.FenceMaxMessageBytes && t.Config["compression.type"] == linkapi.FenceCompressionType {
+		return schemas.Errorf(schemas.NotPermitted, "The topic _schemas is fenced, because another cluster has promoted its copy. "+
+			"Make the change in that registry, or run `millrace link return` there.")
 	}
 	if l := im.LinkSelecting(schemas.Topic); t == nil && l != nil {
 		return schemas.Errorf(schemas.NotPermitted, "The link %s selects the topic _schemas, so this registry does not create it. "+
