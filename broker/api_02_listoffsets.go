@@ -210,8 +210,22 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 		at.Offset = max(at.Offset, p.Acknowledged())
 	}
 	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
-	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp && engine.IsLostStart(p.Log(), at.Offset) {
-		at.Timestamp = copying.LostStartTimestamp
+	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
+		reportLosses(p.Log(), &at)
 	}
 	return at, err
+}
+
+// reportLosses tells links and backups of lost records, because they may have the last copy.
+func reportLosses(log *engine.Log, start *replica.Located) {
+	var flags int64
+	if engine.IsLostStart(log, start.Offset) {
+		flags |= copying.LostStart
+	}
+	if len(engine.Losses(log)) > 0 {
+		flags |= copying.HasLosses
+	}
+	if flags != 0 {
+		start.Timestamp = copying.LossTimestamp - flags
+	}
 }

@@ -63,7 +63,7 @@ func (l *Log) compareSegments(o *opened, gaps bool) error {
 		return &segment.CorruptError{Path: pf.path(offsetName(last.Base(), logSuffix)), Err: errHole}
 	}
 	var holes holeList
-	if start < first && (listed || l.slot.hasExactStart(pf, start)) {
+	if start < first && (listed || l.slot.hasExactStart(pf, start, l.wasOpen)) {
 		if holes, err = l.noteMissingStart(o, &m, start); err != nil {
 			return err
 		}

@@ -309,6 +309,23 @@ func TestALogWithoutReplicasSaysWhatItHasLost(t *testing.T) {
 	}
 }
 
+func TestARunningLogKnowsItsStartWithoutTheManifest(t *testing.T) {
+	for _, alone := range []bool{true, false} {
+		w := memWorld(t).open()
+		l := w.d.Log("t", testID, 0, Config{SegmentBytes: 4 << 10, Alone: alone, Durable: true})
+		w.fillSegments(l, 3, 100)
+		l.work.Lock()
+		err := l.reopen(func() error { return errors.Join(w.fs.Remove(segmentPath(0)), w.fs.Remove("/data/t-0/"+ManifestName)) })
+		l.work.Unlock()
+		must(t, err)
+		wantLosses(t, l, Loss{0, 4})
+		must(t, AcceptLoss(l))
+		if !IsLostStart(l, 4) {
+			t.Errorf("alone %v: a start at offset 4 would pass for a deletion", alone)
+		}
+	}
+}
+
 func wantLostStart(t *testing.T, l *Log, want bool) {
 	t.Helper()
 	if got := IsLostStart(l, l.LogStart()); got != want {

@@ -224,3 +224,24 @@ func ForgetLossesBelow(l *Log, offset int64) error {
 	}
 	return l.files.forgetLosses(max(offset, 0))
 }
+
+// DamagedSuffix follows the name of a damaged segment that the offline repair has kept.
+const DamagedSuffix = ".damaged"
+
+// WasRepairedOffline reports whether the offline repair has rewritten a segment that the log still
+// has. Losses does not know the records that were given up there. It blocks.
+func WasRepairedOffline(l *Log) (bool, error) {
+	pf := &l.files
+	entries, err := pf.dir.fs.ReadDir(pf.path(""))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	for _, e := range entries {
+		if name, kept := strings.CutSuffix(e.Name(), DamagedSuffix); kept {
+			if _, err := pf.dir.fs.Stat(pf.path(name)); err == nil {
+				return true, nil
+			}
+		}
+	}
+	return false, err
+}

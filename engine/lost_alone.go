@@ -249,6 +249,7 @@ func (l *Log) acceptMissingEnd(damage error) error {
 // log without other replicas, because followers delete their records below the start of the leader.
 func (l *Log) acceptHoles(o *opened) error {
 	start, isInside := l.LogStart(), false
+	firstRecord := start
 	for _, h := range l.holes() {
 		s := o.list.segments[o.list.findOrFirst(h.To-1)]
 		if _, whole, err := l.files.extentOf(s.Base()); err != nil {
@@ -256,7 +257,10 @@ func (l *Log) acceptHoles(o *opened) error {
 		} else if !whole {
 			return fmt.Errorf("a segment ends inside a batch: %w", l.files.damageError(h))
 		}
-		if h.From == start && s.Size() == 0 && l.files.config.Load().Alone {
+		if h.From == firstRecord && s.Size() == 0 {
+			firstRecord = h.To
+		}
+		if h.To == firstRecord && l.files.config.Load().Alone {
 			start = h.To
 		} else {
 			isInside = true
@@ -267,8 +271,8 @@ func (l *Log) acceptHoles(o *opened) error {
 			return err
 		}
 	}
-	if start > l.LogStart() {
-		if err := l.files.recordLostStart(start); err != nil {
+	if firstRecord > l.LogStart() { // a new follower may start there, too
+		if err := l.files.recordLostStart(firstRecord); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,10 @@ func IsLostStart(l *Log, offset int64) bool {
 	return offset > 0 && offset == l.files.lostStart()
 }
 
+// RecordLostStart durably makes IsLostStart true for an offset. A follower calls it before it takes
+// such a start from its leader. It blocks.
+func RecordLostStart(l *Log, offset int64) error { return l.files.recordLostStart(offset) }
+
 // lostStart returns 0 if no loss has moved the start.
 func (pf *partitionFiles) lostStart() int64 {
 	lf := &pf.dir.losses

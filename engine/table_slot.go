@@ -68,8 +68,8 @@ func (ts *tableSlot) expectsOffsetGaps(pf *partitionFiles) (gaps bool, cleanedTo
 
 // hasExactStart reports whether the log had records from start on, and no deletion can have passed
 // it. After a power failure the table may not know about the last retention. The caller holds mu.
-func (ts *tableSlot) hasExactStart(pf *partitionFiles, start int64) bool {
+func (ts *tableSlot) hasExactStart(pf *partitionFiles, start int64, wasOpen bool) bool {
 	r := &ts.record
-	exact := pf.dir.how == stopClean || (pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot)
+	exact := wasOpen || pf.dir.how == stopClean || (pf.dir.how == stopCrash && r.boot != 0 && r.boot == pf.dir.boot)
 	return exact && start < r.written
 }

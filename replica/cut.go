@@ -140,6 +140,11 @@ func (f *following) restart(h *peer.Header) {
 		if h.Code == wire.OffsetMovedToTieredStorage {
 			return f.followFromRemote(h.BaseOffset)
 		}
+		if h.Detail == peer.LostStart {
+			if err := engine.RecordLostStart(p.Log(), h.BaseOffset); err != nil {
+				return err
+			}
+		}
 		return p.resetTo(h.BaseOffset)
 	}, asked)
 }

@@ -151,6 +151,9 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 		// The log no longer has any of its records, so they may be of another history. Or it has no
 		// records and its log ends inside a batch, after an unclean election.
 		response.Kind, response.BaseOffset = peer.OutOfRange, first
+		if engine.IsLostStart(p.Log(), first) {
+			response.Detail = peer.LostStart
+		}
 		return response, false, nil
 	case at.LogEnd > first && at.LogEnd <= start:
 		// Its log ends inside a batch of this log, so its last batch is a different one. The epochs

@@ -9,11 +9,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Kafka gives the start of a log the timestamp -1. Millrace sends LostStartTimestamp instead if it
-// has lost the records below that start, but only to client IDs that begin with OwnClientPrefix.
+// Kafka gives the start of a log the timestamp -1. For a log with losses Millrace sends LossTimestamp
+// minus the flags instead, but only to client IDs that begin with OwnClientPrefix.
 const (
-	LostStartTimestamp = -1000
-	OwnClientPrefix    = "millrace-"
+	OwnClientPrefix = "millrace-"
+	LossTimestamp   = -1000
+
+	LostStart = 1 // see End.IsLostStart
+	HasLosses = 2 // see End.HasLosses
 )
 
 var errNotInResponse = errors.New("the response of the leader lacks the partition")
@@ -31,6 +34,7 @@ type End struct {
 	Err    error
 	// IsLostStart means that the log starts here because of a loss, and not because of a deletion.
 	IsLostStart bool
+	HasLosses   bool // the log lacks records whose loss no operator has accepted
 }
 
 // LogEnds returns the ends of the logs in the order of the list. They include the records above the
@@ -85,7 +89,9 @@ func ListOffsets(ctx context.Context, to kmsg.Requestor, list []Epoch, timestamp
 	if response != nil {
 		for _, t := range response.Topics {
 			for _, p := range t.Partitions {
-				found[partitionName{t.Topic, p.Partition}] = End{p.Offset, kerr.ErrorForCode(p.ErrorCode), p.Timestamp == LostStartTimestamp}
+				lost := max(LossTimestamp-p.Timestamp, 0)
+				found[partitionName{t.Topic, p.Partition}] = End{Offset: p.Offset, Err: kerr.ErrorForCode(p.ErrorCode),
+					IsLostStart: lost&LostStart != 0, HasLosses: lost&HasLosses != 0}
 			}
 		}
 	}

@@ -88,6 +88,10 @@ type Compaction struct {
 // CompactionChecked is the Detail of a Subscribed whose leader has read the follower's Compaction.
 const CompactionChecked = 1
 
+// LostStart is the Detail of an OutOfRange whose leader has lost the records instead of deleting them.
+// Earlier releases ignore it.
+const LostStart = 1
+
 // CompactionOf returns the report in the header of a Subscribe.
 func CompactionOf(h *Header) Compaction {
 	if h.Detail == 0 {

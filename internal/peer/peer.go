@@ -29,7 +29,7 @@ const (
 	Diverge
 	// Leader: the records behind the follower's end were deleted. BaseOffset is the first batch
 	// that is left. With the Code OffsetMovedToTieredStorage it is the end of a segment in the bucket,
-	// whose index has the producers there.
+	// whose index has the producers there. Detail is LostStart or 0.
 	OutOfRange
 	Refused // leader: Code is the reason; handle 0 means the whole stream
 	// Leader: batches. Detail is the number of offsets from BaseOffset on. Code is AwaitsFlush or 0.

@@ -69,12 +69,13 @@ func TestLinkStopsTopicsWhoseSourceHasLostRecords(t *testing.T) {
 func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 	t.Parallel()
 	p := newLinkPair(t, 1, 1)
-	for _, topic := range []string{"there", "here", "hole", "first", "accepted", "trimmed"} {
+	for _, topic := range []string{"there", "here", "hole", "first", "accepted", "repaired", "trimmed"} {
 		createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"segment.bytes": new("1048576")}, topic)
 		produceValues(t, p.Source.Client(), topic, "a", "b")
 	}
 	produceSegments(t, p.Source.Nodes[0], "hole", 3)
 	produceSegments(t, p.Source.Nodes[0], "first", 2)
+	produceSegments(t, p.Source.Nodes[0], "repaired", 2)
 	p.Create()
 	p.AwaitRound()
 	remove := func(n *brokertest.Node, names ...string) {
@@ -98,11 +99,17 @@ func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 
 	// The link sees only the state after all of this.
 	p.Target.Nodes[0].Stop()
+	repaired := filepath.Join(p.Target.Nodes[0].Dir, "repaired-0")
+	if err := os.Remove(filepath.Join(repaired, "00000000000000000000.log")); err != nil {
+		t.Fatal(err)
+	}
+	brokertest.Tool{T: t, Program: millrace}.Succeed("", "log", "repair", "--yes", repaired)
 	remove(p.Source.Nodes[0], "there-0", "first-0/00000000000000000000.log", "accepted-0/00000000000000000000.log")
 	brokertest.Tool{T: t, Program: millrace}.With("-b", p.Source.At.Clients[0]).Must(0, "cluster accept-loss accepted --yes")
 	trimPartition(t, p.SourceAdmin, "trimmed", 2)
 	remove(p.Source.Nodes[0])
 	p.Target.Nodes[0].StartAndAwait()
+	awaitPending("repaired", "has rewritten the copy")
 	p.awaitStopped("first", "its files below offset 3 are gone")
 	for _, topic := range []string{"there", "accepted"} {
 		p.awaitStopped(topic, "its files below offset 2 are gone")
@@ -110,6 +117,28 @@ func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 	}
 	p.Produce(p.Source, "trimmed", 0, 1)
 	p.awaitSameBatches("trimmed")
+}
+
+func TestLinkLearnsOfALostStartFromANewReplica(t *testing.T) {
+	t.Parallel()
+	p := newLinkPair(t, 3, 1)
+	source := brokertest.Tool{T: t, Program: millrace}.With("-b", p.Source.At.Clients[1])
+	createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"min.insync.replicas": new("1")}, "moved")
+	source.Must(0, "cluster move moved --to 1")
+	produceValues(t, p.Source.Client(), "moved", "a", "b")
+	p.Create()
+	p.AwaitRound()
+	p.Target.Nodes[0].Stop()
+	p.Source.Nodes[0].Stop()
+	if err := os.RemoveAll(filepath.Join(p.Source.Nodes[0].Dir, "moved-0")); err != nil {
+		t.Fatal(err)
+	}
+	p.Source.Nodes[0].StartAndAwait()
+	produceValues(t, p.Source.Client(), "moved", "c")
+	source.Must(0, "cluster move moved --to 2")
+	p.Target.Nodes[0].StartAndAwait()
+	p.awaitStopped("moved", "its files below offset 2 are gone")
+	wantValues(t, p.Target.At.Clients[0], "moved", "a b c")
 }
 
 // firstBatchOffset returns the base offset of the first batch on broker 1, or -1.

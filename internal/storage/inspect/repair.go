@@ -15,7 +15,7 @@ import (
 
 // DamagedSuffix ends the names of the damaged logs that Repair keeps. Millrace and Kafka ignore
 // such files.
-const DamagedSuffix = ".damaged"
+const DamagedSuffix = engine.DamagedSuffix
 
 // Logs returns the names of the log files that Repair will write again.
 func (c *Checked) Logs() (names []string) {

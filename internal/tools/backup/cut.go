@@ -59,12 +59,12 @@ func (s *saver) cut(ctx context.Context) error {
 // case with acks=1. The coordinators respond only for records below it.
 func (r *replica) takesProducers() bool { return !meta.Internal(r.Topic) }
 
-// readStarts sets the fields sourceStart and startIsLost of all partitions.
+// readStarts sets the fields sourceStart, startIsLost and hasLosses of all partitions.
 func (s *saver) readStarts(ctx context.Context) {
 	ask := func(to leader, list []*replica, epochs []fetch.Epoch) []fetch.End {
 		starts := fetch.ListOffsets(ctx, to, epochs, earliest)
 		for i, r := range list {
-			r.startIsLost = starts[i].IsLostStart
+			r.startIsLost, r.hasLosses = starts[i].IsLostStart, starts[i].HasLosses
 		}
 		return starts
 	}

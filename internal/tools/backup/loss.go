@@ -144,6 +144,10 @@ func (s *saver) compacts(r *replica) bool {
 }
 
 func (s *saver) renewCompacted(r *replica) {
+	if r.hasLosses {
+		s.lose(r, &r.partition, "the cluster has lost records, which a new copy after its compaction would lack")
+		return
+	}
 	s.note("%s: the cluster has compacted records at the end of the earlier copy, so the partition is copied again", r)
 	r.renew()
 }

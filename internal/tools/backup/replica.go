@@ -29,6 +29,7 @@ type replica struct {
 	earlier             *partition // the copy in the last complete backup, or nil
 	sourceStart         int64      // first offset in the cluster
 	startIsLost         bool       // the cluster has lost the records below sourceStart
+	hasLosses           bool       // the cluster has lost records, and no operator has accepted that
 	written             int64      // end of the leader's log at the moment of the cut
 	committed           int64      // high watermark after that moment
 	standsStill         bool       // a wait for the high watermark has timed out at committed
@@ -214,7 +215,8 @@ func (s *saver) renewOversized(ctx context.Context) {
 	brokers, _ := kadm.NewClient(s.source.client).DescribeAllLogDirs(ctx, nil)
 	for _, r := range large {
 		p, ok := brokers[r.leader].LookupPartition(r.Topic, r.Number)
-		if ok && s.compacts(r) && !p.IsFuture && p.Size > 0 && r.bytesFrom(r.sourceStart) > 2*p.Size+slack {
+		isWhole := ok && p.OffsetLag >= 0 // a damaged log may be small because it has lost records
+		if isWhole && s.compacts(r) && !p.IsFuture && p.Size > 0 && r.bytesFrom(r.sourceStart) > 2*p.Size+slack {
 			s.note("%s: the partition is less than half as large as its copy, so it is copied again", r)
 			r.renew()
 		}

@@ -47,7 +47,8 @@ func (p *partition) takeEmpty(r *kmsg.FetchResponseTopicPartition, sent time.Tim
 		if p.step == fetchesFirst {
 			p.step = fetches
 		}
-		p.progress.noteFailure(fmt.Sprintf("the source ends at offset %d but sends no records; it has lost them, or its bucket is failing", p.sourceEnd))
+		p.progress.noteFailure(fmt.Sprintf("the source ends at offset %d but sends no records; check its bucket, "+
+			"or if it has lost them, keep this copy with `millrace link failover`", p.sourceEnd))
 	default:
 		if p.step != comparesLast {
 			p.sourceStart = r.LogStartOffset

@@ -170,6 +170,8 @@ func (c *Copier) Report() map[wire.UUID][]linkapi.Partition {
 		}
 		if t.Copy.Follows() && (hasLosses(local) || (p != nil && p.progress.startsLate.Load())) {
 			report.Pending, report.Problem = lostHere, lostHere
+		} else if t.Copy.Follows() && p != nil && p.progress.repaired.Load() {
+			report.Pending, report.Problem = repairedHere, repairedHere
 		}
 		reports[t.ID] = append(reports[t.ID], report)
 	})

@@ -54,6 +54,9 @@ func (p *partition) prepare(logStart, logEnd int64) error {
 		return err
 	}
 	if end := p.local.Log().LogEnd(); end != p.end {
+		if err := p.onDisk(p.noteRepair); err != nil {
+			return err
+		}
 		last, err := p.headerBefore(end)
 		if err != nil {
 			return err
@@ -129,6 +132,15 @@ func (p *partition) headerBefore(end int64) (header record.Batch, err error) {
 
 // lostHere is the problem of a copy that must not be promoted.
 const lostHere = "the copy lacks records that the source may still have; unless it recovers, `millrace topic delete` here copies it again"
+
+// repairedHere is the problem of a copy in which `log repair` may have given records up.
+const repairedHere = "`log repair` has rewritten the copy, so it may lack records that the source has; `millrace topic delete` here copies it again"
+
+func (p *partition) noteRepair() error {
+	repaired, err := engine.WasRepairedOffline(p.local.Log())
+	p.progress.repaired.Store(repaired)
+	return err
+}
 
 // hasLosses reports whether a log lacks records below its end. A lost end is simply fetched again.
 func hasLosses(p *replica.Partition) bool {

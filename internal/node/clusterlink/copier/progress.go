@@ -32,6 +32,7 @@ type sourceState struct {
 type progress struct {
 	missed     atomic.Int64
 	startsLate atomic.Bool // the source has records below the start of the copy
+	repaired   atomic.Bool // `log repair` has rewritten a segment of the copy
 
 	mu     sync.Mutex
 	source sourceState
