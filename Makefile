@@ -168,15 +168,19 @@ test-all: build ## all Go tests that test leaves out: commands, clusters, upgrad
 
 # Long tests with a single goroutine, which cannot have data races.
 ALONE := TestSimulatedQuorums|TestCrashAtEveryDirectOperation|TestCleaningMeetsEverything|TestCompactionAgainstModel|TestCrashDuringCompaction|TestRepairInterrupted|TestRandomHistoriesLoseNothing|TestIntervalCoversWhatItPromises|TestTenPerCentAreFound|TestABuildAgainstItselfDoesNotDiffer
-ALONE := $(ALONE)|TestStateFollowsTheBatchesOfACompactedFollower|TestAnInterruptedCutLeavesNoState
+ALONE := $(ALONE)|TestStateFollowsTheBatchesOfACompactedFollower|TestAnInterruptedCutLeavesNoState|TestNoFlippedBitOfACacheChangesALookUp
+ALONE := $(ALONE)|TestRetentionLeavesNoUnsyncedSegmentBehind|TestALoweredBaseOffsetIsFoundInALogWithGaps|TestEachFlippedBitIsFoundAndRepaired
+ALONE := $(ALONE)|TestEveryOperationFails|TestCrashAtEveryOperation|TestExactlyTheSettingsWithAnEffectAreRead|TestPacketLossIsNoSickness
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE = test/(e2e|crash|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
+SINGLE := test/(e2e|crash|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
+SINGLE := $(SINGLE)|internal/(base/(diskspace|invariant|javaregexp|notation)|cluster/(reach|staleness|walltime)|fetch|nodecall|node/(backupapi|clusterlink/diff)|schemas/(avro|types))
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
 
 # Only the test binaries are built with cgo. gotestsum and the go commands that tests start use the packages that are already compiled.
+# By default the race detector sleeps for a second at the end of each package.
 race: build ## test the concurrent packages with the race detector (needs a C compiler)
-	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED)' \
+	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED) GORACE=atexit_sleep_ms=50' \
 	  -short -vet=off -count=1 -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
 
 # compile-race and compile-clients fill the build cache for race and compat-quick, so that no compiler runs beside their tests.

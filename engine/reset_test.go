@@ -50,7 +50,7 @@ func TestResetSurvivesCrashes(t *testing.T) {
 	power := errors.New("the power is gone")
 	for step := 1; step < 100; step++ {
 		w := memWorld(t).open()
-		l := w.d.Log("a", testID, 0, Config{Durable: true})
+		l := w.d.Log("a", testID, 0, Config{Durable: true, SegmentBytes: 64 << 10})
 		for range 3 {
 			w.mustAppend(l, batch(2, 100, 1), 7)
 			w.flush(l)
@@ -70,7 +70,7 @@ func TestResetSurvivesCrashes(t *testing.T) {
 		w.mem().SetHook(nil)
 		for _, percent := range []int{0, 50, 100} {
 			back := newWorld(t, w.mem().CrashClone(rand.New(rand.NewPCG(uint64(step), 1)), percent), "/data").open()
-			l := back.d.Log("a", testID, 0, Config{Durable: true})
+			l := back.d.Log("a", testID, 0, Config{Durable: true, SegmentBytes: 64 << 10})
 			if err := back.ready(l); err != nil {
 				t.Fatalf("step %d, %d %% kept: %v", step, percent, err)
 			}

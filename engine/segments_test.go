@@ -18,7 +18,7 @@ import (
 // threeSegments returns a log with the segments [0,4), [4,8) and [8,12). Each has two batches of
 // the producer with its number, and their timestamps are the offsets in seconds.
 func threeSegments(w *world) (l *Log, batchBytes int64) {
-	l = w.d.Log("a", testID, 0, Config{Durable: true})
+	l = w.d.Log("a", testID, 0, Config{Durable: true, SegmentBytes: 64 << 10})
 	for i := range int64(6) {
 		if i == 2 || i == 4 {
 			if err := l.Roll(); err != nil {
@@ -172,7 +172,7 @@ func TestResetWithProducersSurvivesPowerCuts(t *testing.T) {
 			w := memWorld(t).open()
 			var l *Log
 			if isNew {
-				l = w.d.Log("a", testID, 0, Config{Durable: true})
+				l = w.d.Log("a", testID, 0, Config{Durable: true, SegmentBytes: 64 << 10})
 			} else {
 				l, _ = threeSegments(w)
 			}
@@ -203,7 +203,7 @@ func TestResetWithProducersSurvivesPowerCuts(t *testing.T) {
 // producer 9 and its open transaction.
 func checkAfterReset(w *world, when string, done bool) {
 	w.t.Helper()
-	l := w.d.Log("a", testID, 0, Config{Durable: true})
+	l := w.d.Log("a", testID, 0, Config{Durable: true, SegmentBytes: 64 << 10})
 	if err := w.ready(l); err != nil {
 		w.t.Fatalf("%s: %v", when, err)
 	}

@@ -241,7 +241,11 @@ func (w *world) clean(partition int32) int64 {
 // Whatever happens, the coordinator has the offsets that a replay of its log gives, also after
 // compaction.
 func TestTransactionsAsReplayed(t *testing.T) {
-	for seed := range uint64(5) {
+	seeds := uint64(5)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		r := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(t, 1)
 		epochs, removed := map[int64]int16{}, int64(0)
