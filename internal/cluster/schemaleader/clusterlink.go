@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/millrace/millrace/internal/node/linkapi"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/meta"
 )
@@ -17,7 +17,7 @@ func checkNotLinked(im *meta.Image) error {
 		return schemas.Errorf(schemas.NotPermitted, "The topic _schemas is a read-only copy of the link %s. "+
 			"Make the change in the registry of the source, or take the topic over: `millrace link promote %[1]s _schemas`.", t.Copy.Link)
 	}
-	if t != nil && t.Config["max.message.bytes"] == linkapi.FenceMaxMessageBytes && t.Config["compression.type"] == linkapi.FenceCompressionType {
+	if t != nil && t.Config["max.message.bytes"] == config.FenceMaxMessageBytes && t.Config["compression.type"] == config.FenceCompressionType {
 		return schemas.Errorf(schemas.NotPermitted, "The topic _schemas is fenced, because another cluster has promoted its copy. "+
 			"Make the change in that registry, or run `millrace link return` there.")
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -41,7 +42,7 @@ func TestStatusReportsEachProblemOnce(t *testing.T) {
 		"old: no groups":                          func(w *world, _ *fakeTopic) { w.groupsErr = errors.New("no groups") },
 		"is known for 2 min: EOF":                 func(w *world, _ *fakeTopic) { w.sourceErr = errors.New("EOF") },
 		"in is read-only here, and may be fenced": func(w *world, _ *fakeTopic) { w.step("in", meta.BeginPromotion) },
-		"in: read-only here and fenced":           func(_ *world, in *fakeTopic) { in.settings["max.message.bytes"] = linkapi.FenceMaxMessageBytes },
+		"in: read-only here and fenced":           func(_ *world, in *fakeTopic) { in.settings["max.message.bytes"] = config.FenceMaxMessageBytes },
 		"absent: selected but not copied":         func(w *world, _ *fakeTopic) { w.addTopic("absent").settings = nil },
 		"a record above the cut": func(w *world, in *fakeTopic) {
 			w.step("in", meta.BeginPromotion, meta.CompletePromotion)

@@ -28,13 +28,6 @@ const (
 // one for each partition.
 const maxValues = 400_000
 
-// A topic of the source is fenced by these two settings. A transaction marker has 78 bytes and each
-// gzip batch has more, so producers are refused while open transactions can still end.
-const (
-	FenceMaxMessageBytes = "78"
-	FenceCompressionType = "gzip"
-)
-
 // Request has one field set.
 type Request struct {
 	Status *StatusRequest `json:"status,omitempty"`

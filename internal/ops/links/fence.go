@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/ops/retry"
@@ -25,7 +26,7 @@ const (
 // The fence makes a topic of the source refuse all records, while its open transactions can end.
 var (
 	fenceNames  = []string{maxMessageBytes, compressionType}
-	fenceValues = map[string]string{maxMessageBytes: linkapi.FenceMaxMessageBytes, compressionType: linkapi.FenceCompressionType}
+	fenceValues = map[string]string{maxMessageBytes: config.FenceMaxMessageBytes, compressionType: config.FenceCompressionType}
 )
 
 // settings has some settings of one topic by name.
@@ -34,7 +35,7 @@ type settings map[string]kmsg.DescribeConfigsResponseResourceConfig
 func (s settings) value(name string) string { return client.OrEmpty(s[name].Value) }
 
 func (s settings) showFence() bool {
-	return s.value(maxMessageBytes) == linkapi.FenceMaxMessageBytes && s.value(compressionType) == linkapi.FenceCompressionType
+	return s.value(maxMessageBytes) == config.FenceMaxMessageBytes && s.value(compressionType) == config.FenceCompressionType
 }
 
 // own returns the values that the topic does not inherit from its broker.

@@ -78,7 +78,7 @@ var packages = []rule{
 	{7, "kafkatest", "broker"}, // brokers in the tests of other modules
 	{6, "broker", "*"},
 	{5, "internal/web/schemaapi", "internal/web internal/schemas internal/schemas/format internal/security/acl internal/node/login"},
-	{5, "internal/cluster/schemaleader", "internal/node/linkapi internal/schemas internal/schemas/types internal/cluster/coord internal/security/acl replica engine meta netio"},
+	{5, "internal/cluster/schemaleader", "internal/schemas internal/schemas/types internal/cluster/coord internal/security/acl replica engine meta netio"},
 	{5, "internal/cluster/txnlink", "internal/cluster/coord txn engine meta"},
 	{5, "internal/cluster/shareleader", "internal/cluster/sharelink internal/cluster/deadletter internal/cluster/barrier replica engine segment share meta netio"},
 	{5, "internal/cluster/sharelink", "internal/cluster/coord group share meta"},

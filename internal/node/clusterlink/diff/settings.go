@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/meta"
 )
@@ -63,7 +62,7 @@ func (c *comparison) changedSettings(t *meta.Topic, original *Topic) map[string]
 // through this link may have fenced the original.
 func (c *comparison) settings(topic string, original *Topic, mayBeFenced bool) map[string]string {
 	set := c.translate(topic, original.Configs)
-	if mayBeFenced || set["max.message.bytes"] == linkapi.FenceMaxMessageBytes {
+	if mayBeFenced || set["max.message.bytes"] == config.FenceMaxMessageBytes {
 		delete(set, "max.message.bytes")
 		delete(set, "compression.type")
 		switch {
