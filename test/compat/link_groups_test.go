@@ -56,6 +56,7 @@ func moveJavaGroups(t *testing.T, source []*server, target *server) {
 	here.Must(0, "link create old --from "+source[0].Kafka)
 	there.Succeed(numbers(0, 40), "produce", "orders")
 	consume(source[0], 0, 40)
+	admin = kadm.NewClient(source[0].Client()) // the restarts have closed the connections of the first one
 	for _, group := range protocols {
 		if offsets, err := admin.FetchOffsets(t.Context(), group); err != nil || offsets["orders"][0].LeaderEpoch < leaderEpoch {
 			t.Fatalf("the group %s has committed %+v at the source: %v", group, offsets, err)
