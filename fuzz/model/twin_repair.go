@@ -64,6 +64,8 @@ func (w *twins) repair(argument byte) {
 	case !isRepaired:
 		w.copyTwin()
 	default:
+		// Retention does not sync its deletions, so a power cut could bring a damaged segment back.
+		_ = n.disk.SyncDir(twinPartition) // an empty log has no directory
 		w.faults = faults{story: w.faults.story, lacksWitness: w.faults.lacksWitness}
 	}
 	w.compare(argument)
