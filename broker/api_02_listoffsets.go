@@ -9,6 +9,7 @@ import (
 	copying "github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -211,21 +212,20 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	}
 	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
 	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
-		reportLosses(p.Log(), &at)
+		at.Timestamp, err = lossesTimestamp(p, at.Offset, block)
 	}
 	return at, err
 }
 
-// reportLosses tells links and backups of lost records, because they may have the last copy.
-func reportLosses(log *engine.Log, start *replica.Located) {
-	var flags int64
-	if engine.IsLostStart(log, start.Offset) {
-		flags |= copying.LostStart
+// lossesTimestamp tells links and backups of lost records, because they may have the last copy.
+func lossesTimestamp(p *replica.Partition, start int64, block bool) (timestamp int64, err error) {
+	log := p.Log()
+	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0}
+	if p.Topic.Config().CleanupCompact {
+		if !block {
+			return 0, segment.ErrCold
+		}
+		losses.GivenUp, err = engine.GivenUp(log)
 	}
-	if len(engine.Losses(log)) > 0 {
-		flags |= copying.HasLosses
-	}
-	if flags != 0 {
-		start.Timestamp = copying.LossTimestamp - flags
-	}
+	return losses.Timestamp(), err
 }

@@ -175,6 +175,9 @@ func (rc *recovery) skipTo(end int64) error {
 func AcceptLoss(l *Log) error {
 	l.work.Lock()
 	defer l.work.Unlock()
+	if err := l.files.recordAccepted(); err != nil {
+		return err
+	}
 	_, removed := l.files.removedDir()
 	// A follower cannot reach an end that lies behind a gap. The offline repair fills that with a batch.
 	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil && l.files.config.Load().Alone {

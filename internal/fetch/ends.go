@@ -9,16 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Kafka gives the start of a log the timestamp -1. For a log with losses Millrace sends LossTimestamp
-// minus the flags instead, but only to client IDs that begin with OwnClientPrefix.
-const (
-	OwnClientPrefix = "millrace-"
-	LossTimestamp   = -1000
-
-	LostStart = 1 // see End.IsLostStart
-	HasLosses = 2 // see End.HasLosses
-)
-
 var errNotInResponse = errors.New("the response of the leader lacks the partition")
 
 // Epoch is a partition with its present leader epoch. A leader in another epoch refuses the request.
@@ -32,9 +22,9 @@ type Epoch struct {
 type End struct {
 	Offset int64
 	Err    error
-	// IsLostStart means that the log starts here because of a loss, and not because of a deletion.
-	IsLostStart bool
-	HasLosses   bool // the log lacks records whose loss no operator has accepted
+	Losses Losses // only Starts sets them
+
+	timestamp int64
 }
 
 // LogEnds returns the ends of the logs in the order of the list. They include the records above the
@@ -89,9 +79,7 @@ func ListOffsets(ctx context.Context, to kmsg.Requestor, list []Epoch, timestamp
 	if response != nil {
 		for _, t := range response.Topics {
 			for _, p := range t.Partitions {
-				lost := max(LossTimestamp-p.Timestamp, 0)
-				found[partitionName{t.Topic, p.Partition}] = End{Offset: p.Offset, Err: kerr.ErrorForCode(p.ErrorCode),
-					IsLostStart: lost&LostStart != 0, HasLosses: lost&HasLosses != 0}
+				found[partitionName{t.Topic, p.Partition}] = End{Offset: p.Offset, Err: kerr.ErrorForCode(p.ErrorCode), timestamp: p.Timestamp}
 			}
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
@@ -20,6 +21,18 @@ func (p *linkPair) awaitStopped(topic, reason string) {
 	if got := p.AwaitState(topic, meta.Stopped).Copy.Reason; !strings.Contains(got, reason) {
 		p.t.Errorf("%s has stopped with %q, want %q", topic, got, reason)
 	}
+}
+
+// restartWithout restarts a node without some files of its log directory.
+func restartWithout(t *testing.T, n *brokertest.Node, names ...string) {
+	t.Helper()
+	n.Stop()
+	for _, name := range names {
+		if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.StartAndAwait()
 }
 
 // The source returns with an older disk, so it repeats its leader epochs.
@@ -78,22 +91,13 @@ func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 	produceSegments(t, p.Source.Nodes[0], "repaired", 2)
 	p.Create()
 	p.AwaitRound()
-	remove := func(n *brokertest.Node, names ...string) {
-		n.Stop()
-		for _, name := range names {
-			if err := os.RemoveAll(filepath.Join(n.Dir, name)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		n.StartAndAwait()
-	}
 	awaitPending := func(topic, text string) {
 		wait.ForNoError(t, "the doubt about "+topic, func() error {
 			status := linkedTopic(p.Status(topic), topic)
 			return errorUnless(strings.Contains(status.Partitions[0].Pending+status.Copy.Reason, text), "it is %+v", status)
 		})
 	}
-	remove(p.Target.Nodes[0], "here-0", "hole-0/00000000000000000003.log")
+	restartWithout(t, p.Target.Nodes[0], "here-0", "hole-0/00000000000000000003.log")
 	awaitPending("here", "the copy lacks records")
 	p.awaitStopped("hole", "in this cluster has lost records")
 
@@ -104,10 +108,10 @@ func TestLinkNoticesRemovedFilesOnEitherSide(t *testing.T) {
 		t.Fatal(err)
 	}
 	brokertest.Tool{T: t, Program: millrace}.Succeed("", "log", "repair", "--yes", repaired)
-	remove(p.Source.Nodes[0], "there-0", "first-0/00000000000000000000.log", "accepted-0/00000000000000000000.log")
+	restartWithout(t, p.Source.Nodes[0], "there-0", "first-0/00000000000000000000.log", "accepted-0/00000000000000000000.log")
 	brokertest.Tool{T: t, Program: millrace}.With("-b", p.Source.At.Clients[0]).Must(0, "cluster accept-loss accepted --yes")
 	trimPartition(t, p.SourceAdmin, "trimmed", 2)
-	remove(p.Source.Nodes[0])
+	restartWithout(t, p.Source.Nodes[0])
 	p.Target.Nodes[0].StartAndAwait()
 	awaitPending("repaired", "has rewritten the copy")
 	p.awaitStopped("first", "its files below offset 3 are gone")
@@ -200,4 +204,32 @@ func TestLinkStopsOnlyForAMissedTombstone(t *testing.T) {
 	if topic := p.AwaitState("ordinary", meta.Following); topic.Lag != 0 {
 		t.Errorf("after ordinary compaction the topic is %+v", topic)
 	}
+}
+
+// This release does not tell why a start has moved, but only that the log is damaged.
+func TestLinkAndBackupKeepWhatAnEarlierReleaseHasLost(t *testing.T) {
+	t.Parallel()
+	source := newLinkCluster(t, 1)
+	node := source.Nodes[0]
+	node.Command[0] = binary.Release(t, "0.5.0")
+	p := startLinkPair(t, source, newLinkCluster(t, 1))
+	for _, topic := range []string{"removed", "first", "trimmed"} {
+		createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"segment.bytes": new("1048576")}, topic)
+		produceValues(t, source.Client(), topic, "a", "b")
+	}
+	produceSegments(t, node, "first", 2)
+	p.Create()
+	p.AwaitRound()
+	tool, backup := commands(t, "-b", p.From()), "backup "+t.TempDir()
+	tool.Must(0, backup)
+
+	restartWithout(t, node, "removed-0", "first-0/00000000000000000000.log")
+	p.awaitStopped("first", "its files below offset 3 are gone")
+	p.awaitStopped("removed", "its files below offset 2 are gone")
+	wantValues(t, p.Target.At.Clients[0], "removed", "a b")
+	tool.Expect(3, backup, "lost the records below offset 2", "lost the records below offset 3")
+
+	trimPartition(t, kadm.NewClient(source.Client()), "trimmed", 2)
+	p.Produce(source, "trimmed", 0, 1)
+	p.awaitSameBatches("trimmed")
 }

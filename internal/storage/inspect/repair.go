@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
@@ -52,6 +53,11 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 		return c.Unread[0]
 	}
 	r := &repair{ctx, fsys, c.Folder.Path}
+	if slices.ContainsFunc(c.segments, losesOffsets) {
+		if err := engine.RecordGivenUp(fsys, r.dir, "log repair"); err != nil {
+			return err
+		}
+	}
 	// Without this file a broker compares the transaction indexes with the repaired batches.
 	if err := r.small(smallFile{name: engine.AbortSumsName}); err != nil {
 		return err
@@ -87,6 +93,11 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 		}
 	}
 	return fsys.SyncDir(r.dir)
+}
+
+// losesOffsets reports whether a batch without records will replace some of a segment.
+func losesOffsets(s checkedSegment) bool {
+	return slices.ContainsFunc(s.pieces, func(p piece) bool { return p.first < p.next })
 }
 
 type repair struct {

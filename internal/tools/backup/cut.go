@@ -59,12 +59,12 @@ func (s *saver) cut(ctx context.Context) error {
 // case with acks=1. The coordinators respond only for records below it.
 func (r *replica) takesProducers() bool { return !meta.Internal(r.Topic) }
 
-// readStarts sets the fields sourceStart, startIsLost and hasLosses of all partitions.
+// readStarts sets the fields sourceStart and losses of all partitions.
 func (s *saver) readStarts(ctx context.Context) {
 	ask := func(to leader, list []*replica, epochs []fetch.Epoch) []fetch.End {
-		starts := fetch.ListOffsets(ctx, to, epochs, earliest)
+		starts := fetch.Starts(ctx, to, epochs)
 		for i, r := range list {
-			r.startIsLost, r.hasLosses = starts[i].IsLostStart, starts[i].HasLosses
+			r.losses = starts[i].Losses
 		}
 		return starts
 	}
@@ -73,7 +73,7 @@ func (s *saver) readStarts(ctx context.Context) {
 		if err == nil {
 			r.sourceStart = offset
 		}
-		if r.lostStartOf(&r.partition) { // an accepted loss moves the start under the same leader
+		if r.lostStartOf(&r.partition) || r.gaveUpSince(&r.partition) { // a loss is accepted under the same leader
 			r.compared = false
 		}
 	})

@@ -15,7 +15,7 @@ import (
 // The backup may have the last copy of records that the cluster has lost. So a call drops a copy
 // only for a reason that the user has chosen: retention, compaction, a deletion, or
 // Options.AcceptLoss. The last batch of a copy shows whether a log has lost its end, and the leader
-// reports a lost start.
+// reports other losses.
 
 var (
 	errLost   = errors.New("the cluster has lost records that the backup has")
@@ -45,6 +45,8 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the records from offset %d on", max(r.written, c.Start)))
 		case r.lostStartOf(c):
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the records below offset %d", r.sourceStart))
+		case r.gaveUpSince(c):
+			s.lose(r, c, "`cluster accept-loss` or `log repair` has given up records of this compacted partition")
 		case r.committed < c.End:
 			r.failure = errBehind
 		// Otherwise tiering was turned off, which deletes the segments.
@@ -92,7 +94,15 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 }
 
 // lostStartOf reports whether the cluster has lost the first records of a copy.
-func (r *replica) lostStartOf(c *partition) bool { return r.startIsLost && c.Start < r.sourceStart }
+func (r *replica) lostStartOf(c *partition) bool {
+	return r.losses.MovedStart && c.Start < r.sourceStart
+}
+
+// gaveUpSince reports whether an operator has given up records of a compacted log since a copy was begun.
+// The next compaction would replace the copy by one without them.
+func (r *replica) gaveUpSince(c *partition) bool {
+	return r.losses.GivenUp != 0 && r.losses.GivenUp != c.GivenUp
+}
 
 // compareBatch compares the last batch of a copy with the first one of a response. It returns false
 // if the response has none.
@@ -144,7 +154,7 @@ func (s *saver) compacts(r *replica) bool {
 }
 
 func (s *saver) renewCompacted(r *replica) {
-	if r.hasLosses {
+	if r.losses.Unaccepted {
 		s.lose(r, &r.partition, "the cluster has lost records, which a new copy after its compaction would lack")
 		return
 	}

@@ -72,6 +72,8 @@ type partition struct {
 	Last      batchID `json:"last_batch,omitzero"`
 	LastBytes int32   `json:"last_batch_bytes,omitempty"` // 0: not known
 	Files     []file  `json:"files,omitempty"`
+	// GivenUp is the value of fetch.Losses.GivenUp when this copy was begun.
+	GivenUp int64 `json:"given_up,omitempty"`
 
 	// TieredTo is the end of the segments in the bucket to which the copy refers, or 0. LastSegment
 	// is the name of the one that ends there.

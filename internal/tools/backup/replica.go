@@ -28,12 +28,11 @@ type replica struct {
 	leader, leaderEpoch int32
 	earlier             *partition // the copy in the last complete backup, or nil
 	sourceStart         int64      // first offset in the cluster
-	startIsLost         bool       // the cluster has lost the records below sourceStart
-	hasLosses           bool       // the cluster has lost records, and no operator has accepted that
 	written             int64      // end of the leader's log at the moment of the cut
 	committed           int64      // high watermark after that moment
 	standsStill         bool       // a wait for the high watermark has timed out at committed
 	goal                int64      // end offset in the last cut
+	losses              fetch.Losses
 	// compared means that the present leader has lost no records of the copy.
 	compared bool
 	holes    bool  // offsets were missing in this pass
@@ -51,7 +50,8 @@ func (r *replica) pending() bool { return r.failure == nil && r.End < r.goal }
 
 // renew begins a new copy. The files of the old one stay until a backup without them is complete.
 func (r *replica) renew() {
-	r.partition = partition{Topic: r.Topic, TopicID: r.TopicID, Number: r.Number, Start: r.sourceStart, End: r.sourceStart, Settled: r.Settled}
+	r.partition = partition{Topic: r.Topic, TopicID: r.TopicID, Number: r.Number, Start: r.sourceStart, End: r.sourceStart, Settled: r.Settled,
+		GivenUp: r.losses.GivenUp}
 }
 
 // dropBefore moves the start of the copy up to an offset below its end, and drops the files that it

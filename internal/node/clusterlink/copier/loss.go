@@ -94,10 +94,10 @@ func (p *partition) confirmDeletion(offset int64) error {
 		return err
 	}
 	asked := []fetch.Epoch{{Topic: p.local.Topic.Name, Partition: p.local.Index, LeaderEpoch: p.leader.epoch}}
-	switch start := fetch.ListOffsets(p.ctx, kafka.Broker(int(p.leader.broker)), asked, replica.EarliestTimestamp)[0]; {
+	switch start := fetch.Starts(p.ctx, kafka.Broker(int(p.leader.broker)), asked)[0]; {
 	case start.Err != nil:
 		return refusal(start.Err)
-	case start.IsLostStart:
+	case start.Losses.MovedStart:
 		return p.lost("its files below offset %d are gone", start.Offset)
 	case start.Offset < offset:
 		return fmt.Errorf("the start of the source's log has gone back to offset %d", start.Offset)

@@ -1,0 +1,108 @@
+package fetch
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// OwnClientPrefix begins the client IDs for which Millrace reports Losses.
+const OwnClientPrefix = "millrace-"
+
+// Losses describes the records that a log has lost. A link or a backup may have their last copy.
+type Losses struct {
+	// MovedStart means that a loss has moved the start of the log, and not a deletion.
+	MovedStart bool
+	Unaccepted bool // the log lacks records whose loss no operator has accepted
+	// GivenUp changes whenever an operator gives up records of a compacted log. 0 means never.
+	GivenUp int64
+}
+
+// Kafka gives the start of a log the timestamp -1. Millrace sends noLosses minus the other values.
+const (
+	noLosses = -1000
+
+	movedStart  = 1
+	unaccepted  = 2
+	givenUpUnit = 4
+)
+
+// Timestamp encodes the losses for the response of ListOffsets.
+func (l Losses) Timestamp() int64 {
+	timestamp := noLosses - l.GivenUp*givenUpUnit
+	if l.MovedStart {
+		timestamp -= movedStart
+	}
+	if l.Unaccepted {
+		timestamp -= unaccepted
+	}
+	return timestamp
+}
+
+// Starts returns the starts of some logs of one leader, with their losses, in the order of the list.
+//
+// A release before 0.6.0 only tells that a log is damaged. Any start of such a log counts as moved by a
+// loss. Kafka reports no losses at all.
+func Starts(ctx context.Context, leader kmsg.Requestor, list []Epoch) []End {
+	const earliest = -2
+	starts := ListOffsets(ctx, leader, list, earliest)
+	var damaged map[partitionName]bool
+	var err error
+	if slices.ContainsFunc(starts, func(s End) bool { return s.Err == nil && s.timestamp > noLosses }) {
+		damaged, err = damagedLogs(ctx, leader, list)
+	}
+	for i, p := range list {
+		switch s, code := &starts[i], noLosses-starts[i].timestamp; {
+		case s.Err != nil:
+		case code >= 0:
+			s.Losses = Losses{MovedStart: code&movedStart != 0, Unaccepted: code&unaccepted != 0, GivenUp: code / givenUpUnit}
+		case damaged[partitionName{p.Topic, p.Partition}]:
+			s.Losses = Losses{MovedStart: true, Unaccepted: true}
+		default:
+			s.Err = err
+		}
+	}
+	return starts
+}
+
+// damagedLogs returns the logs of the list for which DescribeLogDirs has an unknown lag.
+func damagedLogs(ctx context.Context, leader kmsg.Requestor, list []Epoch) (map[partitionName]bool, error) {
+	request := kmsg.NewPtrDescribeLogDirsRequest()
+	for topic, partitions := range byTopic(list) {
+		t := kmsg.DescribeLogDirsRequestTopic{Topic: topic}
+		for _, i := range partitions {
+			t.Partitions = append(t.Partitions, list[i].Partition)
+		}
+		request.Topics = append(request.Topics, t)
+	}
+	response, err := request.RequestWith(ctx, leader)
+	if err != nil {
+		if lacksAPI(ctx, leader, request.Key()) { // as some hosted services do
+			return nil, nil
+		}
+		return nil, err
+	}
+	damaged := map[partitionName]bool{}
+	for _, dir := range response.Dirs {
+		for _, t := range dir.Topics {
+			for _, p := range t.Partitions {
+				if p.OffsetLag < 0 && !p.IsFuture {
+					damaged[partitionName{t.Topic, p.Partition}] = true
+				}
+			}
+		}
+	}
+	return damaged, nil
+}
+
+// lacksAPI reports whether a broker says that it does not offer an API.
+func lacksAPI(ctx context.Context, broker kmsg.Requestor, key int16) bool {
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "1"
+	response, err := request.RequestWith(ctx, broker)
+	if err != nil || response.ErrorCode != 0 {
+		return false
+	}
+	return !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key })
+}
