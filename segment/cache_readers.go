@@ -188,8 +188,8 @@ func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64, waited bool) 
 	}
 	// If the budget allows less than is wanted, the loaded bytes may end before the next step.
 	due := waited || slice.Position/step != end/step || next.Length < want
-	// Beside commits the job would wait for turns on a worker that appends need.
-	if !due || next.Length < least || s.o.Disk.Committing() || f.readingAhead.Swap(true) {
+	// On a slow disk the job would wait for turns on a worker that appends need.
+	if !due || next.Length < least || s.o.Disk.RationsReads() || f.readingAhead.Swap(true) {
 		return
 	}
 	f.pin.TryRetain() // slice holds the pin, so this succeeds

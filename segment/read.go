@@ -272,7 +272,7 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 		case !trusted:
 			want = min(want, r.resident-position) // further pages may be on the disk
 		}
-		if disk := r.s.o.Disk; r.block && disk.Committing() {
+		if disk := r.s.o.Disk; r.block && disk.RationsReads() {
 			_ = disk.Warm(vfs.Slice{Pin: r.f.pin, Position: position, Length: int(want)}, r.limit) // the read below meets the error, too
 		}
 	}

@@ -3,15 +3,16 @@ package iosched
 import (
 	"io"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// Warm reads a slice into the page cache, in turns. Beside commits it reads whole aligned requests below
-// the position limit, because the kernel's own read-ahead would spend the disk's IOPS on smaller ones.
+// Warm reads a slice into the page cache, in turns. While RationsReads is true, it reads whole aligned requests
+// below the position limit, because the kernel's own read-ahead would spend the IOPS on smaller ones.
 func (d *Disk) Warm(s vfs.Slice, limit int64) error {
 	from, to := s.Position, s.Position+int64(s.Length)
-	if !d.Committing() {
+	if !d.RationsReads() {
 		return d.warmAlone(s)
 	}
 	from -= from % Request
@@ -30,7 +31,9 @@ func (d *Disk) Warm(s vfs.Slice, limit int64) error {
 			turn.Cancel()
 			continue
 		}
+		d.prefetching.Lock()
 		next.Prefetch(Request)
+		d.prefetching.Unlock()
 		err := next.Warm()
 		turn.End(turn.Bytes)
 		if err != nil {
@@ -96,6 +99,14 @@ func (r reader) ReadAt(p []byte, position int64) (done int, err error) {
 
 // Yield waits for a turn and ends it at once. It precedes an operation that takes locks, such as a sync.
 func (d *Disk) Yield(class Class) { d.Begin(class, 0).release(0) }
+
+// Rest follows work that has used the disk for so many ns without turns. If there are commits, it
+// leaves the disk to them for as long.
+func (d *Disk) Rest(took int64) {
+	if d.Committing() {
+		time.Sleep(time.Duration(min(took, longestPause)))
+	}
+}
 
 // Together calls do for 0 to n-1 at the same time, and waits for all calls. Syncs that run together share
 // one commit of the file system's journal. A nil Disk makes one call after the other.

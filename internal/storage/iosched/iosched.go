@@ -60,6 +60,9 @@ const (
 	// it is not trusted again for spareRetry, because it may be a volume that only allows bursts.
 	spareLatency = 1e6
 	spareRetry   = 300e9
+	// A disk reads fast if the last readMemory requests have taken fastRead each, which is about 250 MB/s.
+	fastRead   = 1e6
+	readMemory = 2 * maxWindow
 )
 
 // Disk schedules the work of one disk. Any goroutine may call its methods. A nil Disk grants each turn
@@ -67,6 +70,9 @@ const (
 type Disk struct {
 	clock     func() int64
 	gathering gathering
+	// prefetching is held while a read is submitted. Two readers of the same range would otherwise take its
+	// pages in turns, and the disk would get a request for each few pages.
+	prefetching sync.Mutex
 
 	mu       sync.Mutex
 	window   int64 // requests
@@ -79,6 +85,7 @@ type Disk struct {
 
 	fastest     int64 // duration of the fastest commit; 0: none yet
 	usual       int64 // moving average of the durations of commits
+	usualRead   int64 // moving average of the time that reads take for each request
 	committedAt int64
 	delayed     bool  // the last commit has taken longer than a turn may
 	leastWindow int64 // requests that the last commit entitles the other work to
@@ -97,7 +104,7 @@ type waiter struct {
 
 // New returns a scheduler. clock returns ns of a monotonic clock.
 func New(clock func() int64) *Disk {
-	d := &Disk{clock: clock, window: 1}
+	d := &Disk{clock: clock, window: 1, usualRead: fastRead * 9 / 8}
 	d.gathering.ended.L = &d.gathering.mu
 	d.gathering.running = map[uint64]int{}
 	return d
@@ -187,6 +194,9 @@ func (d *Disk) grantLocked(t *Turn, now int64) {
 func (t Turn) End(bytes int64) {
 	t.finish(func(d *Disk, now int64) {
 		d.adjustLocked(now-t.began, t.fills, now)
+		if t.class == Read {
+			d.usualRead += (now - t.began - d.usualRead*requests(bytes)) / readMemory
+		}
 		if t.class >= Read {
 			d.pauseLocked(now-t.began, now)
 		}
@@ -302,6 +312,18 @@ func (d *Disk) Committing() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.committingLocked(now)
+}
+
+// RationsReads reports whether read-ahead would delay commits. A disk that reads fast has the bandwidth for
+// it, and reads a backlog with half the CPU time that way.
+func (d *Disk) RationsReads() bool {
+	if d == nil {
+		return false
+	}
+	now := d.clock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.committingLocked(now) && d.usualRead > fastRead
 }
 
 func (d *Disk) committingLocked(now int64) bool {

@@ -151,3 +151,37 @@ func TestSpareIOPS(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyASlowDiskRationsReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		for _, perRequest := range []time.Duration{2 * time.Millisecond, 200 * time.Microsecond, 2 * time.Millisecond} {
+			v := &volume{latency: perRequest, perRequest: perRequest}
+			for range readMemory {
+				d.Committed(4096, 100e3, true)
+				turn := d.Begin(Read, 1<<20)
+				v.move(turn.Bytes)
+				turn.End(turn.Bytes)
+			}
+			if got := d.RationsReads(); got != (perRequest > time.Millisecond) {
+				t.Errorf("with %v for a request, RationsReads is %v", perRequest, got)
+			}
+		}
+	})
+}
+
+func TestWorkWithoutTurnsRestsOnlyBesideCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		rest := func(took time.Duration) time.Duration {
+			began := time.Now()
+			d.Rest(int64(took))
+			return time.Since(began)
+		}
+		alone := rest(time.Second)
+		d.Committed(4096, 1e6, true)
+		if short, long := rest(time.Millisecond), rest(time.Minute); alone != 0 || short != time.Millisecond || long != longestPause {
+			t.Errorf("it rests for %v alone, and for %v and %v beside commits", alone, short, long)
+		}
+	})
+}
