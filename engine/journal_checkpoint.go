@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
 )
@@ -34,25 +35,41 @@ func (d *Dir) syncLogs(logs []*Log) error {
 			return ErrClosed
 		}
 		disk.Yield(iosched.Checkpoint)
-		count := 0
-		for dirty := 0; count < len(logs) && dirty < checkpointBurst; count++ {
+		sortForSync(logs)
+		count, dirty := 0, 0
+		for ; count < len(logs) && dirty < checkpointBurst; count++ {
 			if logs[count].unwritten() > 0 {
 				dirty++
 			}
 		}
 		errs := make([]error, count)
+		began := d.o.Clock()
 		disk.Together(count, func(i int) { errs[i] = logs[i].settle() })
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
 		logs = logs[count:]
+		if took := d.o.Clock() - began; dirty == checkpointBurst && d.journal.Usage().CheckpointMayRest() {
+			disk.Rest(took)
+		}
 	}
 	return nil
 }
 
-// settle syncs the files of a log, so that nothing of it is only in the journal.
+// sortForSync puts the logs with the most unwritten bytes first. A sync costs a request however little it
+// writes, and the other logs fill theirs meanwhile.
+func sortForSync(logs []*Log) {
+	unwritten := make(map[*Log]int64, len(logs))
+	for _, l := range logs {
+		unwritten[l] = l.unwritten()
+	}
+	slices.SortStableFunc(logs, func(a, b *Log) int { return cmp.Compare(unwritten[b], unwritten[a]) })
+}
+
+// settle syncs the files of a log, so that none of its earlier commits is only in the journal.
 func (l *Log) settle() error {
-	if l.mu.isGone() || (l.offsets.syncedTo.Load() >= l.offsets.flushedTo.Load() && l.mu.hasDurableNames()) {
+	committed := l.offsets.flushedTo.Load() // commits during the sync belong to the next checkpoint
+	if l.mu.isGone() || (l.offsets.syncedTo.Load() >= committed && l.mu.hasDurableNames()) {
 		return nil
 	}
 	if _, err := l.syncFiles(); err != nil && l.files.dir.Err() == nil && l.files.offline() != nil {
@@ -60,7 +77,7 @@ func (l *Log) settle() error {
 	} else if err != nil {
 		return err
 	}
-	if l.offsets.syncedTo.Load() < l.offsets.flushedTo.Load() {
+	if l.offsets.syncedTo.Load() < min(committed, l.offsets.flushedTo.Load()) {
 		// The files were closed after an error, such as a full disk. A recovery syncs them.
 		l.work.Lock()
 		err := l.open(false)

@@ -2,6 +2,8 @@ package engine
 
 import (
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -165,5 +167,56 @@ func TestALostJournalIsALossOfLogsWithGroupCommit(t *testing.T) {
 	must(t, w.ready(l))
 	if l.LogEnd() != 1 || len(Losses(l)) == 0 {
 		t.Errorf("the log ends at %d, with the losses %v", l.LogEnd(), Losses(l))
+	}
+}
+
+// watchedDisk reports the syncs of segments, after they have ended.
+type watchedDisk struct {
+	vfs.FS
+	synced func(name string)
+}
+
+type watchedFile struct {
+	vfs.File
+	disk *watchedDisk
+}
+
+func (d *watchedDisk) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := d.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.HasSuffix(name, logSuffix) {
+		return f, err
+	}
+	return watchedFile{f, d}, nil
+}
+
+func (f watchedFile) Sync() error {
+	defer f.disk.synced(f.Name())
+	return f.File.Sync()
+}
+
+func TestACheckpointSyncsBusyLogsOnceAndTheFullestFirst(t *testing.T) {
+	disk := &watchedDisk{FS: vfs.NewMem(), synced: func(string) {}}
+	w := newWorld(t, disk, "/data").open()
+	logs := []*Log{w.d.Log("t", testID, 0, Config{Durable: true}), w.d.Log("t", testID, 1, Config{Durable: true})}
+	for i, l := range logs {
+		w.commitOne(l)
+		for range 20 * (i + 1) {
+			w.mustAppend(l, batch(1, 4000, w.now), 0)
+			w.commit(l)
+		}
+	}
+	var order []string
+	disk.synced = func(name string) {
+		order = append(order, filepath.Base(filepath.Dir(name)))
+		for _, l := range logs {
+			_, err := l.Append(batch(1, 10, w.now), 0, w.now)
+			must(t, err)
+		}
+		must(t, w.d.Commit(logs, make([]bool, len(logs))))
+	}
+	must(t, w.d.syncLogs(slices.Clone(logs)))
+	disk.synced = func(string) {}
+	if !slices.Equal(order, []string{"t-1", "t-0"}) {
+		t.Errorf("the checkpoint has synced %q", order)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -378,6 +379,10 @@ func (t *table) allocate() int32 {
 		slot := t.mu.free[n-1]
 		t.mu.free = t.mu.free[:n-1]
 		return slot
+	}
+	// Each extent of the file costs a request at each sync.
+	if at := tableSlots + int64(len(t.mu.sequences))*slotSize; at%vfs.Block == 0 {
+		vfs.AllocateAhead(t.file, at, iosched.Request-at%iosched.Request)
 	}
 	t.mu.sequences = append(t.mu.sequences, 0)
 	return int32(len(t.mu.sequences) - 1)

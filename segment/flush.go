@@ -2,7 +2,6 @@ package segment
 
 import (
 	"github.com/millrace/millrace/internal/base/invariant"
-	"github.com/millrace/millrace/internal/vfs"
 )
 
 // Flush makes all batches durable that were appended before it began. It returns the offset below
@@ -40,14 +39,13 @@ func (s *Segment) Flush() (int64, error) {
 // syncLog writes the buffers out and syncs the log file.
 func (s *Segment) syncLog(f *files) error {
 	if f.direct == nil || !f.direct.Waiting() {
-		if _, behind := s.o.Disk.Behind(); behind { // the fsyncs that run together then share more requests
-			if err := s.o.Disk.Gather(func() error { return vfs.WriteBack(f.log, 0, s.size.Load()) }); err != nil {
-				return err
-			}
-		}
 		return f.log.Sync()
 	}
-	if err := s.o.Disk.Gather(f.direct.WriteOut); err != nil {
+	write := f.direct.WriteOut
+	if _, behind := s.o.Disk.Behind(); behind {
+		write = f.direct.WriteOutInFewRequests
+	}
+	if err := s.o.Disk.Gather(write); err != nil {
 		return err
 	}
 	return f.direct.File.Sync() // later appends belong to the next Flush

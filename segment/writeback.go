@@ -100,12 +100,15 @@ func (s *Segment) writeSome(f *files, most int64) int64 {
 	return written
 }
 
+// folioBoundary is a size in bytes that the folios of batches from default producers do not exceed.
+const folioBoundary = 32 << 10
+
 // writePages is writeSome for the page cache. The caller holds s.flush.
 func (s *Segment) writePages(f *files, most, size int64) (int64, error) {
 	from := s.writtenTo(f)
 	to := min(from+most, size)
-	if to-from >= iosched.Request { // the kernel writes whole pages, and one more would be another request
-		to -= to % iosched.Request
+	if to-from >= iosched.Request { // the kernel writes whole folios, and one more would be another request
+		to -= to % folioBoundary
 	}
 	if to <= from {
 		return 0, nil

@@ -38,6 +38,14 @@ func WriteBack(f File, off, n int64) error {
 	return syncError(&os.PathError{Op: "sync_file_range", Path: f.Name(), Err: err})
 }
 
+// AllocateAhead allocates disk space for [off, off+n) without changing the size of the file, so that a
+// file that grows slowly stays contiguous. It is only a hint.
+func AllocateAhead(f File, off, n int64) {
+	if fd := f.Fd(); fd >= 0 {
+		_ = unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, off, n)
+	}
+}
+
 // MixesDirect reports whether direct writes bypass the page cache on the file system of a file, and
 // are known to remove the pages that they outdate. tmpfs, ZFS and overlayfs accept the flag Direct
 // with other meanings.

@@ -300,3 +300,23 @@ func TestOldPiecesAreRequestedBeforeTheirSpaceIsNeeded(t *testing.T) {
 		}
 	}
 }
+
+func TestAWriteOfLessThanTwoRequestsIsSplit(t *testing.T) {
+	for appends, want := range map[int]int{10: 1, 20: 2, 60: 1} {
+		fs := vfs.NewMem()
+		a := newAppender(t, fs, "/f", NewRing(4<<20, 1))
+		for range appends {
+			a.must(a.add(16_100))
+		}
+		starts := map[int64]bool{}
+		fs.SetHook(func(string, string) error {
+			starts[a.Written()] = true
+			return nil
+		})
+		a.must(a.WriteOutInFewRequests())
+		fs.SetHook(nil)
+		if len(starts) != want || !bytes.HasPrefix(contents(t, fs, "/f"), a.want) {
+			t.Errorf("%d appends were written from %v on, want %d complete writes", appends, starts, want)
+		}
+	}
+}

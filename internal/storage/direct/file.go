@@ -212,7 +212,19 @@ func (f *File) RequestUpTo(position int64) {
 // tries again. Even allocated space may be refused, for example if a copy of the file shares its
 // blocks. Any other error is final, and is a *vfs.SyncError: readers may have seen the bytes.
 // WriteOut blocks, and may run at the same time as Append.
-func (f *File) WriteOut() error {
+func (f *File) WriteOut() error { return f.writeOut(math.MaxInt64) }
+
+// WriteOutInFewRequests is WriteOut for a disk that is short of IOPS. The first block of a write was
+// written before, so it lies in another extent than the rest. The kernel merges the two only if they fit
+// into one request. A write of less than two requests is therefore split here, instead of into three.
+func (f *File) WriteOutInFewRequests() error {
+	if f.to.Load()-f.written.Load() < 2*leastWrite {
+		return f.writeOut(leastWrite)
+	}
+	return f.WriteOut()
+}
+
+func (f *File) writeOut(most int64) error {
 	f.requested.Store(false)
 	target := f.to.Load()
 	if f.written.Load() >= target {
@@ -220,7 +232,7 @@ func (f *File) WriteOut() error {
 	}
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	return f.writeLocked(target, math.MaxInt64)
+	return f.writeLocked(target, most)
 }
 
 // WriteSome is WriteOut for one write of at most so many bytes, or of one append if that is larger. It

@@ -61,5 +61,8 @@ func (u Usage) CheckpointIsDue(grows bool) bool {
 	return u.Size-u.Used <= reserve || u.Entries >= threshold.Count(mostEntries)
 }
 
+// CheckpointMayRest reports whether a checkpoint has the time to spread its syncs.
+func (u Usage) CheckpointMayRest() bool { return u.Size-u.Used > u.Size/8 }
+
 // MaxAge returns the age in ms of the oldest write at which a checkpoint begins in any case.
 func (u Usage) MaxAge() int64 { return min(max(int64(u.Logs)*agePerLog, LeastAge), mostAge) }
