@@ -67,7 +67,7 @@ func CreateACLs(im *Image, acls []ACL) ([]Record, []ACLResult, error) {
 			results[i] = ACLResult{wire.InvalidRequest, reason}
 			continue
 		}
-		if created[a] || im.acls.has(a) {
+		if created[a] || hasKey(im.acls, a) {
 			continue
 		}
 		r := ACLRecord{ACL: a}
@@ -184,17 +184,17 @@ func (im *Image) EachMatchingACL(filter *ACLFilter, f func(*ACL) bool) {
 // changeACL applies an ACLRecord.
 func (e *edit) changeACL(r ACLRecord, offset int64) error {
 	e.aclsChanged = offset
-	if has := e.acls.has(r.ACL); has != r.Remove {
+	if has := hasKey(e.acls, r.ACL); has != r.Remove {
 		if r.Remove {
 			return fmt.Errorf("there is no acl %s", &r.ACL)
 		}
 		return fmt.Errorf("the acl %s exists", &r.ACL)
 	}
 	if r.Remove {
-		e.acls = e.acls.remove(r.ACL)
-		e.linkedACLs = e.linkedACLs.remove(r.ACL)
+		e.acls = withoutKey(e.acls, r.ACL)
+		e.linkedACLs = withoutKey(e.linkedACLs, r.ACL)
 	} else {
-		e.acls = e.acls.put(r.ACL, struct{}{})
+		e.acls = withKey(e.acls, r.ACL, struct{}{})
 	}
 	e.accessBytes += accessSize(r)
 	return nil

@@ -154,7 +154,7 @@ func (im *Image) EachACL(f func(*ACL) bool) { im.EachACLFrom(&ACL{}, f) }
 // are in descending order.
 func (im *Image) EachACLFrom(first *ACL, f func(*ACL) bool) {
 	chunks := im.acls.chunks
-	chunk, at, _ := im.acls.place(*first)
+	chunk, at, _ := positionOf(im.acls, *first)
 	for ; chunk < len(chunks); chunk, at = chunk+1, 0 {
 		for ; at < len(chunks[chunk]); at++ {
 			if !f(&chunks[chunk][at].key) {

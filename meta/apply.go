@@ -61,7 +61,7 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 	case BrokerRegistrationRecord:
 		b := r.Broker
 		b.Epoch = cmp.Or(b.Epoch, offset)
-		e.brokers = e.brokers.put(b.ID, &b)
+		e.brokers = withKey(e.brokers, b.ID, &b)
 	case BrokerFenceRecord:
 		return e.changeBroker(r.ID, r.Epoch, func(b *Broker) { b.Fenced = r.Fenced })
 	case BrokerShutdownRecord:
@@ -70,23 +70,23 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		if _, err := e.registration(r.ID, r.Epoch); err != nil {
 			return err
 		}
-		e.brokers = e.brokers.remove(r.ID)
+		e.brokers = withoutKey(e.brokers, r.ID)
 	case ControllerRegistrationRecord:
 		c := r.Controller
 		c.Epoch = cmp.Or(c.Epoch, offset)
-		e.controllers = e.controllers.put(c.ID, &c)
+		e.controllers = withKey(e.controllers, c.ID, &c)
 	case UnregisterControllerRecord:
-		if !e.controllers.has(r.ID) {
+		if !hasKey(e.controllers, r.ID) {
 			return fmt.Errorf("no controller %d is registered", r.ID)
 		}
-		e.controllers = e.controllers.remove(r.ID)
+		e.controllers = withoutKey(e.controllers, r.ID)
 	case NodeRecord:
-		e.nodes = e.nodes.put(r.Node.ID, &r.Node)
+		e.nodes = withKey(e.nodes, r.Node.ID, &r.Node)
 	case RemoveNodeRecord:
-		if !e.nodes.has(r.ID) {
+		if !hasKey(e.nodes, r.ID) {
 			return fmt.Errorf("node %d is not a member of the metadata quorum", r.ID)
 		}
-		e.nodes = e.nodes.remove(r.ID)
+		e.nodes = withoutKey(e.nodes, r.ID)
 	case ProducerIDsRecord:
 		if r.Next <= e.nextProducerID {
 			return fmt.Errorf("producer ids below %d are granted, cannot grant below %d", e.nextProducerID, r.Next)
@@ -94,9 +94,9 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		e.nextProducerID = r.Next
 	case FeatureLevelRecord:
 		if r.Level == 0 {
-			e.features = e.features.remove(r.Name)
+			e.features = withoutKey(e.features, r.Name)
 		} else {
-			e.features = e.features.put(r.Name, r.Level)
+			e.features = withKey(e.features, r.Name, r.Level)
 		}
 	case ClusterRecord:
 		if e.clusterID != "" && e.clusterID != r.ID {
@@ -144,7 +144,7 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 	case BucketMarkRecord:
 		e.remote.mark = r.Name
 	case ClusterLink:
-		e.links = e.links.put(r.Name, &r)
+		e.links = withKey(e.links, r.Name, &r)
 	case RemoveClusterLinkRecord:
 		return e.removeClusterLink(r.Name)
 	case TopicCopyRecord:
@@ -173,7 +173,7 @@ func (e *edit) changeBroker(id int32, epoch int64, change func(*Broker)) error {
 	}
 	b := *old
 	change(&b)
-	e.brokers = e.brokers.put(id, &b)
+	e.brokers = withKey(e.brokers, id, &b)
 	return nil
 }
 
@@ -181,14 +181,14 @@ func (e *edit) createTopic(r TopicRecord, rest []Record) error {
 	if r.ID == (wire.UUID{}) {
 		return fmt.Errorf("topic %q without an id", r.Name)
 	}
-	if e.topics.has(r.Name) {
+	if hasKey(e.topics, r.Name) {
 		return fmt.Errorf("topic %q exists", r.Name)
 	}
-	if e.ids.has(r.ID) {
+	if hasKey(e.ids, r.ID) {
 		return fmt.Errorf("a topic with id %s exists", r.ID)
 	}
 	if key, ok := collisionKey(r.Name); ok {
-		e.collisionKeys = e.collisionKeys.put(key, r.Name)
+		e.collisionKeys = withKey(e.collisionKeys, key, r.Name)
 	}
 	// The partitions follow their topic and its settings. Allocate room for all of them at once.
 	partitions := 0
@@ -215,8 +215,8 @@ func (e *edit) claim(t *Topic) *Topic {
 // adopt puts a new topic or a new copy into the image, and marks it as owned by this edit.
 func (e *edit) adopt(t *Topic) *Topic {
 	e.claim(t)
-	e.topics = e.topics.put(t.Name, t)
-	e.ids = e.ids.put(t.ID, t)
+	e.topics = withKey(e.topics, t.Name, t)
+	e.ids = withKey(e.ids, t.ID, t)
 	return t
 }
 
@@ -279,7 +279,7 @@ func (e *edit) changePartition(r PartitionChangeRecord) error {
 // change every topic, so it copies both maps in one pass instead of one chunk for each topic.
 func (e *edit) raiseLeaderEpochs(broker int32) {
 	leads := func(p Partition) bool { return p.Leader == broker }
-	e.topics = e.topics.mapped(func(t *Topic) *Topic {
+	e.topics = mapValues(e.topics, func(t *Topic) *Topic {
 		if !slices.ContainsFunc(t.Partitions, leads) {
 			return t
 		}
@@ -294,12 +294,14 @@ func (e *edit) raiseLeaderEpochs(broker int32) {
 		}
 		return t
 	})
-	e.ids = e.ids.mapped(func(t *Topic) *Topic {
+
+	e.ids = mapValues(e.ids, func(t *Topic) *Topic {
 		if own := e.own[t.ID]; own != nil {
 			return own
 		}
 		return t
 	})
+
 }
 
 func (e *edit) removeTopic(r RemoveTopicRecord) error {
@@ -307,12 +309,12 @@ func (e *edit) removeTopic(r RemoveTopicRecord) error {
 	if t == nil {
 		return fmt.Errorf("no topic has id %s", r.ID)
 	}
-	e.topics = e.topics.remove(t.Name)
-	e.ids = e.ids.remove(t.ID)
+	e.topics = withoutKey(e.topics, t.Name)
+	e.ids = withoutKey(e.ids, t.ID)
 	delete(e.own, t.ID)
 	delete(e.ownSettings, Resource{TopicResource, t.Name})
 	if key, ok := collisionKey(t.Name); ok {
-		e.collisionKeys = e.collisionKeys.remove(key)
+		e.collisionKeys = withoutKey(e.collisionKeys, key)
 	}
 	e.retireCopy(t)
 	e.partitions -= len(t.Partitions)
@@ -326,10 +328,10 @@ func (e *edit) removeTopic(r RemoveTopicRecord) error {
 func (e *edit) setConfig(r ConfigRecord) error {
 	if r.Resource.Type != TopicResource {
 		if m := e.withSetting(e.Config(r.Resource), r); len(m) == 0 {
-			e.settings = e.settings.remove(r.Resource)
+			e.settings = withoutKey(e.settings, r.Resource)
 			delete(e.ownSettings, r.Resource)
 		} else {
-			e.settings = e.settings.put(r.Resource, m)
+			e.settings = withKey(e.settings, r.Resource, m)
 		}
 		return nil
 	}

@@ -169,7 +169,7 @@ func (index nameIndex) matches(name string) bool {
 
 // ClusterLink returns the link with that name, or nil.
 func (im *Image) ClusterLink(name string) *ClusterLink {
-	l, _ := im.links.get(name)
+	l, _ := getKey(im.links, name)
 	return l
 }
 
@@ -230,12 +230,12 @@ func (im *Image) eachLinkRecord(f func(Record)) {
 }
 
 func (e *edit) removeClusterLink(name string) error {
-	if !e.links.has(name) {
+	if !hasKey(e.links, name) {
 		return fmt.Errorf("no link is named %q", name)
 	}
-	e.links = e.links.remove(name)
+	e.links = withoutKey(e.links, name)
 	for _, a := range e.LinkedACLs(name) {
-		e.linkedACLs = e.linkedACLs.remove(a)
+		e.linkedACLs = withoutKey(e.linkedACLs, a)
 	}
 	for _, t := range e.LinkedTopics(name) {
 		if err := e.setTopicCopy(TopicCopyRecord{t.ID, TopicCopy{OwnFrom: t.Copy.OwnFrom, State: t.Copy.State}}); err != nil {
@@ -246,7 +246,7 @@ func (e *edit) removeClusterLink(name string) error {
 }
 
 func (e *edit) setTopicCopy(r TopicCopyRecord) error {
-	if r.Copy.Link != "" && !e.links.has(r.Copy.Link) {
+	if r.Copy.Link != "" && !hasKey(e.links, r.Copy.Link) {
 		return fmt.Errorf("no link is named %q", r.Copy.Link)
 	}
 	t, err := e.change(r.TopicID)
@@ -258,10 +258,10 @@ func (e *edit) setTopicCopy(r TopicCopyRecord) error {
 }
 
 func (e *edit) linkACL(r LinkedACLRecord) error {
-	if !e.links.has(r.Link) || !e.acls.has(r.ACL) {
+	if !hasKey(e.links, r.Link) || !hasKey(e.acls, r.ACL) {
 		return fmt.Errorf("link %q or the ACL %s does not exist", r.Link, &r.ACL)
 	}
-	e.linkedACLs = e.linkedACLs.put(r.ACL, r.Link)
+	e.linkedACLs = withKey(e.linkedACLs, r.ACL, r.Link)
 	return nil
 }
 
@@ -273,5 +273,5 @@ func (e *edit) retireCopy(t *Topic) {
 	l := *e.ClusterLink(t.Copy.Link)
 	at, _ := slices.BinarySearch(l.Retired, t.Name)
 	l.Retired = slices.Insert(slices.Clone(l.Retired), at, t.Name)
-	e.links = e.links.put(l.Name, &l)
+	e.links = withKey(e.links, l.Name, &l)
 }

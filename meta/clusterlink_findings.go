@@ -75,7 +75,7 @@ func (f *LinkFindings) changeACLs(im *Image, l *ClusterLink, reasons map[string]
 	}
 	removed := map[ACL]bool{}
 	for _, a := range f.RemoveACLs {
-		if owner, _ := im.linkedACLs.get(a); owner == l.Name && !removed[a] {
+		if owner, _ := getKey(im.linkedACLs, a); owner == l.Name && !removed[a] {
 			removed[a] = true
 			rs = append(rs, ACLRecord{ACL: a, Remove: true})
 		}

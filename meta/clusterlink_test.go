@@ -176,7 +176,7 @@ func TestALinkRemovesOnlyTheACLsThatItHasCreated(t *testing.T) {
 	l.find(LinkFindings{AddACLs: all})
 	l.im = mustApply(t, l.im, []Record{ACLRecord{all[2], true}, ACLRecord{ACL: all[2]}})
 	l.find(LinkFindings{RemoveACLs: all})
-	if l.im.ACLCount() != 2 || l.im.acls.has(all[1]) {
+	if l.im.ACLCount() != 2 || hasKey(l.im.acls, all[1]) {
 		t.Fatal(l.im)
 	}
 }

@@ -161,7 +161,7 @@ func createTopic(im *Image, t *NewTopic, collisionKeys map[string]string, rules 
 		return nil, refuse(wire.TopicAlreadyExists, "Topic '%s' already exists.", t.Name)
 	}
 	if key, ok := collisionKey(t.Name); ok {
-		other, taken := im.collisionKeys.get(key)
+		other, taken := getKey(im.collisionKeys, key)
 		if !taken {
 			other, taken = collisionKeys[key]
 		}
@@ -221,7 +221,7 @@ func checkConfigs(configs []ConfigValue, rules *Rules) (map[string]string, Topic
 // newTopicID returns a random id that no topic has.
 func newTopicID(im *Image, rand Rand) wire.UUID {
 	for {
-		if id := wire.NewUUID(rand); !im.ids.has(id) {
+		if id := wire.NewUUID(rand); !hasKey(im.ids, id) {
 			return id
 		}
 	}

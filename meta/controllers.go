@@ -36,7 +36,7 @@ func (UnregisterControllerRecord) kind() kind   { return kindUnregisterControlle
 
 // Controller returns the node with that id if it has only the controller role, or nil.
 func (im *Image) Controller(id int32) *Controller {
-	c, _ := im.controllers.get(id)
+	c, _ := getKey(im.controllers, id)
 	return c
 }
 

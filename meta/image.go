@@ -179,7 +179,7 @@ func (im *Image) NextProducerID() int64 { return im.nextProducerID }
 
 // Feature returns the finalized level of a feature. It is 0 if the feature is not finalized.
 func (im *Image) Feature(name string) int16 {
-	level, _ := im.features.get(name)
+	level, _ := getKey(im.features, name)
 	return level
 }
 
@@ -188,13 +188,13 @@ func (im *Image) EachFeature(f func(name string, level int16) bool) { im.feature
 
 // TopicByName returns the topic with that name, or nil.
 func (im *Image) TopicByName(name string) *Topic {
-	t, _ := im.topics.get(name)
+	t, _ := getKey(im.topics, name)
 	return t
 }
 
 // TopicByID returns the topic with that id, or nil.
 func (im *Image) TopicByID(id wire.UUID) *Topic {
-	t, _ := im.ids.get(id)
+	t, _ := getKey(im.ids, id)
 	return t
 }
 
@@ -218,7 +218,7 @@ func (im *Image) PartitionCount() int { return im.partitions }
 
 // Broker returns the broker with that id, or nil. It may be fenced.
 func (im *Image) Broker(id int32) *Broker {
-	b, _ := im.brokers.get(id)
+	b, _ := getKey(im.brokers, id)
 	return b
 }
 
@@ -239,7 +239,7 @@ func (im *Image) Config(r Resource) map[string]string {
 		}
 		return nil
 	}
-	m, _ := im.settings.get(r)
+	m, _ := getKey(im.settings, r)
 	return m
 }
 

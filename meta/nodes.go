@@ -22,7 +22,7 @@ type Node struct {
 
 // Node returns the member with that id, or nil.
 func (im *Image) Node(id int32) *Node {
-	n, _ := im.nodes.get(id)
+	n, _ := getKey(im.nodes, id)
 	return n
 }
 

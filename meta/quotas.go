@@ -95,7 +95,7 @@ func (e *QuotaEntity) String() string {
 
 // Quotas returns the quotas of an entity by their keys, or nil. The caller must not change the map.
 func (im *Image) Quotas(e *QuotaEntity) map[string]float64 {
-	m, _ := im.quotas.get(*e)
+	m, _ := getKey(im.quotas, *e)
 	return m
 }
 
@@ -275,7 +275,7 @@ func checkQuota(ofAddress bool, key string, value float64) string {
 // changeQuota applies a QuotaRecord.
 func (e *edit) changeQuota(r QuotaRecord, offset int64) error {
 	e.quotasChanged = offset
-	was, _ := e.quotas.get(r.Entity)
+	was, _ := getKey(e.quotas, r.Entity)
 	value, had := was[r.Key]
 	if r.Remove && !had {
 		return fmt.Errorf("%s has no quota %s", &r.Entity, r.Key)
@@ -292,9 +292,9 @@ func (e *edit) changeQuota(r QuotaRecord, offset int64) error {
 		e.accessBytes += accessSize(r)
 	}
 	if len(is) == 0 {
-		e.quotas = e.quotas.remove(r.Entity)
+		e.quotas = withoutKey(e.quotas, r.Entity)
 	} else {
-		e.quotas = e.quotas.put(r.Entity, is)
+		e.quotas = withKey(e.quotas, r.Entity, is)
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (t *Topic) Tiered() bool { return isTrue(t.Config[tieredSetting]) }
 
 // RemoteList returns the list of a partition, or nil.
 func (im *Image) RemoteList(topic wire.UUID, partition int32) *RemoteList {
-	l, _ := im.remote.lists.get(remoteKey{topic, partition})
+	l, _ := getKey(im.remote.lists, remoteKey{topic, partition})
 	return l
 }
 
@@ -139,14 +139,14 @@ func (s *remoteState) eachRecord(f func(Record)) {
 // putList adds or replaces a list. It removes the list of a removed topic that has no drops.
 func (e *edit) putList(l *RemoteList) {
 	s, key := &e.remote, remoteKey{l.TopicID, l.Partition}
-	if old, had := s.lists.get(key); had {
+	if old, had := getKey(s.lists, key); had {
 		s.segments, s.drops = s.segments-old.count, s.drops-len(old.Drops)
 	}
-	if len(l.Drops) == 0 && !e.ids.has(l.TopicID) {
-		s.lists = s.lists.remove(key)
+	if len(l.Drops) == 0 && !hasKey(e.ids, l.TopicID) {
+		s.lists = withoutKey(s.lists, key)
 		return
 	}
-	s.lists = s.lists.put(key, l)
+	s.lists = withKey(s.lists, key, l)
 	s.segments = s.segments + l.count
 	s.drops = s.drops + len(l.Drops)
 }
@@ -189,7 +189,7 @@ func (e *edit) raiseRemoteStart(r RemoteStartRecord) error {
 }
 
 func (e *edit) setDropTimes(at int64) {
-	e.remote.lists = e.remote.lists.mapped(func(l *RemoteList) *RemoteList {
+	e.remote.lists = mapValues(e.remote.lists, func(l *RemoteList) *RemoteList {
 		if !l.lacksTime() {
 			return l
 		}
@@ -202,6 +202,7 @@ func (e *edit) setDropTimes(at int64) {
 		}
 		return &c
 	})
+
 }
 
 func (l *RemoteList) lacksTime() bool { return len(l.Drops) > 0 && l.Drops[len(l.Drops)-1].At == 0 }

@@ -81,7 +81,7 @@ func (im *Image) FormerMark() string { return im.remote.folder.FormerMark }
 // FormerList returns a list as it was when the cluster chose its folder, without the segments whose
 // drops are forgotten. It is nil if no such segment is left.
 func (im *Image) FormerList(of *RemoteList) *RemoteList {
-	l, _ := im.remote.former.get(remoteKey{of.TopicID, of.Partition})
+	l, _ := getKey(im.remote.former, remoteKey{of.TopicID, of.Partition})
 	return l
 }
 
@@ -116,17 +116,17 @@ func (e *edit) setBucketFolder(r BucketFolderRecord) {
 func (e *edit) putFormerList(l *RemoteList) {
 	key := remoteKey{l.TopicID, l.Partition}
 	if l.count == 0 {
-		e.remote.former = e.remote.former.remove(key)
+		e.remote.former = withoutKey(e.remote.former, key)
 		return
 	}
 	c := *l
 	c.Drops, c.local = nil, nil
-	e.remote.former = e.remote.former.put(key, &c)
+	e.remote.former = withKey(e.remote.former, key, &c)
 }
 
 // forgetFormer removes the segments of a drop from the former list.
 func (e *edit) forgetFormer(r RemoteForgetRecord) {
-	l, _ := e.remote.former.get(remoteKey{r.TopicID, r.Partition})
+	l, _ := getKey(e.remote.former, remoteKey{r.TopicID, r.Partition})
 	if l != nil && l.Generation == r.Generation && r.Before > l.Start {
 		e.putFormerList(l.from(r.Before))
 	}

@@ -53,7 +53,7 @@ func (r ScramSecretRecord) GoString() string { return r.String() }
 
 // ScramCredentials returns the credentials of a user, by mechanism, or nil if there are none.
 func (im *Image) ScramCredentials(user string) []ScramCredential {
-	cs, _ := im.scram.get(user)
+	cs, _ := getKey(im.scram, user)
 	return cs
 }
 
@@ -102,7 +102,7 @@ func (e *edit) setScram(r ScramCredentialRecord) {
 	cs := slices.DeleteFunc(slices.Clone(e.ScramCredentials(r.User)), func(c ScramCredential) bool { return c.Mechanism == r.Credential.Mechanism })
 	cs = append(cs, r.Credential)
 	slices.SortFunc(cs, func(a, b ScramCredential) int { return int(a.Mechanism) - int(b.Mechanism) })
-	e.scram = e.scram.put(r.User, cs)
+	e.scram = withKey(e.scram, r.User, cs)
 }
 
 func (e *edit) removeScram(r RemoveScramCredentialRecord) error {
@@ -112,9 +112,9 @@ func (e *edit) removeScram(r RemoveScramCredentialRecord) error {
 	case len(cs) == len(old):
 		return fmt.Errorf("user %q has no credential for %s", r.User, sasl.Scram(r.Mechanism))
 	case len(cs) == 0:
-		e.scram = e.scram.remove(r.User)
+		e.scram = withoutKey(e.scram, r.User)
 	default:
-		e.scram = e.scram.put(r.User, cs)
+		e.scram = withKey(e.scram, r.User, cs)
 	}
 	return nil
 }

@@ -13,6 +13,9 @@ import (
 // sorted is an immutable map, ordered by key. Its entries lie in chunks of at most maxChunk. A
 // change copies one chunk and the list of chunks, so it stays cheap with 10,000 topics. The zero
 // value is an empty map.
+//
+// Its operations are functions, because the compiler generates all methods of a generic type again in
+// each package that uses an Image. That took over a second in each of 60 packages.
 type sorted[K key, V any] struct {
 	chunks [][]entry[K, V] // no chunk is empty; keys ascend within and across chunks
 	count  int
@@ -59,8 +62,8 @@ func compare[K key](a, b K) int {
 	panic("meta: a key without an order")
 }
 
-// place returns the chunk that holds k, or would hold it, and the position of k in that chunk.
-func (s sorted[K, V]) place(k K) (chunk, at int, found bool) {
+// positionOf returns the chunk that holds k, or would hold it, and the position of k in that chunk.
+func positionOf[K key, V any](s sorted[K, V], k K) (chunk, at int, found bool) {
 	if len(s.chunks) == 0 {
 		return 0, 0, false
 	}
@@ -70,63 +73,63 @@ func (s sorted[K, V]) place(k K) (chunk, at int, found bool) {
 	return chunk, at, found
 }
 
-func (s sorted[K, V]) get(k K) (V, bool) {
-	if chunk, at, found := s.place(k); found {
+func getKey[K key, V any](s sorted[K, V], k K) (V, bool) {
+	if chunk, at, found := positionOf(s, k); found {
 		return s.chunks[chunk][at].value, true
 	}
 	var none V
 	return none, false
 }
 
-func (s sorted[K, V]) has(k K) bool {
-	_, _, found := s.place(k)
+func hasKey[K key, V any](s sorted[K, V], k K) bool {
+	_, _, found := positionOf(s, k)
 	return found
 }
 
-// put returns a map in which k has the value v.
-func (s sorted[K, V]) put(k K, v V) sorted[K, V] {
+// withKey returns a map in which k has the value v.
+func withKey[K key, V any](s sorted[K, V], k K, v V) sorted[K, V] {
 	if len(s.chunks) == 0 {
 		return sorted[K, V]{chunks: [][]entry[K, V]{{{k, v}}}, count: 1}
 	}
-	chunk, at, found := s.place(k)
+	chunk, at, found := positionOf(s, k)
 	old := s.chunks[chunk]
 	if found {
 		changed := slices.Clone(old)
 		changed[at].value = v
-		return s.replaced(chunk, s.count, changed)
+		return withChunks(s, chunk, s.count, changed)
 	}
 	grown := slices.Concat(old[:at], []entry[K, V]{{k, v}}, old[at:])
 	if len(grown) <= maxChunk {
-		return s.replaced(chunk, s.count+1, grown)
+		return withChunks(s, chunk, s.count+1, grown)
 	}
 	// Keys often arrive in ascending order. Then the full chunk stays full and a new one begins.
 	cut := len(grown) / 2
 	if chunk == len(s.chunks)-1 && at == len(old) {
 		cut = len(grown) - 1
 	}
-	return s.replaced(chunk, s.count+1, slices.Clone(grown[:cut]), slices.Clone(grown[cut:]))
+	return withChunks(s, chunk, s.count+1, slices.Clone(grown[:cut]), slices.Clone(grown[cut:]))
 }
 
-// replaced returns a map of count entries in which some chunks, or none, take the place of one.
-func (s sorted[K, V]) replaced(chunk, count int, by ...[]entry[K, V]) sorted[K, V] {
+// withChunks returns a map of count entries in which some chunks, or none, take the place of one.
+func withChunks[K key, V any](s sorted[K, V], chunk, count int, by ...[]entry[K, V]) sorted[K, V] {
 	return sorted[K, V]{chunks: slices.Concat(s.chunks[:chunk], by, s.chunks[chunk+1:]), count: count}
 }
 
-// remove returns a map without k.
-func (s sorted[K, V]) remove(k K) sorted[K, V] {
-	chunk, at, found := s.place(k)
+// withoutKey returns a map without k.
+func withoutKey[K key, V any](s sorted[K, V], k K) sorted[K, V] {
+	chunk, at, found := positionOf(s, k)
 	if !found {
 		return s
 	}
 	old := s.chunks[chunk]
 	if len(old) == 1 {
-		return s.replaced(chunk, s.count-1)
+		return withChunks(s, chunk, s.count-1)
 	}
-	return s.replaced(chunk, s.count-1, slices.Concat(old[:at], old[at+1:]))
+	return withChunks(s, chunk, s.count-1, slices.Concat(old[:at], old[at+1:]))
 }
 
-// mapped returns a map in which every value v is replaced by f(v).
-func (s sorted[K, V]) mapped(f func(V) V) sorted[K, V] {
+// mapValues returns a map in which every value v is replaced by f(v).
+func mapValues[K key, V any](s sorted[K, V], f func(V) V) sorted[K, V] {
 	chunks := make([][]entry[K, V], len(s.chunks))
 	for i, old := range s.chunks {
 		chunks[i] = slices.Clone(old)

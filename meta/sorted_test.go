@@ -31,13 +31,13 @@ func TestSortedIsAMapInOrder(t *testing.T) {
 	for i := range 20_000 {
 		k := fmt.Sprintf("k%d", r.IntN(700))
 		if (i > 15_000 && i%3 != 0) || i%7 == 0 {
-			now.s = now.s.remove(k)
+			now.s = withoutKey(now.s, k)
 			delete(now.model, k)
 		} else {
-			now.s = now.s.put(k, i)
+			now.s = withKey(now.s, k, i)
 			now.model[k] = i
 		}
-		if v, ok := now.s.get(k); ok != now.s.has(k) || v != now.model[k] {
+		if v, ok := getKey(now.s, k); ok != hasKey(now.s, k) || v != now.model[k] {
 			t.Fatalf("step %d: get %s: %d %t, want %d", i, k, v, ok, now.model[k])
 		}
 		if i%1999 == 0 {
@@ -63,7 +63,7 @@ func TestSortedIsAMapInOrder(t *testing.T) {
 func TestSortedStopsWhenToldTo(t *testing.T) {
 	var s sorted[int32, string]
 	for i := range int32(200) {
-		s = s.put(i, "")
+		s = withKey(s, i, "")
 	}
 	seen := 0
 	s.each(func(k int32, _ string) bool { seen++; return k < 99 })
@@ -76,7 +76,7 @@ func TestSortedStopsWhenToldTo(t *testing.T) {
 func TestSortedPacksAscendingKeys(t *testing.T) {
 	var s sorted[int32, int]
 	for i := range int32(maxChunk * 10) {
-		s = s.put(i, 0)
+		s = withKey(s, i, 0)
 	}
 	if len(s.chunks) > 11 {
 		t.Errorf("%d chunks for %d entries", len(s.chunks), s.count)

@@ -75,13 +75,13 @@ type tokenState struct {
 
 // Token returns the delegation token with that id, or nil. It may have expired.
 func (im *Image) Token(id string) *Token {
-	t, _ := im.tokens.byID.get(id)
+	t, _ := getKey(im.tokens.byID, id)
 	return t
 }
 
 // TokenByDigest returns the delegation token with that digest, or nil. It may have expired.
 func (im *Image) TokenByDigest(digest wire.UUID) *Token {
-	t, _ := im.tokens.byDigest.get(digest)
+	t, _ := getKey(im.tokens.byDigest, digest)
 	return t
 }
 
@@ -94,36 +94,36 @@ func (im *Image) EachToken(f func(*Token) bool) {
 func (im *Image) TokenCount() int { return im.tokens.byID.count }
 
 func (s *tokenState) put(t Token) error {
-	if other, ok := s.byDigest.get(t.Digest); ok && other.ID != t.ID {
+	if other, ok := getKey(s.byDigest, t.Digest); ok && other.ID != t.ID {
 		return fmt.Errorf("the delegation tokens %q and %q have the same digest", other.ID, t.ID)
 	}
-	if old, ok := s.byID.get(t.ID); ok {
+	if old, ok := getKey(s.byID, t.ID); ok {
 		s.unindex(old)
 	}
-	count, _ := s.requested.get(t.Requester)
-	s.byID = s.byID.put(t.ID, &t)
-	s.byDigest = s.byDigest.put(t.Digest, &t)
-	s.requested = s.requested.put(t.Requester, count+1)
+	count, _ := getKey(s.requested, t.Requester)
+	s.byID = withKey(s.byID, t.ID, &t)
+	s.byDigest = withKey(s.byDigest, t.Digest, &t)
+	s.requested = withKey(s.requested, t.Requester, count+1)
 	return nil
 }
 
 func (s *tokenState) remove(id string) error {
-	t, ok := s.byID.get(id)
+	t, ok := getKey(s.byID, id)
 	if !ok {
 		return fmt.Errorf("no delegation token has the id %q", id)
 	}
 	s.unindex(t)
-	s.byID = s.byID.remove(id)
+	s.byID = withoutKey(s.byID, id)
 	return nil
 }
 
 // unindex removes a token from byDigest and requested.
 func (s *tokenState) unindex(t *Token) {
-	s.byDigest = s.byDigest.remove(t.Digest)
-	if count, _ := s.requested.get(t.Requester); count > 1 {
-		s.requested = s.requested.put(t.Requester, count-1)
+	s.byDigest = withoutKey(s.byDigest, t.Digest)
+	if count, _ := getKey(s.requested, t.Requester); count > 1 {
+		s.requested = withKey(s.requested, t.Requester, count-1)
 	} else {
-		s.requested = s.requested.remove(t.Requester)
+		s.requested = withoutKey(s.requested, t.Requester)
 	}
 }
 
@@ -158,7 +158,7 @@ func CreateToken(im *Image, t Token) ([]Record, error) {
 		return nil, refused(wire.DuplicateResource, "A token with this id exists")
 	}
 	var room []Record
-	if count, _ := im.tokens.requested.get(t.Requester); count >= maxTokensOfRequester {
+	if count, _ := getKey(im.tokens.requested, t.Requester); count >= maxTokensOfRequester {
 		if room = removeTokens(im, func(o *Token) bool { return o.Requester == t.Requester && o.Expired(t.Issued) }); room == nil {
 			return nil, refused(wire.PolicyViolation, "The requester has %d tokens, and no more are allowed; expire those that are not needed", count)
 		}

@@ -61,7 +61,7 @@ func TestLifeOfAToken(t *testing.T) {
 		}
 		next := afterTokenRecords(t, im, records)
 		got := next.Token("a")
-		if count, _ := next.tokens.requested.get("requester"); (got == nil) != test.removed || got != next.TokenByDigest(token.Digest) || count != next.TokenCount() {
+		if count, _ := getKey(next.tokens.requested, "requester"); (got == nil) != test.removed || got != next.TokenByDigest(token.Digest) || count != next.TokenCount() {
 			t.Fatalf("row %d leaves %v, and counts %d", i, got, count)
 		}
 		if got != nil && err == nil && got.Expires != expires {
@@ -96,7 +96,7 @@ func TestLimitsOfTokens(t *testing.T) {
 	im := afterTokenRecords(t, Empty(), append(records, TokenRecord{testToken("early", "other", 150)}))
 	// The counts stand for further tokens, which take a second to add.
 	ofRequester, ofCluster := *im, *im
-	ofRequester.tokens.requested = im.tokens.requested.put("busy", maxTokensOfRequester)
+	ofRequester.tokens.requested = withKey(im.tokens.requested, "busy", maxTokensOfRequester)
 	ofCluster.tokens.byID.count = maxTokens
 	for i, test := range []struct {
 		im        *Image
