@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
@@ -183,7 +183,10 @@ race: build ## test the concurrent packages with the race detector (needs a C co
 	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED) GORACE=atexit_sleep_ms=50' \
 	  -short -vet=off -count=1 -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
 
-# compile-race and compile-clients fill the build cache for race and compat-quick, so that no compiler runs beside their tests.
+# These targets fill the build cache for the tests, race and compat-quick, so that no compiler competes with a test.
+compile-tests:
+	@$(GO) list -export -test ./... >/dev/null
+
 compile-race:
 	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
 

@@ -118,10 +118,10 @@ func moduleRoot() (string, error) {
 
 // build links the command of the module in root. It adds no flag for the compiler, so it reuses the
 // packages that were compiled for the tests. Omitting the symbols shortens the link.
-func build(root, output string) error {
-	cmd := exec.Command("go", "build", "-ldflags", "-s -w", "-o", output, "./cmd/millrace")
+func build(root, output string, flags ...string) error {
+	cmd := exec.Command("go", slices.Concat([]string{"build", "-ldflags", "-s -w", "-o", output}, flags, []string{"./cmd/millrace"})...)
 	cmd.Dir = root
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0", "GOGC=400")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", output, err, out)
 	}

@@ -52,6 +52,10 @@ func Release(t testing.TB, number string) string {
 	return path
 }
 
+// quickCompile turns inlining off, which saves a third of the time. .ci/api has the same flag, so that
+// both use the same compiled packages.
+const quickCompile = "-gcflags=github.com/millrace/millrace/...=-l -dwarf=false"
+
 // buildCommit unpacks a commit in dir and builds it. An interrupted build leaves no file at output.
 func buildCommit(commit, dir, output string) error {
 	root, err := moduleRoot()
@@ -67,7 +71,7 @@ func buildCommit(commit, dir, output string) error {
 	if out, err := untar.CombinedOutput(); err != nil {
 		return fmt.Errorf("tar: %w\n%s", err, out)
 	}
-	if err := build(dir, output+".new"); err != nil {
+	if err := build(dir, output+".new", quickCompile); err != nil {
 		return err
 	}
 	return os.Rename(output+".new", output)
