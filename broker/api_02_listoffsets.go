@@ -9,7 +9,6 @@ import (
 	copying "github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
-	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -212,20 +211,14 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	}
 	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
 	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
-		at.Timestamp, err = lossesTimestamp(p, at.Offset, block)
+		at.Timestamp, err = lossesTimestamp(p.Log(), at.Offset, block)
 	}
 	return at, err
 }
 
 // lossesTimestamp tells links and backups of lost records, because they may have the last copy.
-func lossesTimestamp(p *replica.Partition, start int64, block bool) (timestamp int64, err error) {
-	log := p.Log()
+func lossesTimestamp(log *engine.Log, start int64, block bool) (timestamp int64, err error) {
 	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0}
-	if p.Topic.Config().CleanupCompact {
-		if !block {
-			return 0, segment.ErrCold
-		}
-		losses.GivenUp, err = engine.GivenUp(log)
-	}
+	losses.GivenUp, err = engine.GivenUp(log, block)
 	return losses.Timestamp(), err
 }

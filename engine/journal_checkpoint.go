@@ -49,7 +49,8 @@ func (d *Dir) syncLogs(logs []*Log) error {
 			return err
 		}
 		logs = logs[count:]
-		if took := d.o.Clock() - began; dirty == checkpointBurst && d.journal.Usage().CheckpointMayRest() {
+		took := d.o.Clock() - began
+		if dirty == checkpointBurst && d.journal.Usage().CheckpointMayRest() {
 			disk.Rest(took)
 		}
 	}

@@ -175,9 +175,6 @@ func (rc *recovery) skipTo(end int64) error {
 func AcceptLoss(l *Log) error {
 	l.work.Lock()
 	defer l.work.Unlock()
-	if err := l.files.recordAccepted(); err != nil {
-		return err
-	}
 	_, removed := l.files.removedDir()
 	// A follower cannot reach an end that lies behind a gap. The offline repair fills that with a batch.
 	if err := l.open(removed); isCorrupt(err) && l.files.dir.Err() == nil && l.files.config.Load().Alone {
@@ -192,6 +189,13 @@ func AcceptLoss(l *Log) error {
 	}
 	if o := l.mu.current(); o != nil && len(l.holes()) > 0 {
 		if err := l.acceptHoles(o); err != nil {
+			return err
+		}
+	} else if err := l.files.recordAccepted(); err != nil {
+		return err
+	}
+	if start := l.LogStart(); IsLostStart(l, start) { // only a loss that is about to be forgotten may show it
+		if err := l.files.recordLostStart(start); err != nil {
 			return err
 		}
 	}
@@ -268,6 +272,9 @@ func (l *Log) acceptHoles(o *opened) error {
 		} else {
 			isInside = true
 		}
+	}
+	if err := l.files.recordAccepted(); err != nil {
+		return err
 	}
 	if isInside || start == o.list.active().Base() { // a recovery also reads the segment before an empty one
 		if err := l.noteOffsetGaps(); err != nil {

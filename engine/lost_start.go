@@ -1,5 +1,7 @@
 package engine
 
+import "slices"
+
 // A log without other replicas begins behind its first records if it has lost them. Clients cannot
 // tell that from a deletion, but a cluster link and a backup must, because they may have the last
 // copy. So the log remembers such a start, also after the loss was accepted.
@@ -10,7 +12,9 @@ func IsLostStart(l *Log, offset int64) bool {
 	if removed, ok := l.files.removedDir(); ok && removed.To == offset {
 		return true
 	}
-	return offset > 0 && offset == l.files.lostStart()
+	// A release before 0.6.0 has recorded only the loss.
+	endsLoss := slices.ContainsFunc(l.files.recordedLosses(), func(loss Loss) bool { return loss.To == offset })
+	return offset > 0 && (offset == l.files.lostStart() || endsLoss)
 }
 
 // RecordLostStart durably makes IsLostStart true for an offset. A follower calls it before it takes

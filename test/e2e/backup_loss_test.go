@@ -38,8 +38,10 @@ func TestBackupKeepsCompactedRecordsThatWereGivenUp(t *testing.T) {
 	commands(t).Succeed("", "log", "repair", "--yes", filepath.Join(node.Dir, "repaired-0"))
 	node.StartAndAwait()
 	tool.Must(0, "cluster accept-loss accepted --yes")
+	tool.Must(0, "config set topic/accepted cleanup.policy=delete")
 	for range 2 {
 		tool.Expect(3, backup, "accepted-0", "repaired-0", "has given up records")
+		restartWithout(t, node, "accepted-0/millrace-given-up") // as under another leader
 	}
 	tool.Must(0, backup+" --accept-loss")
 	tool.Must(0, backup)

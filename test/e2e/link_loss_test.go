@@ -222,6 +222,8 @@ func TestLinkAndBackupKeepWhatAnEarlierReleaseHasLost(t *testing.T) {
 	p.AwaitRound()
 	tool, backup := commands(t, "-b", p.From()), "backup "+t.TempDir()
 	tool.Must(0, backup)
+	unaware := t.TempDir() // is updated only after the upgrade of the source
+	tool.Must(0, "backup "+unaware)
 
 	restartWithout(t, node, "removed-0", "first-0/00000000000000000000.log")
 	p.awaitStopped("first", "its files below offset 3 are gone")
@@ -232,4 +234,9 @@ func TestLinkAndBackupKeepWhatAnEarlierReleaseHasLost(t *testing.T) {
 	trimPartition(t, kadm.NewClient(source.Client()), "trimmed", 2)
 	p.Produce(source, "trimmed", 0, 1)
 	p.awaitSameBatches("trimmed")
+
+	node.Command[0] = binary.Path(t)
+	restartWithout(t, node)
+	tool.Must(0, "cluster accept-loss first --yes")
+	tool.Expect(3, "backup "+unaware, "lost the records below offset 3")
 }

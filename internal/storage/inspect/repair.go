@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/vfs"
@@ -54,7 +55,7 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 	}
 	r := &repair{ctx, fsys, c.Folder.Path}
 	if slices.ContainsFunc(c.segments, losesOffsets) {
-		if err := engine.RecordGivenUp(fsys, r.dir, "log repair"); err != nil {
+		if err := engine.RecordGivenUp(fsys, r.dir, "log repair", time.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}

@@ -73,7 +73,7 @@ func (s *saver) readStarts(ctx context.Context) {
 		if err == nil {
 			r.sourceStart = offset
 		}
-		if r.lostStartOf(&r.partition) || r.gaveUpSince(&r.partition) { // a loss is accepted under the same leader
+		if r.lostStartOf(&r.partition) || s.gaveUpSince(r, &r.partition) { // a loss is accepted under the same leader
 			r.compared = false
 		}
 	})

@@ -44,8 +44,10 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 		case r.written < c.End:
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the records from offset %d on", max(r.written, c.Start)))
 		case r.lostStartOf(c):
+			c.LostStart = true
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the records below offset %d", r.sourceStart))
-		case r.gaveUpSince(c):
+		case s.gaveUpSince(r, c):
+			c.LostInside = true
 			s.lose(r, c, "`cluster accept-loss` or `log repair` has given up records of this compacted partition")
 		case r.committed < c.End:
 			r.failure = errBehind
@@ -53,7 +55,7 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 		case r.sourceStart < c.TieredTo && !c.endsIn(s.listOf(c)) && (s.rolledBack || c.Lost != ""):
 			s.lose(r, c, fmt.Sprintf("the cluster has lost the list of its segments below offset %d", c.TieredTo))
 		case r.sourceStart < c.End && len(c.Files) == 0: // the list has the last batch
-			c.Lost = ""
+			c.Lost, c.LostStart = "", false
 		case r.sourceStart < c.End:
 			ask = append(ask, r)
 		case c.Lost != "":
@@ -95,13 +97,13 @@ func (s *saver) compare(ctx context.Context, list []*replica, copyOf func(*repli
 
 // lostStartOf reports whether the cluster has lost the first records of a copy.
 func (r *replica) lostStartOf(c *partition) bool {
-	return r.losses.MovedStart && c.Start < r.sourceStart
+	return (r.losses.MovedStart || c.LostStart) && c.Start < r.sourceStart
 }
 
 // gaveUpSince reports whether an operator has given up records of a compacted log since a copy was begun.
 // The next compaction would replace the copy by one without them.
-func (r *replica) gaveUpSince(c *partition) bool {
-	return r.losses.GivenUp != 0 && r.losses.GivenUp != c.GivenUp
+func (s *saver) gaveUpSince(r *replica, c *partition) bool {
+	return c.LostInside || (r.losses.GivenUp != 0 && r.losses.GivenUp != c.GivenUp && s.compacts(r))
 }
 
 // compareBatch compares the last batch of a copy with the first one of a response. It returns false
@@ -118,7 +120,7 @@ func (s *saver) compareBatch(ctx context.Context, r *replica, c *partition, f fe
 	case b == nil:
 		return false
 	case identify(b) == c.Last && b.NextOffset() == c.End:
-		c.Lost = "" // a replica with the records may have returned
+		c.Lost, c.LostStart = "", false // a replica with the records may have returned
 	case c.Lost != "":
 		s.lose(r, c, c.Lost)
 	case !s.compactionExplains(ctx, r, c, b):

@@ -73,7 +73,10 @@ type partition struct {
 	LastBytes int32   `json:"last_batch_bytes,omitempty"` // 0: not known
 	Files     []file  `json:"files,omitempty"`
 	// GivenUp is the value of fetch.Losses.GivenUp when this copy was begun.
-	GivenUp int64 `json:"given_up,omitempty"`
+	GivenUp uint32 `json:"given_up,omitempty"`
+	// LostStart and LostInside tell where records are Lost, because the next leader may not know it.
+	LostStart  bool `json:"lost_start,omitempty"`
+	LostInside bool `json:"lost_inside,omitempty"`
 
 	// TieredTo is the end of the segments in the bucket to which the copy refers, or 0. LastSegment
 	// is the name of the one that ends there.
