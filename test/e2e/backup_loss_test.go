@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/testfile"
 )
 
 // The gaps look like those of compaction, after which a backup copies a partition again.
@@ -45,4 +47,11 @@ func TestBackupKeepsCompactedRecordsThatWereGivenUp(t *testing.T) {
 	}
 	tool.Must(0, backup+" --accept-loss")
 	tool.Must(0, backup)
+
+	// Two repaired replicas lead in turns. Each one raises the alarm once.
+	for i, status := range []int{3, 3, 0, 0} {
+		testfile.Write(t, filepath.Join(node.Dir, "repaired-0", "millrace-given-up"), fmt.Sprintln(i%2, "log repair"))
+		tool.Must(status, backup)
+		tool.Must(0, backup+" --accept-loss")
+	}
 }

@@ -103,7 +103,11 @@ func (r *replica) lostStartOf(c *partition) bool {
 // gaveUpSince reports whether an operator has given up records of a compacted log since a copy was begun.
 // The next compaction would replace the copy by one without them.
 func (s *saver) gaveUpSince(r *replica, c *partition) bool {
-	return c.LostInside || (r.losses.GivenUp != 0 && r.losses.GivenUp != c.GivenUp && s.compacts(r))
+	return c.LostInside || (r.isNewGivenUp(c) && s.compacts(r))
+}
+
+func (r *replica) isNewGivenUp(c *partition) bool {
+	return r.losses.GivenUp != 0 && !slices.Contains(c.GivenUp, r.losses.GivenUp)
 }
 
 // compareBatch compares the last batch of a copy with the first one of a response. It returns false

@@ -51,7 +51,10 @@ func (r *replica) pending() bool { return r.failure == nil && r.End < r.goal }
 // renew begins a new copy. The files of the old one stay until a backup without them is complete.
 func (r *replica) renew() {
 	r.partition = partition{Topic: r.Topic, TopicID: r.TopicID, Number: r.Number, Start: r.sourceStart, End: r.sourceStart, Settled: r.Settled,
-		GivenUp: r.losses.GivenUp}
+		GivenUp: r.GivenUp}
+	if r.isNewGivenUp(&r.partition) {
+		r.GivenUp = append(slices.Clip(r.GivenUp), r.losses.GivenUp)
+	}
 }
 
 // dropBefore moves the start of the copy up to an offset below its end, and drops the files that it
