@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/internal/storage/journal"
+	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -62,15 +63,16 @@ func (l *Log) SharesFlush() bool {
 	return !l.files.dir.bypasses(bytes, writepath.ManyLogs)
 }
 
-// bypasses reports whether a log with so many new bytes syncs its own file. Small commits need not ask
-// for the state of the disk.
+// bypasses is writepath.Bypasses for the present state of the disk, which small commits need not ask.
 func (d *Dir) bypasses(bytes int64, logs int) bool {
-	return bytes > writepath.JournalLimit(1, 0, false) && bytes > d.journalLimit(logs)
+	return writepath.Bypasses(bytes, logs) && writepath.Bypasses(bytes/d.slowFactor(), logs)
 }
 
-func (d *Dir) journalLimit(logs int) int64 {
-	latency, behind := d.disk.Behind()
-	return writepath.JournalLimit(logs, latency, behind)
+func (d *Dir) slowFactor() int64 {
+	if latency, behind := d.disk.Behind(); behind {
+		return writepath.SlowFactor(latency)
+	}
+	return 1
 }
 
 // KeepsBypassing is for a directory in which several logs are syncing their own files. now tells whether
@@ -84,7 +86,7 @@ func (l *Log) KeepsBypassing() (now, soon bool) {
 		return false, false
 	}
 	now = writepath.KeepsBypassing(o.list.active().Size()-o.journal.durable.at, o.journal.previous, latency)
-	return now, now || writepath.AwaitsRound(o.journal.previous, latency)
+	return now, now || o.journal.previous >= threshold.Bytes(writepath.LeastBypass)
 }
 
 // Commit makes everything durable that was appended to the logs before the call, with one flush for

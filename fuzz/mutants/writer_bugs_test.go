@@ -158,7 +158,7 @@ var writerBugs = []bug{
 	{"the commit of one log does not fall back to a sync", "engine/journal_commit.go",
 		`err != nil || done[0]`, `err != nil || len(done) > 0`, false},
 	{"a small commit after a large one is skipped", "engine/journal_commit.go",
-		"if !takes {\n\t\treturn taken{}, false", "if !takes {\n\t\treturn taken{}, first >= 0 && !l.files.dir.bypasses(bytes, writepath.ManyLogs)", false},
+		"if !takes {\n\t\treturn taken{}, false", "if !takes {\n\t\treturn taken{}, first >= 0 && !writepath.Bypasses(bytes, writepath.ManyLogs)", false},
 	{"the journal begins behind recovered records that are not synced", "engine/journal_commit.go",
 		`offsets.flushedTo.Load() != offsets.logEnd.Load()`, `false`, false},
 	{"journal writes are not synced", "internal/storage/journal/files.go",

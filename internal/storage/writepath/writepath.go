@@ -2,7 +2,7 @@
 // engine report what is appended, and do what the rules say. ARCHITECTURE.md has them as a table.
 //
 // There are two independent choices. An append goes to the page cache or to buffers (Stream). A flush
-// is a write of the journal, which many logs share, or a sync of the log's own file (JournalLimit).
+// is a write of the journal, which many logs share, or a sync of the log's own file (Bypasses).
 package writepath
 
 import "github.com/millrace/millrace/internal/storage/threshold"
@@ -18,54 +18,34 @@ const (
 	ManyLogs = 3
 )
 
-// slowLatency is the latency in ns from which a disk is taken to have few IOPS.
-const slowLatency = 1.5e6
-
-// JournalLimit returns the number of new bytes above which a log bypasses the journal and syncs its own
-// file, if the commit has so many logs. latency is that of the disk in ns.
-//
-// A disk that is behind usually lacks bandwidth, so it gets the lowest limit. A slow disk lacks IOPS
-// instead, and the requests of the file system's own journal make an fsync dearer. With the plain limit,
-// partitions that bypass the journal after a stall would never catch up there.
-func JournalLimit(logs int, latency int64, behind bool) int64 {
-	limit := threshold.Bytes(min(int64(logs)*perSharingLog, MostJournaled))
-	switch {
-	case !behind:
-		return limit
-	case latency >= slowLatency:
-		return 2 * limit
-	}
-	return threshold.Bytes(perSharingLog)
+// Bypasses reports whether a log syncs its own file instead of using the journal, if it has so many new
+// bytes and the commit has so many logs.
+func Bypasses(bytes int64, logs int) bool {
+	return bytes > threshold.Bytes(min(int64(logs)*perSharingLog, MostJournaled))
 }
 
-// LeastBypass is the size of a commit below which a log always returns to the journal. Two full batches
-// of a default producer exceed it.
-const LeastBypass = 24 << 10
+// SlowFactor multiplies the limits of Bypasses and KeepsBypassing while a disk with this latency in ns is
+// behind. A slow disk has few IOPS, so the requests of the file system's own journal make an fsync dearer.
+// With the plain limits, partitions that bypass the journal after a stall would never catch up.
+func SlowFactor(latency int64) int64 {
+	if latency >= 1.5e6 {
+		return 2
+	}
+	return 1
+}
+
+// LeastBypass is the size of a commit below which a log always returns to the journal.
+const LeastBypass = 32 << 10
 
 // KeepsBypassing reports whether a log takes part in a further round of fsyncs while the disk is
 // behind. Its bandwidth is then worth more than on an idle disk. So the limit falls to what the
-// disk's IOPS allow, for which its latency in ns is the only sign: LeastBypass for each ms. A slow disk
-// keeps its JournalLimit.
+// disk's IOPS allow, for which its latency in ns is the only sign: 64 KiB for each ms.
 //
 // The mean with the previous commit of the log counts, because producers with a full pipeline alternate
 // between large and small commits.
 func KeepsBypassing(bytes, previous, latency int64) bool {
-	limit := threshold.Bytes(max(latency*LeastBypass/1e6, LeastBypass))
-	if latency >= slowLatency {
-		limit = JournalLimit(ManyLogs, latency, true)
-	}
-	return max(bytes, (bytes+previous)/2) > limit
-}
-
-// AwaitsRound reports whether a log waits for the running round of fsyncs before KeepsBypassing decides. It
-// depends on the size of its previous commit. One full batch is enough, because the journal takes each
-// batch of a busy log as it arrives, so that its commits would never grow. The rounds of a slow disk are
-// too long for that.
-func AwaitsRound(previous, latency int64) bool {
-	if latency >= slowLatency {
-		return previous >= threshold.Bytes(2*LeastBypass)
-	}
-	return previous >= threshold.Bytes(LeastBypass/2)
+	limit := min(max(latency*(64<<10)/1e6, LeastBypass), MostJournaled)
+	return max(bytes, (bytes+previous)/2) > threshold.Bytes(limit)*SlowFactor(latency)
 }
 
 // Buffered is the size in bytes from which a batch is worth a place in the buffers, where it takes

@@ -4,15 +4,11 @@ import "testing"
 
 func TestWhenALogBypassesTheJournal(t *testing.T) {
 	for logs, limit := range map[int]int64{1: 48 << 10, 2: 96 << 10, 3: 128 << 10, 2000: 128 << 10} {
-		got := [...]int64{JournalLimit(logs, 2e6, false), JournalLimit(logs, 2e6, true), JournalLimit(logs, 1e6, true)}
-		if want := [...]int64{limit, 2 * limit, 48 << 10}; got != want {
-			t.Errorf("the limits for %d logs are %d, want %d", logs, got, want)
+		if Bypasses(limit, logs) || !Bypasses(limit+1, logs) {
+			t.Errorf("the limit for %d logs is not %d", logs, limit)
 		}
 	}
-	if !AwaitsRound(16_000, 1e6) || AwaitsRound(4000, 1e6) || AwaitsRound(16_000, 2e6) {
-		t.Error("only a full batch may wait for a round, and not on a slow disk")
-	}
-	for latency, limit := range map[int64]int64{100e3: 24 << 10, 1.25e6: 30 << 10, 10e6: 256 << 10} {
+	for latency, limit := range map[int64]int64{100e3: 32 << 10, 1e6: 64 << 10, 10e6: 256 << 10} {
 		if KeepsBypassing(limit, 0, latency) || !KeepsBypassing(limit+1, 0, latency) || !KeepsBypassing(2, 2*limit, latency) {
 			t.Errorf("the limit for a latency of %d ns is not %d", latency, limit)
 		}
