@@ -11,15 +11,15 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// givenUpName is a file in a partition directory with a line for each time that an operator has given up
+// GivenUpName is a file in a partition directory with a line for each time that an operator has given up
 // lost records. Their gaps look like those of compaction, so a backup would otherwise drop their last copy.
 // Only the checksum of the file counts, which the times in its lines make unique.
-const givenUpName = "millrace-given-up"
+const GivenUpName = "millrace-given-up"
 
 // RecordGivenUp durably changes the result of GivenUp for a partition directory. The caller gives the
 // records up afterwards, and command names it for a reader of the file.
 func RecordGivenUp(fsys vfs.FS, dir, command string, nowMs int64) error {
-	path := filepath.Join(dir, givenUpName)
+	path := filepath.Join(dir, GivenUpName)
 	earlier, err := readFile(fsys, path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -39,7 +39,7 @@ func GivenUp(l *Log, block bool) (uint32, error) {
 	if !block {
 		return 0, segment.ErrCold
 	}
-	content, err := readFile(l.files.dir.fs, l.files.path(givenUpName))
+	content, err := readFile(l.files.dir.fs, l.files.path(GivenUpName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}

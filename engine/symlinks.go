@@ -174,7 +174,7 @@ func isPartitionFile(name string) bool {
 	return strings.HasPrefix(name, epochsName) || strings.HasPrefix(name, EpochsSumName) || strings.HasPrefix(name, partitionName) ||
 		strings.HasPrefix(name, marksName) || strings.HasPrefix(name, "next.") ||
 		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName) || strings.HasPrefix(name, ManifestName) ||
-		strings.HasPrefix(name, givenUpName)
+		strings.HasPrefix(name, GivenUpName)
 }
 
 // unsyncedDirs returns the directories of all logs that were not closed cleanly. The files of the

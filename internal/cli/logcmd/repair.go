@@ -219,7 +219,7 @@ func repairPartition(ctx context.Context, c *inspect.Checked) error {
 	if os.Geteuid() != 0 || unix.Stat(c.Folder.Path, &dir) != nil || dir.Uid == 0 {
 		return err
 	}
-	for _, name := range slices.Concat(c.Logs(), c.Caches()) {
+	for _, name := range slices.Concat(c.Logs(), c.Caches(), []string{engine.GivenUpName}) {
 		// The repair may have deleted the file.
 		if cerr := os.Lchown(filepath.Join(c.Folder.Path, name), int(dir.Uid), int(dir.Gid)); !errors.Is(cerr, fs.ErrNotExist) {
 			err = errors.Join(err, cerr)
