@@ -294,14 +294,12 @@ func (e *edit) raiseLeaderEpochs(broker int32) {
 		}
 		return t
 	})
-
 	e.ids = mapValues(e.ids, func(t *Topic) *Topic {
 		if own := e.own[t.ID]; own != nil {
 			return own
 		}
 		return t
 	})
-
 }
 
 func (e *edit) removeTopic(r RemoveTopicRecord) error {

@@ -202,7 +202,6 @@ func (e *edit) setDropTimes(at int64) {
 		}
 		return &c
 	})
-
 }
 
 func (l *RemoteList) lacksTime() bool { return len(l.Drops) > 0 && l.Drops[len(l.Drops)-1].At == 0 }

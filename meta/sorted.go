@@ -15,7 +15,7 @@ import (
 // value is an empty map.
 //
 // Its operations are functions, because the compiler generates all methods of a generic type again in
-// each package that uses an Image. That took over a second in each of 60 packages.
+// each package that uses an Image.
 type sorted[K key, V any] struct {
 	chunks [][]entry[K, V] // no chunk is empty; keys ascend within and across chunks
 	count  int

@@ -66,7 +66,8 @@ func Starts(ctx context.Context, leader kmsg.Requestor, list []Epoch) []End {
 	return starts
 }
 
-// damagedLogs returns the logs of the list for which DescribeLogDirs has an unknown lag.
+// damagedLogs returns the logs of the list for which DescribeLogDirs has an unknown lag. It finds none
+// if the broker lacks that API, or denies Describe on the cluster.
 func damagedLogs(ctx context.Context, leader kmsg.Requestor, list []Epoch) (map[partitionName]bool, error) {
 	request := kmsg.NewPtrDescribeLogDirsRequest()
 	for topic, partitions := range byTopic(list) {
@@ -78,7 +79,7 @@ func damagedLogs(ctx context.Context, leader kmsg.Requestor, list []Epoch) (map[
 	}
 	response, err := request.RequestWith(ctx, leader)
 	if err != nil {
-		if lacksAPI(ctx, leader, request.Key()) { // as some hosted services do
+		if lacksAPI(ctx, leader, request.Key()) {
 			return nil, nil
 		}
 		return nil, err

@@ -206,7 +206,7 @@ func TestLinkStopsOnlyForAMissedTombstone(t *testing.T) {
 	}
 }
 
-// This release does not tell why a start has moved, but only that the log is damaged.
+// Release 0.5.0 does not tell why a start has moved, but only that the log is damaged.
 func TestLinkAndBackupKeepWhatAnEarlierReleaseHasLost(t *testing.T) {
 	t.Parallel()
 	source := newLinkCluster(t, 1)
