@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// CreateTopic creates a topic. The settings have the form "cleanup.policy=compact".
+// CreateTopic creates a topic, and returns when all brokers that run know it. The settings have the
+// form "cleanup.policy=compact".
 func (k *Cluster) CreateTopic(name string, partitions int, settings ...string) {
 	k.t.Helper()
 	q := newest(kmsg.NewPtrCreateTopicsRequest())

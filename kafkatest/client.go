@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -87,14 +88,37 @@ func (k *Cluster) up() *node {
 	return nil
 }
 
-// describe returns a topic as the cluster knows it.
+// describe returns a topic as the cluster knows it. Brokers learn of a change one after the other, and the
+// next request of a test may go to any of them. So it returns an error until all that run agree.
 func (k *Cluster) describe(topic string, create bool) (*kmsg.MetadataResponseTopic, error) {
+	t, err := describeOn(k.up(), topic, create)
+	if err != nil || len(k.nodes) == 1 {
+		return t, err
+	}
+	sameLeader := func(a, b kmsg.MetadataResponseTopicPartition) bool { return a.Leader == b.Leader }
+	for _, n := range k.nodes {
+		if n.broker == nil {
+			continue
+		}
+		other, err := describeOn(n, topic, false)
+		if err != nil || other.TopicID != t.TopicID || !slices.EqualFunc(other.Partitions, t.Partitions, sameLeader) {
+			return t, wire.LeaderNotAvailable
+		}
+		// A broker shows a new topic just before it serves it.
+		if _, err := offsetAt(n, topic, 0, earliest); errors.Is(err, wire.UnknownTopicOrPartition) {
+			return t, wire.LeaderNotAvailable
+		}
+	}
+	return t, nil
+}
+
+func describeOn(n *node, topic string, create bool) (*kmsg.MetadataResponseTopic, error) {
 	q := newest(kmsg.NewPtrMetadataRequest())
 	q.AllowAutoTopicCreation = create
 	t := kmsg.NewMetadataRequestTopic()
 	t.Topic = &topic
 	q.Topics = append(q.Topics, t)
-	r, err := ask[*kmsg.MetadataResponse](k.up(), q)
+	r, err := ask[*kmsg.MetadataResponse](n, q)
 	if err != nil {
 		return nil, err
 	}
