@@ -211,14 +211,16 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	}
 	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
 	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
-		at.Timestamp, err = lossesTimestamp(p.Log(), at.Offset, block)
+		at.Timestamp, err = lossesTimestamp(p.Log(), at.Offset)
 	}
 	return at, err
 }
 
 // lossesTimestamp tells links and backups of lost records, because they may have the last copy.
-func lossesTimestamp(log *engine.Log, start int64, block bool) (timestamp int64, err error) {
-	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0}
-	losses.GivenUp, err = engine.GivenUp(log, block)
-	return losses.Timestamp(), err
+func lossesTimestamp(log *engine.Log, start int64) (int64, error) {
+	if _, err := log.LatestEpoch(); err != nil { // it opens the log
+		return 0, err
+	}
+	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0, GivenUp: engine.GivenUp(log)}
+	return losses.Timestamp(), nil
 }

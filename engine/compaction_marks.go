@@ -45,6 +45,7 @@ type compactionState struct {
 	CompactionMarks
 	removals uint32 // times that tombstones or markers were removed since the start
 	resets   uint32 // times that all records were removed since the start
+	givenUp  int64  // see GivenUp
 }
 
 // compactionFile keeps the marks of a log in their file and in memory. Changes hold Log.work, and

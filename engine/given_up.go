@@ -5,52 +5,99 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/internal/vfs"
-	"github.com/millrace/millrace/segment"
-	"github.com/millrace/millrace/wire/record"
 )
 
-// GivenUpName is a file in a partition directory with a line for each time that an operator has given up
-// lost records. Their gaps look like those of compaction, so a backup would otherwise drop their last copy.
-// Only the checksum of the file counts, which the times in its lines make unique.
+// GivenUpName is a file in a partition directory with the time, in ms, at which an operator has last given
+// up lost records. Their gaps look like those of compaction, so a backup would otherwise drop their last
+// copy. A replica stores the time of another one before it takes records from it.
 const GivenUpName = "millrace-given-up"
 
-// RecordGivenUp durably changes the result of GivenUp for a partition directory. The caller gives the
-// records up afterwards, and command names it for a reader of the file.
-func RecordGivenUp(fsys vfs.FS, dir, command string, nowMs int64) error {
-	path := filepath.Join(dir, GivenUpName)
-	earlier, err := readFile(fsys, path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+const (
+	givenUpLongAgo = 1  // the time in a corrupt file
+	givenUpBits    = 56 // a larger time is corrupt
+)
+
+// GivenUp returns the time at which an operator has last given up records of a log, or of a log that it
+// was copied from. It is 0 if that has never happened, or if the log has not been open. It takes no lock.
+func GivenUp(l *Log) int64 { return l.compaction.current().givenUp }
+
+// RecordGivenUp durably raises the result of GivenUp for a partition directory that is not in use, even if
+// the clock has gone back. The caller gives the records up afterwards.
+func RecordGivenUp(fsys vfs.FS, dir string, nowMs int64) error {
+	earlier, err := readGivenUp(fsys, dir)
+	if err != nil {
 		return err
 	}
-	if err := writeFile(fsys, path, fmt.Appendln(earlier, nowMs, command)); err != nil {
+	return writeGivenUp(fsys, dir, max(nowMs, earlier+1))
+}
+
+// InheritGivenUp durably raises the result of GivenUp to that of another replica. It blocks.
+func InheritGivenUp(l *Log, timeMs int64) error {
+	if timeMs <= GivenUp(l) {
+		return nil
+	}
+	l.work.Lock()
+	defer l.work.Unlock()
+	if err := l.open(true); err != nil {
 		return err
 	}
-	return fsys.SyncDir(dir)
+	return l.compaction.storeGivenUp(&l.files, max(timeMs, GivenUp(l)))
 }
 
-// GivenUp returns a number that changes whenever an operator gives up records of a log. It is 0 if that
-// has never happened, or if the log has no gaps. Without block the error may be segment.ErrCold.
-func GivenUp(l *Log, block bool) (uint32, error) {
-	if !l.mayHaveGaps() {
-		return 0, nil
-	}
-	if !block {
-		return 0, segment.ErrCold
-	}
-	content, err := readFile(l.files.dir.fs, l.files.path(GivenUpName))
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	return record.CRC32C(content), err
-}
-
-// recordAccepted is RecordGivenUp for AcceptLoss.
-func (pf *partitionFiles) recordAccepted() error {
-	err := pf.dir.withReserve(func() error { return RecordGivenUp(pf.dir.fs, pf.path(""), "cluster accept-loss", pf.dir.now.Load()) })
+// recordAccepted is RecordGivenUp for AcceptLoss. The caller holds work.
+func (cf *compactionFile) recordAccepted(pf *partitionFiles) error {
+	err := cf.storeGivenUp(pf, max(pf.dir.now.Load(), cf.current().givenUp+1))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // a log that has lost its directory reports a lost start
 	}
 	return err
+}
+
+// storeGivenUp makes a time durable, and then visible. The caller holds work.
+func (cf *compactionFile) storeGivenUp(pf *partitionFiles, timeMs int64) error {
+	err := pf.dir.withReserve(func() error { return writeGivenUp(pf.dir.fs, pf.path(""), timeMs) })
+	if err == nil {
+		cf.publishGivenUp(timeMs)
+	}
+	return err
+}
+
+// loadGivenUp reads the file when the log is opened. The caller holds work.
+func (cf *compactionFile) loadGivenUp(pf *partitionFiles) error {
+	timeMs, err := readGivenUp(pf.dir.fs, pf.path(""))
+	if err == nil {
+		cf.publishGivenUp(timeMs)
+	}
+	return err
+}
+
+func (cf *compactionFile) publishGivenUp(timeMs int64) {
+	s := cf.current()
+	s.givenUp = timeMs
+	cf.publish(s)
+}
+
+func readGivenUp(fsys vfs.FS, dir string) (int64, error) {
+	content, err := readFile(fsys, filepath.Join(dir, GivenUpName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	timeMs, err := strconv.ParseUint(strings.TrimSpace(string(content)), 10, givenUpBits)
+	if err != nil {
+		return givenUpLongAgo, nil
+	}
+	return int64(timeMs), nil
+}
+
+func writeGivenUp(fsys vfs.FS, dir string, timeMs int64) error {
+	if err := writeFile(fsys, filepath.Join(dir, GivenUpName), fmt.Appendln(nil, timeMs)); err != nil {
+		return err
+	}
+	return fsys.SyncDir(dir)
 }

@@ -191,7 +191,7 @@ func AcceptLoss(l *Log) error {
 		if err := l.acceptHoles(o); err != nil {
 			return err
 		}
-	} else if err := l.files.recordAccepted(); err != nil {
+	} else if err := l.compaction.recordAccepted(&l.files); err != nil {
 		return err
 	}
 	if start := l.LogStart(); IsLostStart(l, start) { // only a loss that is about to be forgotten may show it
@@ -273,7 +273,7 @@ func (l *Log) acceptHoles(o *opened) error {
 			isInside = true
 		}
 	}
-	if err := l.files.recordAccepted(); err != nil {
+	if err := l.compaction.recordAccepted(&l.files); err != nil {
 		return err
 	}
 	if isInside || start == o.list.active().Base() { // a recovery also reads the segment before an empty one

@@ -289,6 +289,9 @@ func (l *Log) prepare(o *opened) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := l.compaction.loadGivenUp(&l.files); err != nil {
+		return err
+	}
 	l.hasOffsetGaps.Store(gaps)
 	if gaps && !l.files.config.Load().Alone {
 		o.unverifiedGap = o.list.findUnverifiedGap(l.offsets.logStart.Load(), l.offsets.highWatermark.Load())

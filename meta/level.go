@@ -17,7 +17,7 @@ import "github.com/millrace/millrace/wire"
 //	7  forwarded requests that take effect once, own folders in a bucket, local starts of replicas,
 //	   the comparison of logs after restarts
 //	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies,
-//	   cluster links
+//	   cluster links, the times of accepted losses
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
@@ -52,6 +52,8 @@ const (
 	StreamLevel int16 = 8
 	// LinkLevel is the level from which a cluster can have links to other clusters.
 	LinkLevel int16 = 8
+	// GivenUpLevel is the level from which leaders tell their followers of accepted losses.
+	GivenUpLevel int16 = 8
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

@@ -58,7 +58,7 @@ func (t *Table) receivePieceFrame(stream pieceStream, from int32, h *peer.Header
 		piece := batchcheck.Piece{Batches: bytes.Clone(body), MayLackRemovals: h.Detail&peer.MayLackRemovals != 0}
 		piece.Unconfirmed = h.Detail&peer.Unconfirmed != 0
 		piece.From, piece.To = h.BaseOffset, h.HighWatermark
-		t.repairs.answered(h.Handle, from, &answer{code: h.Code, piece: piece})
+		t.repairs.answered(h.Handle, from, &answer{code: h.Code, piece: piece, givenUp: h.LogStart})
 		return nil
 	}
 	topicID, index, err := peer.ParseWant(body)
@@ -81,6 +81,7 @@ func (t *Table) receivePieceFrame(stream pieceStream, from int32, h *peer.Header
 		var piece batchcheck.Piece
 		piece, response.Code = p.findPiece(from, &want)
 		response.BaseOffset, response.HighWatermark = piece.From, piece.To
+		response.LogStart = engine.GivenUp(p.Log())
 		response.Length = len(piece.Batches)
 		if piece.MayLackRemovals {
 			response.Detail |= peer.MayLackRemovals

@@ -252,7 +252,7 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		if h.Handle == 0 {
 			return fmt.Errorf("broker %d refuses this broker: %w", r.Leader, h.Code)
 		}
-	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Compacted, peer.Data:
+	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Compacted, peer.GivenUp, peer.Data:
 	default:
 		return fmt.Errorf("%w: %s from a leader", peer.ErrFrame, h.Kind)
 	}
@@ -271,6 +271,8 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		f.restart(h)
 	case peer.Compacted:
 		f.compacted(h)
+	case peer.GivenUp:
+		f.inheritGivenUp(h)
 	case peer.Data:
 		f.receive(h, body, now)
 	}

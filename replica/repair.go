@@ -61,8 +61,9 @@ type round struct {
 
 // answer is the response of a source. Its codes are those of readPiece.
 type answer struct {
-	code  wire.Code
-	piece batchcheck.Piece
+	code    wire.Code
+	piece   batchcheck.Piece
+	givenUp int64 // engine.GivenUp of the source
 }
 
 var absent = &answer{code: wire.ReplicaNotAvailable}
@@ -204,7 +205,9 @@ func (r *repair) applyPiece(a *answer) {
 			r.deletedTo = min(r.deletedTo, a.piece.From)
 		}
 	case a.code == wire.None:
-		if r.addPiece(&a.piece) {
+		if err := engine.InheritGivenUp(r.log, a.givenUp); err != nil {
+			r.report(need, err)
+		} else if r.addPiece(&a.piece) {
 			return
 		}
 	case a.code == wire.OffsetOutOfRange && need.To > r.log.HighWatermark() && slices.Contains(r.state.ISR, source):

@@ -90,6 +90,7 @@ type subscription struct {
 	// The last high watermark and the last start of the log that were sent.
 	sentHighWatermark int64
 	sentLogStart      int64
+	sentGivenUp       int64
 	ahead             []sent
 	inFlight          int
 }

@@ -137,6 +137,7 @@ func (s *Sender) appendRecordsLocked(dst []byte, sub *subscription, copying, wai
 		s.failedLocked(sub, err)
 		return dst, vfs.Slice{}, false
 	}
+	dst = s.appendGivenUpLocked(dst, sub)
 	if h.Length == 0 {
 		// The next batch does not fit into the window yet. An acknowledgement during the read has
 		// made room, and it may have been the last one.

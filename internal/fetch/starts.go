@@ -15,8 +15,8 @@ type Losses struct {
 	// MovedStart means that a loss has moved the start of the log, and not a deletion.
 	MovedStart bool
 	Unaccepted bool // the log lacks records whose loss no operator has accepted
-	// GivenUp changes whenever an operator gives up records of a log with gaps. 0 means never.
-	GivenUp uint32
+	// GivenUp is the time, in ms, at which an operator has last given up records. 0 means never.
+	GivenUp int64
 }
 
 // Kafka gives the start of a log the timestamp -1. Millrace sends noLosses minus the other values.
@@ -30,7 +30,7 @@ const (
 
 // Timestamp encodes the losses for the response of ListOffsets.
 func (l Losses) Timestamp() int64 {
-	timestamp := noLosses - int64(l.GivenUp)*givenUpUnit
+	timestamp := noLosses - l.GivenUp*givenUpUnit
 	if l.MovedStart {
 		timestamp -= movedStart
 	}
@@ -56,7 +56,7 @@ func Starts(ctx context.Context, leader kmsg.Requestor, list []Epoch) []End {
 		switch s, code := &starts[i], noLosses-starts[i].timestamp; {
 		case s.Err != nil:
 		case code >= 0:
-			s.Losses = Losses{MovedStart: code&movedStart != 0, Unaccepted: code&unaccepted != 0, GivenUp: uint32(code / givenUpUnit)}
+			s.Losses = Losses{MovedStart: code&movedStart != 0, Unaccepted: code&unaccepted != 0, GivenUp: code / givenUpUnit}
 		case damaged[partitionName{p.Topic, p.Partition}]:
 			s.Losses = Losses{MovedStart: true, Unaccepted: true}
 		default:

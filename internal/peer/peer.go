@@ -49,7 +49,8 @@ const (
 	Piece    // both: the response to a Want
 	Part     // leader: a part of a Data frame; see parts.go
 	Receipt  // follower: one more Part has arrived; BaseOffset is its clock in seconds
-	lastKind = Receipt
+	GivenUp  // leader: BaseOffset is the time in ms at which an operator has last given up records
+	lastKind = GivenUp
 )
 
 // AwaitsFlush is the Code of Subscribed and Data from a leader that counts only flushed records. The
@@ -60,7 +61,7 @@ const AwaitsFlush wire.Code = 1
 func (k Kind) String() string {
 	names := [...]string{
 		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
-		"want", "piece", "part", "receipt",
+		"want", "piece", "part", "receipt", "given up",
 	}
 	if int(k) < len(names) {
 		return names[k]

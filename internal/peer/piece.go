@@ -14,6 +14,7 @@ import (
 //	       | topicID | partition | CRC32C |
 //	Piece  baseOffset: first offset   highWatermark: end   detail: MayLackRemovals | Unconfirmed
 //	       The body has the batches between them, if any. With a code it is a refusal.
+//	       logStart has the time of a GivenUp frame, or 0. Releases before 0.6.0 ignore it.
 const (
 	// CheckOnly asks for a Piece without its batches, which tells that they are good.
 	CheckOnly = 1

@@ -55,7 +55,7 @@ func (c *Checked) Repair(ctx context.Context, fsys vfs.FS) error {
 	}
 	r := &repair{ctx, fsys, c.Folder.Path}
 	if slices.ContainsFunc(c.segments, losesOffsets) {
-		if err := engine.RecordGivenUp(fsys, r.dir, "log repair", time.Now().UnixMilli()); err != nil {
+		if err := engine.RecordGivenUp(fsys, r.dir, time.Now().UnixMilli()); err != nil {
 			return err
 		}
 	}

@@ -72,8 +72,8 @@ type partition struct {
 	Last      batchID `json:"last_batch,omitzero"`
 	LastBytes int32   `json:"last_batch_bytes,omitempty"` // 0: not known
 	Files     []file  `json:"files,omitempty"`
-	// GivenUp has the values of fetch.Losses.GivenUp that precede this copy. Each replica has its own.
-	GivenUp []uint32 `json:"given_up,omitempty"`
+	// GivenUp has the values of fetch.Losses.GivenUp that precede this copy. Replicas may differ.
+	GivenUp []int64 `json:"given_up,omitempty"`
 	// LostStart and LostInside tell where records are Lost, because the next leader may not know it.
 	LostStart  bool `json:"lost_start,omitempty"`
 	LostInside bool `json:"lost_inside,omitempty"`
