@@ -41,11 +41,15 @@ func (c *three) untilLedBy(id int32) {
 
 func (c *three) moveLeader(to int32) {
 	c.t.Helper()
-	if err := c.nodes[c.leader()].decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
+	controller := c.nodes[c.leader()]
+	if err := controller.decide(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		return []meta.Record{meta.PartitionChangeRecord{TopicID: im.TopicByName("t").ID, Leader: to}}, nil
 	}); err != nil {
 		c.t.Fatal(err)
 	}
+	// Until then the broker may still lead in an earlier epoch.
+	decided := controller.image().Index()
+	untilImage(c.t, c.nodes[to-1], "the new leader epoch", func(im *meta.Image) bool { return im.Index() >= decided })
 	c.untilLedBy(to)
 }
 
