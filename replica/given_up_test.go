@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/millrace/millrace/engine"
@@ -35,4 +36,27 @@ func TestAFollowerStoresTheTimeOfALossBeforeFurtherRecords(t *testing.T) {
 	x.check(x.partition(2).resetTo(0))
 	giveUp(150)
 	expect(200)
+}
+
+// An offline repair of the follower may have given up the records that the leader lacks.
+func TestALeaderTakesTheTimeOfALossWithAPiece(t *testing.T) {
+	x := newTrio(t)
+	x.apply(meta.FirstLevel(x.image, 3)...)
+	for range 12 {
+		x.put(0, "k", "v")
+	}
+	x.copy(2, everything)
+	x.check(engine.InheritGivenUp(x.partition(2).Log(), 100))
+
+	x.disconnect(2)
+	second := x.partition(1).Log().SegmentEnd(0)
+	x.check(x.nodes[1].dir.Close(true))
+	x.check(x.nodes[1].disk.Remove(fmt.Sprintf("/d/t-0/%020d.log", second)))
+	x.start(1)
+	x.copy(2, everything)
+	x.partition(1).repairSoon()
+	x.copy(2, everything)
+	if log := x.partition(1).Log(); log.Damaged() || engine.GivenUp(log) != 100 {
+		t.Errorf("the leader has the time %d; damaged: %v", engine.GivenUp(log), log.Damaged())
+	}
 }
