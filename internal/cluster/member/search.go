@@ -39,6 +39,7 @@ type search struct {
 		me        quorum.Introduction
 		responses []*quorum.Introduction
 		dialedAt  []time.Time // see shouldRedial
+		askedAt   []time.Time // see shouldAsk
 		seen      string      // host of this node as another node sees it
 	}
 }
@@ -55,6 +56,7 @@ func (s *search) open() {
 		s.mu.dialedAt = append(s.mu.dialedAt, time.Now())
 	}
 	s.mu.responses = make([]*quorum.Introduction, len(s.links))
+	s.mu.askedAt = make([]time.Time, len(s.links))
 }
 
 func (s *search) close() {
@@ -66,6 +68,9 @@ func (s *search) close() {
 // ask asks the nodes at all addresses for their introduction.
 func (s *search) ask() {
 	for i, l := range s.links {
+		if !s.shouldAsk(i, time.Now()) {
+			continue
+		}
 		askOver(l, whoQuestion(s.ownCluster()), func(a *controllerResponse) {
 			if a.Who == nil {
 				return
@@ -79,6 +84,21 @@ func (s *search) ask() {
 			}
 		})
 	}
+}
+
+// shouldAsk reports whether the configured address with that index gets another question. Once the quorum
+// is open, a repeated response only supplies candidates, which the locator probes no more often.
+func (s *search) shouldAsk(i int, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.responses[i] == nil || !s.quorumOpen.Load() {
+		return true
+	}
+	if now.Sub(s.mu.askedAt[i]) < probeEvery {
+		return false
+	}
+	s.mu.askedAt[i] = now
+	return true
 }
 
 // redialEvery is the shortest time between two new connections to an address that leads to the wrong node.
