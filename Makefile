@@ -33,11 +33,11 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race race-quick compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
-  Further checks of a change=race|api|compat.*|console|gate|lint-.*;\
+  Further checks of a change=race.*|api|compat.*|console|gate|lint-.*;\
   Faults and fuzzing=sim|crash.*|chaos.*|fuzz.*|mutants|soak;\
   Benchmarks=bench.*|growth|figures;\
   Packages and releases=.*
@@ -175,7 +175,17 @@ ALONE := $(ALONE)|TestEveryOperationFails|TestCrashAtEveryOperation|TestExactlyT
 SINGLE := test/(e2e|crash|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
 SINGLE := $(SINGLE)|internal/(base/(diskspace|invariant|javaregexp|notation)|cluster/(reach|staleness|walltime)|fetch|nodecall|node/(backupapi|clusterlink/diff)|schemas/(avro|types))
 
-CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$')
+CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$') ./internal/storage/iosched
+
+# race-quick also leaves out the tools, the schema formats, and long tests that run the jobs of a log in their own goroutine.
+TOOLS   := millrace/(bench.*|kafkatest|test/.*|internal/(tools|schemas)/.*)
+STEPPED := TestBatchesThatOnlyTheJournalHasSurvive|TestCopiesAndScansStayInTheBudget|TestJournalAfterChangesOfALog|TestJournalCrash.*|.*WithSubmits
+STEPPED := $(STEPPED)|TestRefusalsTakeNothingOffline|TestNoCrashDuringADeletionLooksLikeDamage|TestBatchesInBuffersAreNotMarkedAsWritten
+STEPPED := $(STEPPED)|TestAnOfflineLogKeepsItsCommittedBatches|TestALogWithoutReplicasSaysWhatItHasLost|TestWhatEndsTheDirectPath
+
+race-quick compile-race: SINGLE := $(SINGLE)|$(TOOLS)
+race-quick: ALONE := $(ALONE)|$(STEPPED)
+race-quick: race ## the share of race for the packages of the broker
 
 # Only the test binaries are built with cgo. gotestsum and the go commands that tests start use the packages that are already compiled.
 # By default the race detector sleeps for a second at the end of each package.
@@ -183,7 +193,7 @@ race: build ## test the concurrent packages with the race detector (needs a C co
 	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED) GORACE=atexit_sleep_ms=50' \
 	  -short -vet=off -count=1 -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
 
-# These targets fill the build cache for the tests, race and compat-quick, so that no compiler competes with a test.
+# These targets fill the build cache for the tests, race-quick and compat-quick, so that no compiler competes with a test.
 compile-tests:
 	@$(GO) list -export -test ./... >/dev/null
 

@@ -74,3 +74,11 @@ func TestMain(m *testing.M) {
 		return m.Run()
 	}())
 }
+
+// parallelIfQuick lets a test that mostly waits run beside others in `make compat-quick`. A run with a
+// live Kafka compares times, so its tests stay serial.
+func parallelIfQuick(t *testing.T) {
+	if *useStored && bootstrap == "" {
+		t.Parallel()
+	}
+}

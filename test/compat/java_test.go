@@ -26,7 +26,7 @@ var javaClasses = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	dir := filepath.Join(scratchDir, "classes")
-	argv := append([]string{"-nowarn", "-d", dir, "-cp", kafkaJars}, sources...)
+	argv := append([]string{"-J-XX:TieredStopAtLevel=1", "-nowarn", "-d", dir, "-cp", kafkaJars}, sources...)
 	out, err := exec.CommandContext(context.Background(), "javac", argv...).CombinedOutput()
 	if err != nil {
 		_, _ = os.Stderr.Write(out)
@@ -48,6 +48,7 @@ func compatJava(t testing.TB, class string, args ...string) []string {
 // is a subtest.
 func javaSuite(t *testing.T, suite string, settings ...string) {
 	t.Helper()
+	parallelIfQuick(t)
 	javaSteps(t, suite, startBroker(t, settings...))
 }
 

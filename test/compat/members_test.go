@@ -71,6 +71,7 @@ func untilRead(want int, rs ...*process) {
 // and a cooperative one if the client has it. No record may be skipped, and no committed record may
 // be repeated.
 func TestProgramsSharePartitions(t *testing.T) {
+	parallelIfQuick(t)
 	addr := startBroker(t)
 	together(t, func(t *testing.T, p program) {
 		assignors := []string{p.eager()}

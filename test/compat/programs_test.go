@@ -106,6 +106,7 @@ func fillTopic(t *testing.T, addr string, p program, topic string, seed uint64, 
 // one reads, commits, continues to read and is killed. The third one reads the rest from the last
 // commit. Then two other clients read the topic in groups, too.
 func TestProgramsMoveEveryRecord(t *testing.T) {
+	parallelIfQuick(t)
 	addr := startBroker(t)
 	topics := make([]filled, len(programs))
 	for i, p := range programs {
