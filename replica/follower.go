@@ -155,6 +155,7 @@ func (f *following) subscribed(h *peer.Header) {
 		f.outdated = false
 		f.pendingReset = 0
 		f.followLocked(h.HighWatermark, h.LogStart, &wake)
+		f.reportGivenUpLocked()
 		f.ackLocked()
 		flush = p.flushForLeaderLocked(h, p.Topic.Config())
 	}

@@ -167,6 +167,8 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 		}
 	case peer.Receipt:
 		return s.receipt(h)
+	case peer.GivenUp:
+		s.inheritGivenUp(h)
 	case peer.Nack:
 		s.refused(h, now)
 	case peer.Want, peer.Piece:

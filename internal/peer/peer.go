@@ -49,7 +49,7 @@ const (
 	Piece    // both: the response to a Want
 	Part     // leader: a part of a Data frame; see parts.go
 	Receipt  // follower: one more Part has arrived; BaseOffset is its clock in seconds
-	GivenUp  // leader: BaseOffset is the time in ms at which an operator has last given up records
+	GivenUp  // both: BaseOffset is the time in ms at which an operator has last given up records
 	lastKind = GivenUp
 )
 
