@@ -267,7 +267,7 @@ compat-three: build ## the clients of compat against three brokers that are rest
 	@$(WITH_BINARY) .ci/compat-three '$(GOTESTSUM)' $(COMPATFLAGS)
 	$(if $(SECURE),,$(WITH_BINARY) $(GOTESTSUM) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat -run 'TestProgramsTransact|TestTransactionsSurviveRestarts|TestExactlyOnce|TestShareGroupUnderKills|TestShareConsumerOfJavaSurvivesRestarts' -txn.nodes 3 -txn.faults 5s -txn.kills 5 $(COMPATFLAGS))
 
-chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 before a release); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults; SEPARATE=1 adds three separate controllers
+chaos: build ## an order system on three nodes with KILLS kills and other faults (15; 200 for a long run); TRANSACTIONS under kills (as many as 6 s allow; 1000000); SEED repeats the faults; SEPARATE=1 adds three separate controllers
 	@test/compat/setup.sh chaos
 	@$(GO) run ./test/chaos -kills $(or $(KILLS),15) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
 	@$(GO) run ./test/chaos transactions -count $(if $(TRANSACTIONS),$(TRANSACTIONS) -writers 100,1000000 -limit 6s) $(if $(SEED),-seed $(SEED)) $(if $(SEPARATE),-separate)
@@ -294,7 +294,7 @@ lint-scripts:
 vulncheck: ## look for known vulnerabilities in the modules; the result changes with Go's database, not with a change
 	@.ci/vulncheck $(GOVULNCHECK)
 
-release-check: ## all checks that .ci/run leaves out, with a new seed; SEED=N repeats or continues a run; STEPS="a b" selects steps
+release-check: ## the checks of a release that .ci/run leaves out, with a new seed; SEED=N repeats or continues a run; STEPS="a b" selects steps
 	@.ci/release-check
 
 api: ## compare the exported names of the public packages with each release; none may be missing
