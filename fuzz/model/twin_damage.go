@@ -294,6 +294,10 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 		f.hidesTimestamp[base] = true
 	}
 	_, rest := secondreader.Split(after, 0)
+	// A preallocated copy may bring back the size in the manifest, with zeros for the removed headers.
+	if whole, err := w.twin.disk.Stat(name); err == nil && len(rest) > 0 && len(before) < len(after) && whole.Size() == int64(len(after)) {
+		maps.Copy(f.hidesTimestamp, f.removed)
+	}
 	f.hasChangedBytes = f.hasChangedBytes || len(rest) > 0 || !bytes.HasPrefix(before, after)
 	f.segments[name] = true
 	i := slices.Index(logs, name)
