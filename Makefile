@@ -185,7 +185,7 @@ STEPPED := $(STEPPED)|TestAnOfflineLogKeepsItsCommittedBatches|TestALogWithoutRe
 
 race-quick compile-race: SINGLE := $(SINGLE)|$(TOOLS)
 race-quick: ALONE := $(ALONE)|$(STEPPED)
-race-quick: race ## the share of race for the packages of the broker
+race-quick: race ## like race, for the broker's packages only
 
 # Only the test binaries are built with cgo. gotestsum and the go commands that tests start use the packages that are already compiled.
 # By default the race detector sleeps for a second at the end of each package.

@@ -211,16 +211,14 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	}
 	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
 	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
-		at.Timestamp, err = lossesTimestamp(p.Log(), at.Offset)
+		at.Timestamp = lossesTimestamp(p.Log(), at.Offset)
 	}
 	return at, err
 }
 
 // lossesTimestamp tells links and backups of lost records, because they may have the last copy.
-func lossesTimestamp(log *engine.Log, start int64) (int64, error) {
-	if _, err := log.LatestEpoch(); err != nil { // it opens the log
-		return 0, err
-	}
+// OffsetFor has opened the log, as engine.GivenUp requires, unless it is empty or tiered.
+func lossesTimestamp(log *engine.Log, start int64) int64 {
 	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0, GivenUp: engine.GivenUp(log)}
-	return losses.Timestamp(), nil
+	return losses.Timestamp()
 }

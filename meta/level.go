@@ -52,7 +52,7 @@ const (
 	StreamLevel int16 = 8
 	// LinkLevel is the level from which a cluster can have links to other clusters.
 	LinkLevel int16 = 8
-	// GivenUpLevel is the level from which leaders tell their followers of accepted losses.
+	// GivenUpLevel is the level from which replicas tell each other of accepted losses.
 	GivenUpLevel int16 = 8
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
