@@ -100,14 +100,14 @@ func newBusyFleet(t *testing.T, separate bool) (f *fleet, brokers []int, disks m
 	roles := "broker,controller"
 	f.disks = map[int]FS{}
 	if separate {
-		f.startTogether(brokers, "controller", f.threeVoters(), noDemotion)
+		f.startTogether(brokers, "controller", f.threeVoters())
 		brokers, roles = []int{4, 5, 6}, "broker"
 	}
 	for _, id := range brokers {
 		disks[id] = &busyDisk{FS: vfs.OS}
 		f.disks[id] = disks[id]
 	}
-	f.startTogether(brokers, roles, f.threeVoters(), noDemotion)
+	f.startTogether(brokers, roles, f.threeVoters())
 	untilImage(t, f.nodes[brokers[0]], "three brokers", func(im *meta.Image) bool { return unfenced(im) == 3 })
 	mustCreateCopies(t, f.nodes[brokers[0]], copies("t", 3))
 	for _, id := range brokers {

@@ -55,7 +55,7 @@ func (f *fleet) try(id int, roles string, settings ...string) error {
 		listeners += ",PLAINTEXT://" + f.clientsAt(id) + ",INNER://" + f.innerAt(id)
 	}
 	settings = append([]string{fmt.Sprint("node.id=", id), "process.roles=" + roles, "controller.quorum.bootstrap.servers=" + f.controllerAt(1),
-		"listeners=" + listeners, "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,INNER:PLAINTEXT", longSession}, settings...)
+		"listeners=" + listeners, "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,INNER:PLAINTEXT", longSession, noDemotion}, settings...)
 	c, err := config.Load("", settings)
 	if f.container {
 		c, err = config.LoadContainer(nil, "", nil, append(settings, "log.dirs="+f.dirs[id]))
