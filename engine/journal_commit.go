@@ -109,6 +109,9 @@ func (d *Dir) StartCommit(q vfs.Queue, logs []*Log, committed []bool, err *error
 // returns true, and calls retry once, on any goroutine. Otherwise the caller needs Sync.
 func (d *Dir) AwaitRoom(retry func()) bool { return d.journal.AwaitRoom(retry) }
 
+// MakingRoom reports whether AwaitRoom would return true. It lets a caller allocate its func only then.
+func (d *Dir) MakingRoom() bool { return d.journal.MakingRoom() }
+
 // Commit makes everything durable that was appended before the call, with the journal if possible.
 // Otherwise it is the same as Sync.
 func (l *Log) Commit() (flushedTo int64, err error) {

@@ -65,3 +65,14 @@ func TestReplicationOfABatchAllocatesNothing(t *testing.T) {
 		t.Errorf("%.0f allocations, %d of 1101 batches acknowledged", n, acked)
 	}
 }
+
+func TestAFlushOutsideTheJournalIsPassedOnWithoutAnAllocation(t *testing.T) {
+	p := newTrio(t).partition(1)
+	b := &flushBatch{dir: p.Log().Dir()}
+	b.partitions = append(b.partitions, p)
+	b.logs = append(b.logs, p.Log())
+	b.committed = append(b.committed, false)
+	if n := testing.AllocsPerRun(10, b.holdBack); n != 0 || len(b.partitions) != 1 {
+		t.Errorf("%v allocations, and %d partitions are left", n, len(b.partitions))
+	}
+}

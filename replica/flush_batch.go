@@ -158,7 +158,7 @@ func (b *flushBatch) commitCollected() {
 func (b *flushBatch) holdBack() {
 	kept := 0
 	for i, p := range b.partitions {
-		if b.err == nil && !b.committed[i] && !p.Topic.Internal && b.dir.AwaitRoom(p.queueFlush) {
+		if b.err == nil && !b.committed[i] && !p.Topic.Internal && b.dir.MakingRoom() && b.dir.AwaitRoom(p.queueFlush) {
 			continue
 		}
 		b.partitions[kept] = p

@@ -97,13 +97,27 @@ func (j *Journal[L, E]) plan() {
 func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 	j.lock()
 	defer j.writing.Unlock()
-	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.checkpointing && !j.wanted.Load()) {
+	if !j.makingRoomLocked() {
 		return false
 	}
 	j.waits.Add(1)
 	j.stalled = append(j.stalled, retry)
 	if len(j.free) > 0 {
 		j.resume()
+	}
+	return true
+}
+
+// MakingRoom reports whether AwaitRoom would return true. It may wait for a journal write.
+func (j *Journal[L, E]) MakingRoom() bool {
+	j.lock()
+	defer j.writing.Unlock()
+	return j.makingRoomLocked()
+}
+
+func (j *Journal[L, E]) makingRoomLocked() bool {
+	if j.current != nil || j.stuck || (len(j.free) == 0 && !j.checkpointing && !j.wanted.Load()) {
+		return false
 	}
 	return true
 }
