@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // A connection that is given away goes on with every byte in both directions, and the server has
@@ -76,7 +78,6 @@ func TestDetach(t *testing.T) {
 			before = openFiles(t) // Go's poller and the like are there by now
 		}
 	}
-	if now := openFiles(t); now > before {
-		t.Errorf("%d descriptors are open, after the first connection there were %d", now, before)
-	}
+	// With TLS the client sees the end of the connection before the loop has closed its own descriptor.
+	wait.For(t, "no more descriptors than after the first connection", func() bool { return openFiles(t) <= before })
 }
