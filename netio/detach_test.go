@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"runtime/debug"
 	"testing"
 
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -78,6 +79,7 @@ func TestDetach(t *testing.T) {
 			before = openFiles(t) // Go's poller and the like are there by now
 		}
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a finalizer would close a leaked file during the wait
 	// With TLS the client sees the end of the connection before the loop has closed its own descriptor.
 	wait.For(t, "no more descriptors than after the first connection", func() bool { return openFiles(t) <= before })
 }
