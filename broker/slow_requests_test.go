@@ -55,7 +55,7 @@ func TestOneConnectionDoesNotFillTheQueuesOfTheWorkers(t *testing.T) {
 func queuedBy(t *testing.T, n *Node, send func()) int {
 	release := make(chan struct{})
 	defer close(release)
-	for _, pool := range []*work.Pool{&n.workers.Cold, &n.workers.Check} {
+	for _, pool := range []*work.Pool{&n.workers.Cold, &n.workers.Check.Pool} {
 		for range pool.Load().Limit {
 			busy := make(chan struct{})
 			pool.Go(func() {
