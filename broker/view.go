@@ -84,6 +84,8 @@ type NodeStats struct {
 	CheckedAt time.Time
 	Busy      []time.Duration // busy time of each event loop
 	Uptime    time.Duration
+	// Turns and TurnsCPU have the wall time and the CPU time of the turns of all event loops.
+	Turns, TurnsCPU *metric.Counts
 
 	Directories     []DirectoryStats
 	ParkedFetches   int
@@ -156,6 +158,7 @@ func (v View) Node() NodeStats {
 	s.Votes = slices.ContainsFunc(n.member.Controller.Voters(), func(m meta.Node) bool { return m.ID == n.id })
 	s.Roles, s.Controllers = v.roles(), controllersIn(im)
 	s.Busy, s.Uptime = n.server.Busy()
+	s.Turns, s.TurnsCPU = n.server.Turns()
 	n.protocols.addStats(&s)
 	n.flusher.Flushes(&s.Flushes)
 	s.Cache = n.disks.Cache.Stats()

@@ -44,6 +44,14 @@ func bufferSize(n int) int {
 // get returns an empty buffer with the capacity bufferSize(n).
 func (b *buffers) get(n int) []byte {
 	size := bufferSize(n)
+	if buf := b.reuse(size); buf != nil {
+		return buf
+	}
+	return make([]byte, 0, size)
+}
+
+// reuse returns a free buffer whose capacity is size, or nil.
+func (b *buffers) reuse(size int) []byte {
 	if size > 1<<maxShift {
 		for i, buf := range b.large.free {
 			if cap(buf) == size {
@@ -55,12 +63,12 @@ func (b *buffers) get(n int) []byte {
 				return buf
 			}
 		}
-		return make([]byte, 0, size)
+		return nil
 	}
 	s := &b.small[bits.Len(uint(size))-1-minShift]
 	last := len(s.free) - 1
 	if last < 0 {
-		return make([]byte, 0, size)
+		return nil
 	}
 	buf := s.free[last]
 	s.free[last] = nil

@@ -328,7 +328,7 @@ func TestRepliesKeepOrderAndBytesInChaos(t *testing.T) {
 		{"small limits", vfs.OS, true, func(o *Options) {
 			o.Loops = 1
 			o.MaxQueued = 3
-			o.flushBudget = 64 << 10
+			o.turnTime = 1 // each step ends its turn
 			o.maxQueuedBytes = 256
 		}},
 		{"small budget", vfs.OS, true, func(o *Options) { o.Budget = 12 << 20 }},

@@ -29,6 +29,7 @@ type Conn struct {
 	place    int32 // index in the loop's list of connections
 	held     bool  // Hold was called
 	muted    bool  // Mute was called
+	yielded  bool  // the next frame waits for a later turn
 	paused   bool  // the transport does not read
 	waiting  bool  // the connection waits for the budget
 	draining bool  // no further frame is read; the connection closes after its last response
@@ -66,6 +67,9 @@ type transport interface {
 	// runLateAfterEvents calls loop.runLate behind the events that are waiting. Without any it returns
 	// false and does nothing.
 	runLateAfterEvents() bool
+	// continueAfterEvents calls loop.continuePass behind the events that are waiting. It returns false
+	// after an error.
+	continueAfterEvents() bool
 }
 
 // ID is unique during the life of the server.
@@ -230,7 +234,9 @@ func (c *Conn) teardown(err error) {
 }
 
 // blocked reports whether no further frame may be handled now.
-func (c *Conn) blocked() bool { return c.held || c.muted || c.waiting || c.out.full || c.draining }
+func (c *Conn) blocked() bool {
+	return c.held || c.muted || c.yielded || c.waiting || c.out.full || c.draining || c.in.growing()
+}
 
 // setReady makes the loop continue with the bytes that have arrived, at the end of its pass.
 func (c *Conn) setReady() {
@@ -238,6 +244,12 @@ func (c *Conn) setReady() {
 		c.ready = true
 		c.loop.ready = append(c.loop.ready, c)
 	}
+}
+
+// goOnReady serves an entry of loop.ready.
+func (c *Conn) goOnReady() {
+	c.ready = false
+	c.goOn()
 }
 
 func (c *Conn) pause() {

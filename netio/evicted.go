@@ -13,14 +13,14 @@ const maxLoads = 32
 
 // evicted reports whether sending a slice from position off on would wait for the disk.
 func (c *Conn) evicted(in *insert, off int) bool {
-	if c.out.stalls == 0 || (off < in.loaded && in.loadedAt == c.out.stalls) {
+	if c.out.waits == 0 || (off < in.loaded && in.loadedAt == c.out.waits) {
 		return false
 	}
 	n := min(in.slice.Length-off, loadStep)
 	if !in.slice.Part(off, n).Resident() {
 		return true
 	}
-	in.loaded, in.loadedAt = off+n, c.out.stalls
+	in.loaded, in.loadedAt = off+n, c.out.waits
 	return false
 }
 
@@ -29,7 +29,7 @@ func (c *Conn) evicted(in *insert, off int) bool {
 func (c *Conn) load(in *insert, off int) {
 	part := in.slice.Part(off, min(in.slice.Length-off, loadStep))
 	part.Pin.TryRetain() // the Reply holds the pin, so this succeeds
-	in.loaded, in.loadedAt = off+part.Length, c.out.stalls
+	in.loaded, in.loadedAt = off+part.Length, c.out.waits
 	c.out.loading = true
 	loads := c.loop.server.loads
 	go func() {

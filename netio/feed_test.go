@@ -15,18 +15,19 @@ import (
 // nowhere is a transport, a waker and a peer that does not exist: frames are fed by hand.
 type nowhere struct{}
 
-func (nowhere) wake()                    {}
-func (nowhere) runLateAfterEvents() bool { return false }
-func (nowhere) pause(*Conn) error        { return nil }
-func (nowhere) resume(*Conn) error       { return nil }
-func (nowhere) close(c *Conn)            { c.detached(nil) }
+func (nowhere) wake()                     {}
+func (nowhere) runLateAfterEvents() bool  { return false }
+func (nowhere) continueAfterEvents() bool { return true }
+func (nowhere) pause(*Conn) error         { return nil }
+func (nowhere) resume(*Conn) error        { return nil }
+func (nowhere) close(c *Conn)             { c.detached(nil) }
 
 // feedAll feeds a stream to a connection in pieces and returns the frames that come of it, and why
 // it was closed, if it was. Some frames hold the connection, some are kept: as their first byte
 // says.
 func feedAll(t testing.TB, stream []byte, piece func() int, maxFrame int) (frames [][]byte, closed error) {
 	kept := map[int]*Reply{}
-	s := &Server{options: Options{MaxFrame: maxFrame, MaxQueued: 1 << 20, Budget: 1 << 30, Log: slog.New(slog.NewTextHandler(io.Discard, nil))}.withDefaults()}
+	s := &Server{options: Options{MaxFrame: maxFrame, MaxQueued: 1 << 20, Budget: 1 << 30, turnTime: 1, Log: slog.New(slog.NewTextHandler(io.Discard, nil))}.withDefaults()}
 	s.log, s.noise.log = s.options.Log, s.options.Log
 	s.drain.done = make(chan struct{})
 	s.budget.init(s.options.Budget)
@@ -69,10 +70,11 @@ func feedAll(t testing.TB, stream []byte, piece func() int, maxFrame int) (frame
 		for i := range buf[:n] {
 			buf[i] = 0xee // the transport uses its buffer again
 		}
-		for c.held {
+		for c.held || l.behind {
 			l.begin()
 			c.Unhold()
 			l.end()
+			l.continuePass()
 		}
 	}
 	for i, r := range kept {
@@ -81,8 +83,9 @@ func feedAll(t testing.TB, stream []byte, piece func() int, maxFrame int) (frame
 		}
 		r.Discard()
 	}
-	l.begin()
-	l.end()
+	for l.pass(); l.behind; {
+		l.continuePass()
+	}
 	if closed == nil && c.out.slots != 0 {
 		t.Errorf("%d replies are still in work", c.out.slots)
 	}

@@ -13,7 +13,8 @@ import (
 // A frame that lies whole in the read buffer is handled in place. The start of another frame is
 // copied into a buffer of its own, and the rest is read from the socket straight into it. That
 // buffer grows as bytes really arrive. Its first size is the largest frame that this client has
-// sent before, or at most firstFrame. Then it doubles, and each step asks the budget first.
+// sent before, or at most firstFrame. Then it doubles, and each step asks the budget first. A step
+// that would take more than a turn is left to a goroutine.
 //
 // Bytes that arrive while the connection is blocked go to the stash, and reading pauses. So the
 // stash holds at most one read.
@@ -33,6 +34,7 @@ type parts struct {
 	need    int    // size of the frame being gathered, or 0
 	frame   []byte // bytes of the frame so far; the budget is charged for the capacity
 	token   bool   // the frame may exceed the budget
+	growing bool   // a goroutine has the frame, and moves it to a larger buffer
 	granted int    // bytes that the budget has given and the frame has not used yet
 
 	stash   []byte // charged to the budget
@@ -49,6 +51,7 @@ const (
 	firstFrame = 64 << 10
 	maxProven  = 4 << 20
 	readAtOnce = 1 << 20 // most that a connection reads for one event
+	growOnLoop = 1 << 20 // most bytes that a loop allocates or copies for a frame that grows
 	// readMin is the smallest rest of a frame that is read at once. A smaller rest has probably not
 	// arrived yet.
 	readMin = 32 << 10
@@ -98,8 +101,11 @@ func (c *Conn) take(p []byte, more bool) {
 // could not handle because the connection is blocked.
 func (c *Conn) parse(p []byte) []byte {
 	in := &c.in
-	for !c.closing && !c.dead {
+	for frames := c.loop.counters.frames; !c.closing && !c.dead; {
 		a := in.parts
+		if len(p) > 0 && c.loop.counters.frames != frames && !c.blocked() && c.loop.turnIsOver() {
+			c.yieldReading()
+		}
 		if a.whole() {
 			if c.blocked() {
 				return p
@@ -221,7 +227,7 @@ func (c *Conn) dispatchGathered() {
 }
 
 // grow makes room for more of the frame. It returns false when the connection has to wait for the
-// budget.
+// budget or for the new buffer.
 func (c *Conn) grow() bool {
 	a, l := c.in.parts, c.loop
 	have, first := cap(a.frame), firstFrame
@@ -244,12 +250,50 @@ func (c *Conn) grow() bool {
 		c.wait(int64(cost))
 		return false
 	}
-	b := append(l.buffers.get(size), a.frame...)
+	b := l.buffers.reuse(size)
+	if have > growOnLoop || (b == nil && size > growOnLoop) {
+		c.growOffLoop(b, size)
+		return false
+	}
+	b = moved(a.frame, b, size)
 	if have > 0 {
 		l.buffers.put(a.frame)
 	}
 	a.frame = b
 	return true
+}
+
+// moved copies a frame into the empty buffer b, or with nil into a new one of the given size.
+func moved(frame, b []byte, size int) []byte {
+	if b == nil {
+		b = make([]byte, 0, size)
+	}
+	return append(b, frame...)
+}
+
+// growOffLoop moves the frame on a goroutine, and reading pauses meanwhile. The budget has been charged
+// for the new buffer, so it also limits these goroutines.
+func (c *Conn) growOffLoop(b []byte, size int) {
+	a, l := c.in.parts, c.loop
+	old := a.frame
+	a.frame = nil
+	a.growing = true
+	c.pause()
+	go func() {
+		b := moved(old, b, size)
+		c.Post(func() {
+			if old != nil {
+				l.buffers.put(old)
+			}
+			if c.in.parts != a { // the connection has closed, or the rest of the frame will not come
+				l.putBuffer(b)
+				return
+			}
+			a.frame = b
+			a.growing = false
+			c.setReady()
+		})
+	}()
 }
 
 // read reads more of the frame being gathered straight into its buffer, and no byte of the next
@@ -259,6 +303,7 @@ func (c *Conn) read(more bool) {
 	if !more && a.need-len(a.frame) < readMin {
 		return
 	}
+	c.loop.looked = 0
 	for room := readAtOnce; room > 0; {
 		if len(a.frame) == cap(a.frame) && !c.grow() {
 			return
@@ -358,6 +403,8 @@ func (in *inbound) needs() int {
 	}
 	return in.parts.need
 }
+
+func (in *inbound) growing() bool { return in.parts != nil && in.parts.growing }
 
 func (in *inbound) stashed() bool { return in.parts != nil && in.parts.stash != nil }
 

@@ -51,6 +51,7 @@ type gnetLoop struct {
 	tasksEvent int      // gnet's eventfd, which reports the tasks
 	sentinel   net.Conn // the other end
 	poked      bool     // the sentinel has an unread byte; owned by the loop's goroutine
+	continues  bool     // the event of the sentinel runs a pass; owned by the loop's goroutine
 	guestLoop
 }
 
@@ -271,13 +272,20 @@ func (g *gnetLoop) watch(fd int, events uint32) error {
 	return nil
 }
 
-// runLateAfterEvents implements transport, as do the next three. It calls poll, because
+// runLateAfterEvents implements transport, as do the next four. It calls poll, because
 // epoll_wait would take the event of gnet's tasks away. epoll reports sockets in the order in which
 // they became ready, so the sentinel comes last.
 func (g *gnetLoop) runLateAfterEvents() bool {
 	fds, now := [1]unix.PollFd{{Fd: int32(g.epoll), Events: unix.POLLIN}}, unix.Timespec{}
 	n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fds)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
 	return errno == 0 && n > 0 && g.poke()
+}
+
+// continueAfterEvents uses the sentinel, too. A task would not help, because gnet runs its tasks before
+// it looks at the sockets again.
+func (g *gnetLoop) continueAfterEvents() bool {
+	g.continues = true
+	return g.poke()
 }
 
 func (g *gnetLoop) pause(c *Conn) error { return g.watch(c.fd, 0) }
@@ -318,6 +326,10 @@ func (e *events) OnTraffic(conn gnet.Conn) gnet.Action {
 	case sentinel:
 		g := c.loop.transport.(*gnetLoop)
 		g.poked = false
+		if g.continues { // first, so that a request that needs two turns still gets one flush
+			g.continues = false
+			g.loop.continuePass()
+		}
 		g.loop.runLate()
 		g.await()
 	}

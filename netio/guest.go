@@ -56,11 +56,16 @@ func (g *gnetLoop) serve() (stay bool) {
 	l.away = true
 	l.openPass()
 	for _, e := range scratch.events[:max(n, 0)] {
+		if l.turnIsOver() {
+			l.runNewWork()
+			l.nextTurn()
+		}
 		c := g.sockets[e.Fd]
 		if c == nil || e.Events != unix.EPOLLIN || !c.readOnce(scratch.bytes[:g.loop.server.budget.readSize()]) {
 			stay = false
 		}
 	}
+	l.runBacklog()
 	l.work()
 	l.closePass()
 	l.away = false

@@ -1,6 +1,7 @@
 package netio
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,7 +13,7 @@ import (
 //
 // A loop works in passes. A pass begins with an event, such as bytes on a socket or a call of wake.
 // It ends when the inbox is empty, all finished responses have been sent, and all connections that
-// can continue or close have done so.
+// can continue or close have done so, or when its turn is over (turn.go).
 //
 // Waking a sleeping loop costs a write, a switch of threads and two calls of epoll. That is more
 // than most items in the inbox cost. So a loop that is awake runs the pass of a sleeping loop at
@@ -34,8 +35,10 @@ type loop struct {
 		handling bool // a goroutine is handling the items of the stopped loop
 	}
 
-	working atomic.Bool // a pass is running on the loop's own goroutine
-	depth   int         // nesting of calls from the transport; owned by the loop's own goroutine
+	// receptiveSince is the start of the pass that runs on the loop's own goroutine. It is 0 without
+	// one, and if the loop has work left from an earlier turn.
+	receptiveSince atomic.Int64
+	depth          int // nesting of calls from the transport; owned by the loop's own goroutine
 	// late has the funcs of AfterReads, and lateAsked means that the transport will run them. The
 	// loop's own goroutine owns both.
 	late      []func()
@@ -53,6 +56,8 @@ type loop struct {
 	dirty      []*Conn // connections with finished responses to send
 	ready      []*Conn // connections that can continue with bytes that have arrived
 	closing    []*Conn
+	backlog    []continuation
+	behind     bool  // the last pass has left work
 	event      bool  // an event of a connection began the pass
 	current    *Conn // the connection of that event
 	closeAsked bool  // a pass that may close any connection has been requested
@@ -71,13 +76,15 @@ type loop struct {
 	looked   int64
 	lastLook int64 // last reading of the clock in this pass, also if work was done since
 	counters counters
+	// turnBegan and turnEnds are on the clock of recorder.Now.
+	turnBegan, turnEnds int64
+	turnTimes           turnTimes
 
 	sweepFunc func()
 	sweeping  atomic.Bool // a sweep is requested and has not begun
 	idle      atomic.Bool // the loop has nothing to sweep
 
 	published published
-	kicked    atomic.Bool // set by poll.kick
 }
 
 const (
@@ -151,13 +158,10 @@ func (l *loop) runLate() {
 
 // handOver gives an item to a loop or a visitor that is awake.
 func (s *Server) handOver(it item) bool {
-	for _, n := range s.loops {
-		if n == it.visit || !n.working.Load() {
-			continue
-		}
+	if n := s.leastOccupied(it.visit); n != nil {
 		n.inbox.Lock()
-		// While awake is set, the pass reads its inbox again before it ends.
-		taken := n.working.Load() && n.inbox.awake && !n.inbox.stopped
+		// While awake is set, a pass will read the inbox again.
+		taken := n.receptiveSince.Load() != 0 && n.inbox.awake && !n.inbox.stopped
 		if taken {
 			n.inbox.items = append(n.inbox.items, it)
 		}
@@ -174,8 +178,8 @@ func (s *Server) handOver(it item) bool {
 const maxVisited = 8
 
 // runVisit runs a pass on the goroutine of another loop or of a visitor. If there is too much to
-// do, it wakes the loop instead.
-func (l *loop) runVisit() {
+// do, it wakes the loop instead. The visit is a part of the caller's turn, which ends at turnEnds.
+func (l *loop) runVisit(turnEnds int64) {
 	mine := l.turn.TryLock()
 	l.inbox.Lock()
 	n := len(l.inbox.items)
@@ -186,9 +190,10 @@ func (l *loop) runVisit() {
 	case !mine:
 		l.waker.wake()
 		return
-	case n > 0 && n <= maxVisited:
+	case n > 0 && n <= maxVisited && !l.behind:
 		l.away = true
 		l.openPass()
+		l.turnEnds = min(l.turnEnds, turnEnds)
 		l.work()
 		l.closePass()
 		l.away = false
@@ -212,8 +217,10 @@ func (l *loop) begin() {
 		return
 	}
 	l.turn.Lock()
-	l.working.Store(true)
 	l.openPass()
+	if !l.behind {
+		l.receptiveSince.Store(l.began)
+	}
 }
 
 func (l *loop) openPass() {
@@ -224,20 +231,20 @@ func (l *loop) openPass() {
 	l.woken = now
 	l.looked = 0
 	l.lastLook = l.began
+	l.beginTurn(l.began)
 	l.inbox.Lock()
 	l.inbox.awake = true
 	l.inbox.Unlock()
 }
-
-// maxRounds limits how long a pass handles items that arrive meanwhile. The rest waits for another
-// pass, after the sockets had their turn.
-const maxRounds = 8
 
 // end finishes the pass.
 func (l *loop) end() {
 	if l.depth > 1 {
 		l.depth--
 		return
+	}
+	if c := l.current; c != nil && l.behind {
+		c.flush() // its responses pass the work that was left
 	}
 	l.work()
 	if len(l.late) > 0 && !l.lateAsked {
@@ -250,39 +257,57 @@ func (l *loop) end() {
 	l.turn.Unlock()
 }
 
-// work handles all items and all connections that are due.
+// work handles the items and the connections that are due, and asks for another pass if the turn is
+// over before.
 func (l *loop) work() {
-	for round := 0; ; round++ {
-		l.runDueWork()
-		for _, n := range l.visits {
-			n.runVisit()
-		}
-		clear(l.visits)
-		l.visits = l.visits[:0]
+	for {
+		l.runNewWork()
 		l.inbox.Lock()
-		if len(l.inbox.items) == 0 {
-			l.inbox.awake = false
-			l.working.Store(false)
+		left := len(l.inbox.items) > 0
+		if !left || l.turnIsOver() {
+			l.inbox.awake = left
+			l.receptiveSince.Store(0)
 			l.inbox.Unlock()
+			l.behind = left || len(l.dirty)+len(l.ready)+len(l.backlog) > 0
 			break
 		}
-		if round == maxRounds {
-			l.working.Store(false)
-			l.inbox.Unlock() // awake stays set
-			// wake would not help: gnet runs such calls before it looks at the sockets again.
-			l.server.poll.kick(l)
-			break
-		}
-		items := l.inbox.items
-		l.inbox.items = l.spare
 		l.inbox.Unlock()
-		l.handle(items)
 	}
+	if l.behind {
+		l.askToContinue()
+	}
+}
+
+// runNewWork serves the connections that are due, and then the items that are in the inbox now. Each
+// of these lists advances even if the turn is over, so that none can starve another.
+func (l *loop) runNewWork() {
+	l.runDueWork()
+	l.inbox.Lock()
+	items := l.inbox.items
+	if len(items) == 0 {
+		l.inbox.Unlock()
+		return
+	}
+	l.inbox.items = l.spare
+	l.inbox.Unlock()
+	l.handle(items)
+	l.runDueWork()
+	for _, n := range l.visits {
+		if l.turnIsOver() {
+			n.waker.wake()
+			continue
+		}
+		n.runVisit(l.turnEnds)
+		l.looked = 0
+	}
+	clear(l.visits)
+	l.visits = l.visits[:0]
 }
 
 func (l *loop) closePass() {
 	l.event, l.current = false, nil
 	l.counters.busy += l.now() - l.began
+	l.endTurn()
 	l.publish()
 }
 
@@ -293,7 +318,7 @@ func (l *loop) pass() {
 	l.end()
 }
 
-// beginEvent starts a pass for an event of a connection.
+// beginEvent starts a pass for an event of a connection, or with nil for an event of the transport.
 func (l *loop) beginEvent(c *Conn) {
 	l.begin()
 	if l.depth == 1 {
@@ -301,52 +326,62 @@ func (l *loop) beginEvent(c *Conn) {
 	}
 }
 
+// handle handles items in their order. If the turn is over, the rest returns to the inbox.
 func (l *loop) handle(items []item) {
 	l.looked = 0
 	for i := range items {
-		switch it := &items[i]; {
-		case it.reply != nil:
-			l.finished(it.reply)
-		case it.late && l.event:
-			l.late = append(l.late, it.f)
-		case it.f != nil:
-			it.f()
-		case it.visit != nil:
-			l.visits = append(l.visits, it.visit)
-		default:
-			if c := l.armed[it.id]; c != nil { // otherwise it has closed meanwhile
-				c.writable(it.events)
-			}
+		if l.handleItem(&items[i]) && i+1 < len(items) && l.turnIsOver() {
+			l.inbox.Lock()
+			l.inbox.items = slices.Insert(l.inbox.items, 0, items[i+1:]...)
+			l.inbox.Unlock()
+			break
 		}
 	}
 	clear(items)
 	l.spare = items[:0]
 }
 
+// handleItem reports whether the item may have taken noticeable time.
+func (l *loop) handleItem(it *item) (worked bool) {
+	switch {
+	case it.reply != nil:
+		l.finished(it.reply)
+	case it.late && l.event:
+		l.late = append(l.late, it.f)
+	case it.f != nil:
+		it.f()
+		l.looked = 0
+		return true
+	case it.visit != nil:
+		l.visits = append(l.visits, it.visit)
+	case l.armed[it.id] != nil: // otherwise it has closed meanwhile
+		l.armed[it.id].writable(it.events)
+		return true
+	}
+	return false
+}
+
 // runDueWork sends finished responses, continues with bytes that have arrived, and closes
 // connections.
 func (l *loop) runDueWork() {
 	for {
-		for i := 0; i < len(l.dirty); i++ {
-			c := l.dirty[i]
-			c.out.dirty = false
-			c.flush()
-		}
-		l.dirty = emptied(l.dirty)
-		for i := 0; i < len(l.ready); i++ {
-			c := l.ready[i]
-			c.ready = false
-			c.goOn()
-		}
-		l.ready = emptied(l.ready)
-		if len(l.dirty)+len(l.ready) > 0 {
-			continue // finished responses leave before any connection closes
-		}
+		l.serve(&l.dirty, (*Conn).flushDirty)
+		l.serve(&l.ready, (*Conn).goOnReady)
 		l.closeSome()
-		if len(l.dirty)+len(l.ready) == 0 {
+		if len(l.dirty)+len(l.ready) == 0 || l.turnIsOver() {
 			return
 		}
 	}
+}
+
+// serve takes connections from a list, which may grow meanwhile, until the turn is over. It serves at
+// least one.
+func (l *loop) serve(list *[]*Conn, step func(*Conn)) {
+	done := 0
+	for ; done < len(*list) && (done == 0 || !l.turnIsOver()); done++ {
+		step((*list)[done])
+	}
+	*list = slices.Delete(*list, 0, done)
 }
 
 // closeSome closes the connections that can close now. During an event this is only the connection
@@ -354,16 +389,21 @@ func (l *loop) runDueWork() {
 // wrongly after that descriptor has closed. A visitor closes none.
 func (l *loop) closeSome() {
 	var later []*Conn
+	needsPass := false
 	for i := 0; i < len(l.closing); i++ {
 		c := l.closing[i]
-		if (l.away || (l.event && c != l.current)) && c.sock != nil {
+		switch {
+		case (c.out.dirty || c.out.yielded) && !c.out.cut: // its finished responses leave first
 			later = append(later, c)
-			continue
+		case (l.away || (l.event && c != l.current)) && c.sock != nil:
+			later = append(later, c)
+			needsPass = true
+		default:
+			c.destroy()
 		}
-		c.destroy()
 	}
 	l.closing = append(emptied(l.closing), later...)
-	if len(later) > 0 && !l.closeAsked {
+	if needsPass && !l.closeAsked {
 		l.closeAsked = true
 		l.waker.wake()
 	}
@@ -517,6 +557,7 @@ func (l *loop) stop() {
 		c.teardown(ErrShutdown)
 	}
 	l.runLate()
+	l.endTurns()
 	l.inbox.Lock()
 	l.inbox.stopped = true
 	l.handleStoppedLocked()
@@ -530,10 +571,14 @@ func (l *loop) handleStoppedLocked() {
 		return
 	}
 	l.inbox.handling = true
-	for len(l.inbox.items) > 0 {
-		items := l.inbox.items
+	for len(l.inbox.items)+len(l.backlog) > 0 {
+		items, backlog := l.inbox.items, l.backlog
 		l.inbox.items = nil
+		l.backlog = nil
 		l.inbox.Unlock()
+		for _, next := range backlog {
+			next.run()
+		}
 		l.handle(items)
 		l.inbox.Lock()
 	}

@@ -14,7 +14,8 @@
 // its frames, its response slots, and its queue of bytes and file slices. A pass runs on the
 // goroutine of the loop, or on another goroutine in its place (see loop.go). Other goroutines reach
 // a connection through the inbox of its loop. Responses leave at the end of a pass, many in one
-// system call.
+// system call. A connection with more than a millisecond of work continues in a later turn, after
+// the others (turn.go).
 //
 // The event loops come from the library gnet, and only gnet*.go import it. With Options.Shared
 // there is a goroutine for each connection instead (shared.go). gnet lacks four things that this
@@ -142,10 +143,8 @@ type Options struct {
 	// burstSize is how many connections must open or close in one burst before memory is returned;
 	// default 1000.
 	burstSize int64
-	giveBack  func() // returns free memory to the system; default debug.FreeOSMemory
-	// flushBudget is how many bytes one connection sends before others on its loop get their turn;
-	// default 4 MiB.
-	flushBudget int
+	giveBack  func()        // returns free memory to the system; default debug.FreeOSMemory
+	turnTime  time.Duration // default turnTime
 }
 
 const (
@@ -161,7 +160,7 @@ func (o Options) withDefaults() Options {
 	o.Loops = cmp.Or(o.Loops, min(sleep.Cores(), MaxLoops))
 	o.MaxFrame = cmp.Or(o.MaxFrame, 100<<20)
 	o.MaxQueued = cmp.Or(o.MaxQueued, 512)
-	o.flushBudget = cmp.Or(o.flushBudget, 4<<20)
+	o.turnTime = cmp.Or(o.turnTime, turnTime)
 	o.IdleTimeout = cmp.Or(o.IdleTimeout, 10*time.Minute)
 	o.Budget = cmp.Or(o.Budget, 128<<20)
 	o.progressWindow = cmp.Or(o.progressWindow, 10*time.Second)

@@ -48,7 +48,7 @@ type Reply struct {
 type insert struct {
 	at       int // Buf[:at] is sent before it
 	slice    vfs.Slice
-	loaded   int // the bytes of the slice below this position were in memory after the stall loadedAt
+	loaded   int // the bytes of the slice below this position were in memory after the wait loadedAt
 	loadedAt uint32
 	copy     bool // the kernel cannot send this file by itself
 }

@@ -19,17 +19,19 @@ import (
 //	done, half sent -> done -> in work -> done    responses before the first one in work may leave
 //
 // As few system calls as possible send them. Bytes and small slices go in one sendmsg, larger
-// slices by sendfile. When the socket is full, or when the connection has used its share for now,
-// the rest waits until poll reports that the socket is writable.
+// slices by sendfile. When the socket is full, the rest waits until poll reports that it is
+// writable. When the turn is over, the rest waits in the backlog of the loop.
 type outbound struct {
 	head, tail *Reply
 	slots      int32
-	stalls     uint32 // number of stalls since the queue was last empty; see evicted
+	waits      uint32 // number of stalls and yields since the queue was last empty; see evicted
 	queued     int64  // bytes of Buf of finished responses that have not left
 	charged    int64  // part of queued that the budget has been charged for
 	full       bool   // reading pauses until half of the queue has left
 	dirty      bool   // the connection is on the loop's list of those to flush
 	stalled    bool   // the connection waits for poll
+	wasStalled bool   // it has done so since the queue was last empty
+	yielded    bool   // the connection waits for its next turn
 	loading    bool   // the connection waits for the disk; see load
 	registered bool   // the connection is registered with poll
 	cut        bool   // nothing more is sent
@@ -45,7 +47,10 @@ type outbound struct {
 // They are checked again if the response has waited for its client (evicted.go).
 const inlineSlice = 32 << 10
 
-const maxVector = 256
+const (
+	maxVector  = 256
+	sendAtOnce = 1 << 20 // most bytes of one system call, which takes less than a turn
+)
 
 // sendScratch is the memory that a loop needs for one system call.
 type sendScratch struct {
@@ -73,7 +78,8 @@ func (o *outbound) pop(c *Conn) {
 	r := o.head
 	c.traceDeparture(r)
 	if o.head = r.next; o.head == nil {
-		o.tail, o.stalls = nil, 0
+		o.tail, o.waits = nil, 0
+		o.wasStalled = false
 	}
 	o.slots--
 	o.queued -= int64(len(r.Buf))
@@ -87,20 +93,26 @@ func (c *Conn) setDirty() {
 	}
 }
 
-// flush sends the responses that may leave.
+// flushDirty serves an entry of loop.dirty.
+func (c *Conn) flushDirty() {
+	c.out.dirty = false
+	c.flush()
+}
+
+// flush sends the responses that may leave, until the turn is over.
 func (c *Conn) flush() {
 	o := &c.out
 	if c.dead || o.cut {
 		return
 	}
-	if !o.stalled && !o.loading {
+	if !o.stalled && !o.loading && !o.yielded {
 		before := o.bytes
-		budget, send := c.loop.server.options.flushBudget, (*Conn).sendSome
+		send := (*Conn).sendSome
 		if c.tls != nil {
-			budget, send = min(budget, sealedShare), (*Conn).sendSealed
+			send = (*Conn).sendSealed
 		}
 		for {
-			n, again, err := send(c, budget)
+			n, again, err := send(c)
 			o.bytes += int64(n)
 			if err != nil {
 				c.abort(err)
@@ -109,10 +121,8 @@ func (c *Conn) flush() {
 			if !again {
 				break
 			}
-			if budget -= n; budget <= 0 {
-				// A wake-up would not help, because the loop would run it before it looks at other
-				// sockets.
-				c.stall()
+			if o.head != nil && o.head.done && c.loop.turnIsOver() {
+				c.yieldSending()
 				break
 			}
 		}
@@ -157,9 +167,9 @@ func (c *Conn) settleQueue() {
 	}
 }
 
-// sendSome sends up to about budget bytes with one system call. again reports that there may be
-// more to send at once.
-func (c *Conn) sendSome(budget int) (n int, again bool, err error) {
+// sendSome sends up to sendAtOnce bytes with one system call. again reports that there may be more
+// to send at once.
+func (c *Conn) sendSome() (n int, again bool, err error) {
 	o := &c.out
 	for o.head != nil && o.head.done && o.head.left == 0 && o.head.outcome != aborted {
 		o.pop(c)
@@ -168,9 +178,9 @@ func (c *Conn) sendSome(budget int) (n int, again bool, err error) {
 		return 0, false, nil
 	}
 	scratch := &c.loop.send
-	vec, total, file := c.gather(scratch, budget)
+	vec, total, file := c.gather(scratch)
 	if vec == 0 {
-		return c.sendFile(file, budget)
+		return c.sendFile(file)
 	}
 	flags := unix.MSG_NOSIGNAL | unix.MSG_DONTWAIT
 	if file != nil {
@@ -200,9 +210,10 @@ func (c *Conn) sendSome(budget int) (n int, again bool, err error) {
 }
 
 // gather fills the vector with responses that may leave. It ends at a slice that needs sendfile
-// (file), at a full vector, or at budget bytes.
-func (c *Conn) gather(s *sendScratch, budget int) (vec, total int, file *insert) {
+// (file), at a full vector, or at sendAtOnce bytes.
+func (c *Conn) gather(s *sendScratch) (vec, total int, file *insert) {
 	add := func(b []byte) {
+		b = b[:min(len(b), sendAtOnce-total)] // the vector ends behind a piece that is cut short
 		s.iov[vec].Base = unsafe.SliceData(b)
 		s.iov[vec].SetLen(len(b))
 		vec++
@@ -217,7 +228,7 @@ func (c *Conn) gather(s *sendScratch, budget int) (vec, total int, file *insert)
 			if b == nil && in == nil {
 				break
 			}
-			if vec == maxVector || total >= budget {
+			if vec == maxVector || total == sendAtOnce {
 				return vec, total, nil
 			}
 			if in == nil {
@@ -337,7 +348,7 @@ func (c *Conn) advance(n int, path *sliced) {
 }
 
 // sendFile sends a part of the slice at the head's position.
-func (c *Conn) sendFile(in *insert, budget int) (int, bool, error) {
+func (c *Conn) sendFile(in *insert) (int, bool, error) {
 	if in == nil { // gather has closed the connection, or it waits for the disk
 		return 0, false, nil
 	}
@@ -352,7 +363,7 @@ func (c *Conn) sendFile(in *insert, budget int) (int, bool, error) {
 	if in.loaded > r.pos.within {
 		end = in.loaded
 	}
-	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(end-r.pos.within, budget))
+	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(end-r.pos.within, sendAtOnce))
 	switch {
 	case err == nil && n == 0:
 		// The file is shorter than the slice. Another try would loop forever.
@@ -401,7 +412,8 @@ func sendmsg(fd int, msg *unix.Msghdr, flags int) (int, error) {
 // stall waits until the socket is writable.
 func (c *Conn) stall() {
 	c.out.stalled = true
-	c.out.stalls++
+	c.out.wasStalled = true
+	c.out.waits++
 	c.loop.counters.stalls++
 	if err := c.loop.server.poll.arm(c, unix.EPOLLOUT); err != nil {
 		c.abort(err)
@@ -411,6 +423,9 @@ func (c *Conn) stall() {
 // writable handles the events that poll has seen on the socket.
 func (c *Conn) writable(events uint32) {
 	c.out.stalled = false
+	if len(c.loop.backlog) > 0 && !c.out.yielded {
+		c.yieldSending() // it has had a turn, too
+	}
 	c.flush()
 	if c.half && !c.dead && !c.closing {
 		c.watchHalf(events)

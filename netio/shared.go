@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -95,8 +96,9 @@ type sharedLoop struct {
 	engine *sharedEngine
 	woken  chan struct{}
 	// own is held by the goroutine that counts as the loop's own. It is taken before loop.turn.
-	own    sync.Mutex
-	buffer []byte // guarded by own; nil before the first read
+	own       sync.Mutex
+	buffer    []byte // guarded by own; nil before the first read
+	continues bool   // guarded by own; the next wake-up runs loop.continuePass
 }
 
 const sharedBuffer = 64 << 10
@@ -117,11 +119,25 @@ func (g *sharedLoop) run() {
 		}
 		g.own.Lock()
 		g.loop.pass()
+		behind := g.continues
+		if behind {
+			g.continues = false
+			g.loop.continuePass()
+		}
 		g.own.Unlock()
+		if behind {
+			runtime.Gosched() // the readers of the sockets go first
+		}
 	}
 }
 
 func (g *sharedLoop) runLateAfterEvents() bool { return false }
+
+func (g *sharedLoop) continueAfterEvents() bool {
+	g.continues = true
+	g.wake()
+	return true
+}
 
 func (g *sharedLoop) pause(*Conn) error { return nil } // read looks at Conn.paused
 

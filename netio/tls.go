@@ -37,11 +37,7 @@ const (
 	// of their records they fill two of the kernel's largest packets, which have less than 64 KiB.
 	// A connection whose client does not read holds as many bytes.
 	sealAtOnce = 126 << 10
-	// sealedShare limits the bytes that one connection sends before others get their turn.
-	// Encryption takes longer than sendfile. A response with 1 MiB of a partition, which consumers ask
-	// for by default, leaves at once.
-	sealedShare = 1<<20 + sealAtOnce
-	maxRecord   = 16 << 10 // most bytes of a record
+	maxRecord  = 16 << 10 // most bytes of a record
 )
 
 // socket is the net.Conn below crypto/tls.
@@ -250,9 +246,9 @@ func (c *Conn) unsealed(err error) {
 	}
 }
 
-// sendSealed encrypts up to about budget bytes of the responses that may leave, and sends them. n
-// counts encrypted bytes.
-func (c *Conn) sendSealed(budget int) (n int, again bool, err error) {
+// sendSealed encrypts up to sealAtOnce bytes of the responses that may leave, and sends them. n counts
+// encrypted bytes.
+func (c *Conn) sendSealed() (n int, again bool, err error) {
 	t := c.tls
 	l := c.loop
 	o := &c.out
@@ -265,7 +261,7 @@ func (c *Conn) sendSealed(budget int) (n int, again bool, err error) {
 	if l.unsealed == nil {
 		l.unsealed = make([]byte, sealAtOnce)
 	}
-	taken := c.copyResponses(l.unsealed[:min(budget, sealAtOnce)])
+	taken := c.copyResponses(l.unsealed)
 	if taken == 0 && len(t.socket.out) == 0 {
 		return 0, false, nil
 	}

@@ -20,7 +20,7 @@ func (c *Conn) traceDeparture(r *Reply) {
 	t := &r.Trace
 	t.Ready = max(t.Ready, t.Handled, t.Finished)
 	t.Left = c.loop.now()
-	t.Stalled = c.out.stalls > 0
+	t.Stalled = c.out.wasStalled
 	if r.next != nil {
 		r.next.Trace.Ready = t.Ready // the next response could not leave before
 	}

@@ -2,6 +2,7 @@ package netio
 
 import (
 	"testing"
+	"time"
 )
 
 // sleeper is the waker of a loop without a goroutine.
@@ -10,7 +11,7 @@ type sleeper struct{ woken int }
 func (s *sleeper) wake() { s.woken++ }
 
 func twoLoops() (s *Server, busy, idle *loop, alarm *sleeper) {
-	s = &Server{options: Options{}.withDefaults()}
+	s = &Server{options: Options{turnTime: time.Hour}.withDefaults()}
 	busy, idle = newLoop(s, 0), newLoop(s, 1)
 	s.loops = []*loop{busy, idle}
 	alarm = &sleeper{}
@@ -161,7 +162,7 @@ func TestAVisitorLeaves(t *testing.T) {
 	v.Begin()
 	idle.post(back)
 	v.End()
-	if done == 0 || done > 2*maxRounds {
+	if done == 0 || done > 2*maxVisits {
 		t.Errorf("%d done", done)
 	}
 }

@@ -1,6 +1,9 @@
 package netio
 
-import "sync"
+import (
+	"math"
+	"sync"
+)
 
 // Visitor runs passes of sleeping loops on other goroutines that have just finished responses, for
 // example after a sync. Such responses leave at once, without a wake-up and a switch of threads.
@@ -17,6 +20,9 @@ func (v *Visitor) Begin() {
 	v.inside++
 	v.mu.Unlock()
 }
+
+// maxVisits limits the visits of one call of End.
+const maxVisits = 8
 
 // End does everything that was requested since, by any goroutine.
 func (v *Visitor) End() {
@@ -35,8 +41,8 @@ func (v *Visitor) End() {
 		switch {
 		case it.f != nil:
 			it.f()
-		case round < maxRounds:
-			it.visit.runVisit()
+		case round < maxVisits:
+			it.visit.runVisit(math.MaxInt64)
 		default:
 			it.visit.waker.wake() // the caller has other syncs to do
 		}

@@ -19,7 +19,7 @@ import (
 // has a new owner, names a connection that no longer exists. Registering again returns the current
 // state, so no wake-up is lost. The goroutine never touches a socket. It pushes IDs to the loops.
 type poll struct {
-	epoll, event int          // event is an eventfd that stops the goroutine or kicks loops
+	epoll, event int          // event is an eventfd that stops the goroutine
 	shared       *os.File     // epoll, with Options.Shared; nil without
 	first        *sleep.Input // parks the goroutine until the first event; nil with Options.Shared
 	loops        []*loop
@@ -86,12 +86,6 @@ func (p *poll) remove(c *Conn) {
 	delete(c.loop.armed, c.id)
 }
 
-// kick makes a loop run another pass after it has looked at its sockets.
-func (p *poll) kick(l *loop) {
-	l.kicked.Store(true)
-	p.signal()
-}
-
 func (p *poll) signal() {
 	var one [8]byte
 	binary.NativeEndian.PutUint64(one[:], 1)
@@ -153,14 +147,6 @@ func (p *poll) run() {
 			ev := &events[i]
 			if id := uint64(uint32(ev.Fd)) | uint64(uint32(ev.Pad))<<32; id != 0 {
 				p.loops[id%MaxLoops].push(item{id: id, events: ev.Events})
-				continue
-			}
-			var count [8]byte
-			_, _ = unix.Read(p.event, count[:]) // EAGAIN: the last read has taken this signal, too
-			for _, l := range p.loops {
-				if l.kicked.Swap(false) {
-					l.waker.wake()
-				}
 			}
 		}
 		select {
