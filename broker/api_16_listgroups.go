@@ -42,7 +42,8 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 	var left atomic.Int32
 	left.Store(int32(len(partitions)))
 	for i, p := range partitions {
-		n.broker.groups.SubmitTo(p, coord.NewTask(0, func(s *group.Shard, _ int64) { lists[i] = s.List(filter) }, func(code wire.Code) {
+		step := func(s *group.Shard, _ int64, from string) string { return s.ListFrom(filter, from, &lists[i]) }
+		n.broker.groups.SubmitTo(p, coord.NewWalk(step, func(code wire.Code) {
 			codes[i] = code
 			if left.Add(-1) == 0 {
 				// There may be thousands of groups, so the response is not built on a shard's

@@ -59,10 +59,11 @@ func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransaction
 		}
 	}
 	for p, places := range places {
-		n.broker.transactions.SubmitTo(p, coord.TxnTask(len(c.body), func(s *txn.Shard, _ int64) {
-			for _, i := range places {
-				got[i] = s.Describe(ids[i])
-			}
+		rest := places
+		n.broker.transactions.SubmitTo(p, coord.NewSteppedTask(len(c.body), func(s *txn.Shard, _ int64) bool {
+			got[rest[0]] = s.Describe(ids[rest[0]])
+			rest = rest[1:]
+			return len(rest) > 0
 		}, func(code wire.Code) {
 			if code != wire.None {
 				for _, i := range places {

@@ -65,7 +65,8 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 		}
 	}
 	for i, p := range partitions {
-		n.broker.transactions.SubmitTo(p, coord.TxnTask(0, func(s *txn.Shard, now int64) { lists[i] = s.List(now, filter) }, func(code wire.Code) {
+		step := func(s *txn.Shard, now int64, from string) string { return s.ListFrom(now, filter, from, &lists[i]) }
+		n.broker.transactions.SubmitTo(p, coord.NewWalk(step, func(code wire.Code) {
 			codes[i] = code
 			if code != wire.None {
 				lists[i] = nil

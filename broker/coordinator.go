@@ -102,6 +102,7 @@ func (h *brokerHalf) onImage(old, new *meta.Image) {
 	h.applyBucket(old, new)
 	h.schemas.coordinator.Changed()
 	h.clusterLinks.Changed()
+	var removed []*meta.Topic
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
 		if was != nil && is != nil {
 			h.metrics.countChanges(was, is, h.id)
@@ -114,10 +115,13 @@ func (h *brokerHalf) onImage(old, new *meta.Image) {
 		case was != nil && was.Name == meta.ShareStateTopic, is != nil && is.Name == meta.ShareStateTopic:
 			h.shares.coordinator.Changed()
 		case is == nil:
-			h.shares.coordinator.TopicRemoved(was.ID)
-			h.groups.TopicRemoved(was.Name, was.ID)
+			removed = append(removed, was)
 		}
 	})
+	if len(removed) > 0 {
+		h.shares.coordinator.TopicsRemoved(removed)
+		h.groups.TopicsRemoved(removed)
+	}
 	if h.registered(new) && !h.registered(old) {
 		h.groups.Changed() // this broker follows partitions only since its registration
 		h.transactions.Changed()

@@ -107,7 +107,11 @@ func matchTopics(im *meta.Image, pattern string, mayDescribe func(string) bool) 
 	}
 	re := regexp.MustCompile(pattern)
 	re.Longest() // the leftmost longest match is the whole name if any match is
+	prefix, _ := re.LiteralPrefix()
 	im.EachTopic(func(t *meta.Topic) bool {
+		if !strings.HasPrefix(t.Name, prefix) { // much cheaper than the search of the whole name
+			return true
+		}
 		if at := re.FindStringIndex(t.Name); at != nil && at[1]-at[0] == len(t.Name) && (mayDescribe == nil || mayDescribe(t.Name)) {
 			names = append(names, t.Name)
 		}

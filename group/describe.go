@@ -1,7 +1,6 @@
 package group
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -44,9 +43,18 @@ func (s *Shard) Members(groupID string) int {
 	return 0
 }
 
+// MemberBytes returns the approximate memory of the members of a group, with their subscriptions
+// and assignments. The cost of a request to the group grows with it.
+func (s *Shard) MemberBytes(groupID string) int {
+	if g := s.groups[groupID]; g != nil {
+		return g.bytes
+	}
+	return 0
+}
+
 // EachOffset calls f for each committed offset of a group, in no order, until f returns false.
 func (s *Shard) EachOffset(groupID string, f func(topic string, partition int32, offset int64) bool) {
-	g := s.groups[groupID]
+	g := s.current(groupID)
 	if g == nil {
 		return
 	}
@@ -83,10 +91,18 @@ func NewFilter(states, types []string) *Filter {
 // List returns the selected groups, sorted by id.
 func (s *Shard) List(f *Filter) []Listing {
 	var out []Listing
-	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		if l := s.groups[groupID].membership.listing(); f.states[l.State] && f.kinds[l.Kind] {
-			out = append(out, l)
-		}
-	}
+	allSteps(func(from string) string { return s.ListFrom(f, from, &out) })
 	return out
+}
+
+// ListFrom is one short step of List, which appends to out. from is "" in the first step, and then
+// the result of the previous one. The last step returns "". Other methods may be called between two
+// steps. A group that exists during all steps is visited once.
+func (s *Shard) ListFrom(f *Filter, from string, out *[]Listing) (next string) {
+	return s.walk(from, func(g *group) int {
+		if l := g.membership.listing(); f.states[l.State] && f.kinds[l.Kind] {
+			*out = append(*out, l)
+		}
+		return 0
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/base/ordered"
 	"github.com/millrace/millrace/internal/base/schedule"
 	"github.com/millrace/millrace/meta"
 )
@@ -127,6 +128,7 @@ func (o Options) withDefaults() Options {
 type Shard struct {
 	options  Options
 	groups   map[string]*group
+	order    ordered.Set // the keys of groups
 	timers   schedule.Queue[timerOwner]
 	records  []Record
 	position int64          // number of records that were replayed or emitted
@@ -137,6 +139,8 @@ type Shard struct {
 	// transactions has, by producer id, the partitions with an offset in its open transaction.
 	transactions  map[int64]map[offsetID]struct{}
 	deletedShares deletedShares
+	topicUses     topicUses
+	removed       removedTopics
 	active        bool // Loaded was called, so the shard may emit records
 }
 
@@ -145,7 +149,7 @@ type Shard struct {
 func New(o Options) *Shard {
 	o = o.withDefaults()
 	s := &Shard{options: o, groups: map[string]*group{}, transactions: map[int64]map[offsetID]struct{}{}, members: newAccount(o.Members),
-		offsets: newAccount(o.Offsets), deletedShares: deletedShares{}}
+		offsets: newAccount(o.Offsets), deletedShares: deletedShares{}, topicUses: topicUses{}}
 	for kind := range s.population {
 		s.population[kind] = budget.NewAccount(&o.Counters.kinds[kind].members, nil)
 	}
@@ -173,12 +177,15 @@ type group struct {
 	// classicEnd is the position of the last tombstone of its classic membership, or 0
 	// (older_releases.go).
 	classicEnd int64
+	// removalsApplied is the number of the last deletion of a topic that the offsets reflect.
+	removalsApplied int64
 }
 
 // create adds a classic group without members.
 func (s *Shard) create(since int64, id string) *classicGroup {
-	g := &group{shard: s, id: strings.Clone(id)}
+	g := &group{shard: s, id: strings.Clone(id), removalsApplied: s.removed.count}
 	s.groups[g.id] = g
+	s.order.Add(g.id)
 	s.members.Charge(groupBytes(g.id))
 	return g.becomeClassic(since)
 }
@@ -208,6 +215,7 @@ func (s *Shard) drop(g *group) {
 		}
 	}
 	delete(s.groups, g.id)
+	s.order.Delete(g.id)
 }
 
 // charge counts memory of members. bytes is negative when it is released.

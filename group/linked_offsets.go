@@ -58,7 +58,7 @@ const renewalsPerRetention = 8
 // emits records only for changes and for renewals, so the link passes all offsets each time.
 func (s *Shard) StoreLinked(now int64, r *LinkedOffsets) (result LinkedResult) {
 	wall := s.wall(now)
-	g := s.groups[r.Group]
+	g := s.current(r.Group)
 	isNew := g == nil
 	switch {
 	case len(r.Group) > math.MaxInt16: // the limit of a record's key
@@ -135,20 +135,29 @@ func (c *committed) isOwn(id wire.UUID) bool {
 
 // OwnOffsets returns the groups that use some of the topics in this cluster, ordered by name.
 func (s *Shard) OwnOffsets(topics []string) (all []OwnOffsets) {
+	allSteps(func(from string) string { return s.OwnOffsetsFrom(topics, from, &all) })
+	return all
+}
+
+// OwnOffsetsFrom is one step of OwnOffsets, with the same from and next as ListFrom. It is
+// faster if the topics are sorted.
+func (s *Shard) OwnOffsetsFrom(topics []string, from string, all *[]OwnOffsets) (next string) {
 	im := s.image()
-	named := make(map[string]*meta.Topic, len(topics))
-	for _, name := range topics {
-		named[name] = im.TopicByName(name)
+	if !slices.IsSorted(topics) {
+		topics = slices.Sorted(slices.Values(topics))
 	}
-	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[id]
-		own := OwnOffsets{LinkedOffsets: LinkedOffsets{Group: id}}
+	return s.walk(from, func(g *group) int {
+		g.applyRemovals()
+		own := OwnOffsets{LinkedOffsets: LinkedOffsets{Group: g.id}}
 		for _, name := range g.topics() {
-			if t := named[name]; t != nil {
+			_, named := slices.BinarySearch(topics, name)
+			if t := im.TopicByName(name); named && t != nil {
 				own.add(g, t)
 			}
 		}
+		cost := g.offsetCount()
 		if g.membership.count() > 0 {
+			cost += len(topics)
 			for _, name := range topics {
 				if g.membership.wants(name) {
 					own.Subscribed = append(own.Subscribed, name)
@@ -156,10 +165,10 @@ func (s *Shard) OwnOffsets(topics []string) (all []OwnOffsets) {
 			}
 		}
 		if len(own.Topics) > 0 || len(own.Subscribed) > 0 || own.Pending {
-			all = append(all, own)
+			*all = append(*all, own)
 		}
-	}
-	return all
+		return cost
+	})
 }
 
 // add adds the offsets that the clients of a group have committed for a topic.

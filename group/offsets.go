@@ -13,7 +13,7 @@ import (
 // Commit stores offsets. It writes a code into each partition of the request. If the whole request
 // is refused, it returns that code, else None.
 func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
-	g := s.groups[r.Group]
+	g := s.current(r.Group)
 	if code := g.checkCommit(now, r); code != wire.None {
 		return r.refuse(code)
 	}
@@ -148,6 +148,7 @@ func (g *group) topicOffsets(topic string) map[int32]*committed {
 		offsets = map[int32]*committed{}
 		g.offsets[strings.Clone(topic)] = offsets
 		g.shard.offsets.Charge(topicOverhead + len(topic))
+		g.shard.topicUses.add(topic, 1)
 	}
 	return offsets
 }
@@ -171,6 +172,7 @@ func (g *group) removeOffset(topic string, partition int32) {
 func (g *group) tidy(topic string) {
 	if offsets := g.offsets[topic]; offsets != nil && len(offsets) == 0 {
 		g.shard.offsets.Charge(-topicOverhead - len(topic))
+		g.shard.topicUses.add(topic, -1)
 		delete(g.offsets, topic)
 	}
 }
@@ -179,7 +181,7 @@ func (g *group) tidy(topic string) {
 func (s *Shard) FetchOffsets(now int64, r *FetchRequest) *FetchResponse {
 	var offsets map[string]map[int32]*committed
 	var unstable unstableOffsets
-	if g := s.groups[r.Group]; g != nil {
+	if g := s.current(r.Group); g != nil {
 		if code := g.membership.checkFetch(r); code != wire.None {
 			return &FetchResponse{Code: code}
 		}
@@ -320,47 +322,38 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 	return resp
 }
 
-// TopicRemoved removes the offsets of a deleted topic from all groups, both those with its id and
-// those without any.
-func (s *Shard) TopicRemoved(now int64, topic string, id wire.UUID) {
-	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		s.forget(s.groups[groupID], topic, func(_ int32, c *committed) bool { return c.topicID.IsZero() || c.topicID == id })
-		s.forgetShared(groupID, func(_ string, other wire.UUID) bool { return other != id })
-	}
-}
-
-// RemoveGoneTopics removes the offsets of topics that do not exist from all groups.
-func (s *Shard) RemoveGoneTopics(exists func(topic string, id wire.UUID) bool) {
-	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[groupID]
-		for _, topic := range g.topics() {
-			s.forget(g, topic, func(_ int32, c *committed) bool { return !exists(topic, c.topicID) })
-		}
-		s.forgetShared(groupID, exists)
-	}
-}
-
 // Expire removes offsets after their retention, and then groups that have neither members nor
 // offsets (KIP-211). Partitions with an offset in an open transaction stay. Call it every
 // offsets.retention.check.interval.ms.
 func (s *Shard) Expire(now int64) {
+	allSteps(func(from string) string { return s.ExpireFrom(now, from) })
+}
+
+// ExpireFrom is one step of Expire, with the same from and next as ListFrom.
+func (s *Shard) ExpireFrom(now int64, from string) (next string) {
 	now = s.wall(now) // it is compared with times in the records
-	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[groupID]
-		retention := g.membership.retention()
-		left := len(g.offsets)+len(g.unstable) > 0 && !retention.ofOffsets
-		if !left {
-			for _, topic := range g.topics() {
-				if g.membership.wants(topic) || s.forget(g, topic, func(p int32, c *committed) bool {
-					return g.unstable[topic][p] == nil && s.expired(now, retention, c)
-				}) {
-					left = true
-				}
+	return s.walk(from, func(g *group) int {
+		offsets := g.offsetCount()
+		s.expire(now, g)
+		return offsets
+	})
+}
+
+// expire is Expire for one group. now is in ms since 1970.
+func (s *Shard) expire(now int64, g *group) {
+	retention := g.membership.retention()
+	left := len(g.offsets)+len(g.unstable) > 0 && !retention.ofOffsets
+	if !left {
+		for _, topic := range g.topics() {
+			if g.membership.wants(topic) || s.forget(g, topic, func(p int32, c *committed) bool {
+				return g.unstable[topic][p] == nil && s.expired(now, retention, c)
+			}) {
+				left = true
 			}
 		}
-		if !left && retention.ofGroup && g.membership.isEmpty() {
-			s.removeForGood(g)
-		}
+	}
+	if !left && retention.ofGroup && g.membership.isEmpty() {
+		s.removeForGood(g)
 	}
 }
 

@@ -3,8 +3,6 @@ package group
 import (
 	"bytes"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -150,11 +148,10 @@ func (s *Shard) Loaded(now int64) {
 	for kind := range s.population {
 		s.population[kind].Activate()
 	}
-	for _, groupID := range slices.Sorted(maps.Keys(s.groups)) {
-		g := s.groups[groupID]
+	s.eachGroup(func(g *group) {
 		g.membership.loaded(now)
 		g.repeatOffsets() // Kafka and release 0.3.0 do not repeat them, and a failover may have cut them off
-	}
+	})
 }
 
 // loaded begins an unfinished rebalance again. A group above the size limit rebalances after its

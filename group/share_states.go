@@ -120,6 +120,7 @@ func (g *shareGroup) applyStates(value []byte) error {
 			return err
 		}
 	}
+	g.countUses(-1)
 	g.names = map[string]string{}
 	slotsOf := func(topics []topicrecords.ShareGroupPartitionsValueTopic) slots {
 		var list []slot
@@ -133,6 +134,7 @@ func (g *shareGroup) applyStates(value []byte) error {
 		r.deleting, g.names[topicSet(t.TopicID)] = append(r.deleting, slot{set: topicSet(t.TopicID)}), t.TopicName
 	}
 	r.deleting = sortSlots(r.deleting)
+	g.countUses(1)
 	bytes := (len(r.ready) + len(r.initializing) + len(r.deleting)) * stateSlotBytes
 	for _, name := range g.names {
 		bytes += topicNameOverhead + len(name)
@@ -145,6 +147,18 @@ func (g *shareGroup) applyStates(value []byte) error {
 		g.readyHash += hashOf(uint64(len(run)), run[0].set)
 	}
 	return nil
+}
+
+// countUses adds the topics of the record to the counts of the shard, or subtracts them.
+func (g *shareGroup) countUses(by int) {
+	for _, name := range g.names {
+		g.shard.topicUses.add(name, by)
+	}
+}
+
+func (g *shareGroup) release() {
+	g.epochGroup.release()
+	g.countUses(-1)
 }
 
 func (g *shareGroup) loaded(now int64) {

@@ -47,11 +47,10 @@ type topicLists struct {
 	lists  map[uint64][]*topicList // lists by hash
 	wanted map[string]int          // the number of lists with each topic
 
-	// hash covers the wanted topics that exist. It is valid while hashed is set and the topics of the
-	// cluster are at the version hashedAt.
-	hash     uint64
-	hashed   bool
-	hashedAt int64
+	// hash covers the wanted topics that exist in the image hashed. hashed is nil if wanted has
+	// changed since. The next heartbeat replaces it, so it keeps no old image for long.
+	hash   uint64
+	hashed *meta.Image
 }
 
 func (t *topicLists) findList(l *topicList) *topicList {
@@ -107,22 +106,38 @@ func (t *topicLists) want(g *group, l *topicList, by int) {
 	for _, name := range l.names {
 		addCount(&t.wanted, name, by)
 	}
-	t.hashed = false
+	t.hashed = nil
 	g.charge(by * l.size())
 }
 
+// maxRehashed is the largest number of wanted topics that are all looked up again when some topic of
+// the cluster has changed. For more topics it is cheaper to compare the two images.
+const maxRehashed = 64
+
 // topicsHash returns a hash of the id and the partition count of each wanted topic.
 func (t *topicLists) topicsHash(im *meta.Image) uint64 {
-	if t.hashed && t.hashedAt == im.TopicsChangedAt() {
-		return t.hash
-	}
-	t.hash = 0
-	t.hashed = true
-	t.hashedAt = im.TopicsChangedAt()
-	for name := range t.wanted {
-		if topic := im.TopicByName(name); topic != nil {
-			t.hash += hashOf(uint64(len(topic.Partitions)), name, topicSet(topic.ID))
+	switch {
+	case len(t.wanted) == 0:
+		return 0
+	case t.hashed != nil && t.hashed.TopicsChangedAt() == im.TopicsChangedAt():
+	case t.hashed != nil && len(t.wanted) > maxRehashed:
+		meta.EachTopicChange(t.hashed, im, func(was, is *meta.Topic) {
+			t.hash += t.hashIfWanted(is) - t.hashIfWanted(was)
+		})
+	default:
+		t.hash = 0
+		for name := range t.wanted {
+			t.hash += t.hashIfWanted(im.TopicByName(name))
 		}
 	}
+	t.hashed = im
 	return t.hash
+}
+
+// hashIfWanted returns the part of a topic in topicsHash. topic may be nil.
+func (t *topicLists) hashIfWanted(topic *meta.Topic) uint64 {
+	if topic == nil || t.wanted[topic.Name] == 0 {
+		return 0
+	}
+	return hashOf(uint64(len(topic.Partitions)), topic.Name, topicSet(topic.ID))
 }

@@ -62,6 +62,7 @@ func (g *group) addUnstable(producerID int64, topic string, partition int32, c *
 		}
 		partitions = map[int32]map[int64]*committed{}
 		g.unstable[topic] = partitions
+		s.topicUses.add(topic, 1)
 	}
 	if partitions[partition] == nil {
 		partitions[partition] = map[int64]*committed{}
@@ -95,6 +96,7 @@ func (g *group) takeUnstable(producerID int64, topic string, partition int32) *c
 	}
 	if len(partitions) == 0 {
 		delete(g.unstable, topic)
+		s.topicUses.add(topic, -1)
 	}
 	of := s.transactions[producerID]
 	delete(of, offsetID{g.id, topic, partition})

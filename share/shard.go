@@ -48,6 +48,7 @@ func (m *Memory) Copies() int { return int(m.usage.Standby.Load()) }
 type Shard struct {
 	options Options
 	states  map[Key]*entry
+	topics  map[wire.UUID]int // number of states by topic
 	records []Record
 	account budget.Account
 	logged  int // bytes of the records since the last checkpoint
@@ -79,7 +80,7 @@ func NewShard(o Options) *Shard {
 		o.Memory = &Memory{Max: 256 << 20}
 	}
 	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, 8<<20)
-	return &Shard{options: o, states: map[Key]*entry{}, account: budget.NewAccount(&o.Memory.usage, &o.Memory.Max)}
+	return &Shard{options: o, states: map[Key]*entry{}, topics: map[wire.UUID]int{}, account: budget.NewAccount(&o.Memory.usage, &o.Memory.Max)}
 }
 
 // Loaded makes the shard active. It removes the states of topics whose deletion it has missed.
@@ -256,11 +257,16 @@ func (s *Shard) put(k Key, e *entry) {
 	if old := s.states[k]; old != nil {
 		s.account.Charge(-old.bytes(k))
 		delete(s.states, k)
+		s.topics[k.Topic]--
 	}
 	if e != nil {
 		k.Group = strings.Clone(k.Group)
 		s.account.Charge(e.bytes(k))
 		s.states[k] = e
+		s.topics[k.Topic]++
+	}
+	if s.topics[k.Topic] == 0 {
+		delete(s.topics, k.Topic)
 	}
 }
 
@@ -286,7 +292,9 @@ func (s *Shard) removeIf(gone func(Key) bool) {
 
 // TopicRemoved removes the states of a deleted topic.
 func (s *Shard) TopicRemoved(topic wire.UUID) {
-	s.removeIf(func(k Key) bool { return k.Topic == topic })
+	if s.topics[topic] > 0 {
+		s.removeIf(func(k Key) bool { return k.Topic == topic })
+	}
 }
 
 // Checkpoint writes all states again if the log has grown to several times their size, and reports

@@ -27,7 +27,7 @@ const maxPattern = 4096
 type Filter struct {
 	all         bool // states: no state was named
 	states      [PrepareEpochFence + 1]bool
-	producerIDs []int64
+	producerIDs []int64 // sorted
 	durationMs  int64
 	pattern     *regexp.Regexp
 }
@@ -37,7 +37,7 @@ type Filter struct {
 // of at most 4,096 bytes must match the whole id, unless it is empty. unknown has the names that are
 // not names of states.
 func NewFilter(states []string, producerIDs []int64, durationMs int64, pattern string) (f *Filter, unknown []string, code wire.Code) {
-	f = &Filter{all: len(states) == 0, producerIDs: producerIDs, durationMs: durationMs}
+	f = &Filter{all: len(states) == 0, producerIDs: slices.Sorted(slices.Values(producerIDs)), durationMs: durationMs}
 	for _, name := range states {
 		if i := slices.Index(stateNames[:], name); i >= 0 {
 			f.states[i] = true
@@ -71,15 +71,25 @@ func (f *Filter) matches(id string) bool {
 
 // List returns the selected transactional ids, sorted.
 func (s *Shard) List(now int64, f *Filter) []Listing {
-	now = s.wall(now) // it is compared with times in the records
 	var out []Listing
-	for _, t := range s.sorted(func(t *transaction) bool {
-		return (f.all || f.states[t.state]) &&
-			(len(f.producerIDs) == 0 || slices.Contains(f.producerIDs, t.producerID)) &&
-			(f.durationMs < 0 || now-t.startedAt > f.durationMs) &&
-			f.matches(t.id)
-	}) {
-		out = append(out, Listing{t.id, t.producerID, t.state})
+	for next := s.ListFrom(now, f, "", &out); next != ""; {
+		next = s.ListFrom(now, f, next, &out)
 	}
 	return out
+}
+
+// ListFrom is one short step of List, which appends to out. from is "" in the first step, and then
+// the result of the previous one. The last step returns "". Other methods may be called between two
+// steps. A transactional id that exists during all steps is visited once.
+func (s *Shard) ListFrom(now int64, f *Filter, from string, out *[]Listing) (next string) {
+	now = s.wall(now) // it is compared with times in the records
+	return s.walk(from, func(t *transaction) {
+		_, named := slices.BinarySearch(f.producerIDs, t.producerID)
+		if (f.all || f.states[t.state]) &&
+			(len(f.producerIDs) == 0 || named) &&
+			(f.durationMs < 0 || now-t.startedAt > f.durationMs) &&
+			f.matches(t.id) {
+			*out = append(*out, Listing{t.id, t.producerID, t.state})
+		}
+	})
 }

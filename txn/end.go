@@ -138,7 +138,7 @@ func (s *Shard) finish(now int64, t *transaction) {
 // AbortTimedOut aborts transactions that are open for longer than their time-out, and fences their
 // producers. Call it every transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func (s *Shard) AbortTimedOut(now int64) {
-	for _, t := range s.sorted(func(t *transaction) bool { return t.state == Ongoing && now-t.began > int64(t.timeoutMs) }) {
+	for _, t := range sorted(s.ongoing, func(t *transaction) bool { return now-t.began > int64(t.timeoutMs) }) {
 		s.fence(now, t) // without a free producer id, the next call tries again
 	}
 }
@@ -146,19 +146,37 @@ func (s *Shard) AbortTimedOut(now int64) {
 // Expire removes transactional ids that were not used for a long time. Call it every
 // transaction.remove.expired.transaction.cleanup.interval.ms.
 func (s *Shard) Expire(now int64) {
-	wall := s.expiryTime(now)
-	for _, t := range s.sorted(func(t *transaction) bool {
-		return t.state != Ongoing && !t.state.prepared() && wall-t.updatedAt >= s.options.IDExpirationMs
-	}) {
-		s.emit(appendKey(nil, t.id), nil)
-		s.drop(t)
+	for next := s.ExpireFrom(now, ""); next != ""; {
+		next = s.ExpireFrom(now, next)
 	}
 }
 
+// ExpireFrom is one step of Expire, with the same from and next as ListFrom.
+func (s *Shard) ExpireFrom(now int64, from string) (next string) {
+	wall := s.expiryTime(now)
+	return s.walk(from, func(t *transaction) {
+		if t.state != Ongoing && !t.state.prepared() && wall-t.updatedAt >= s.options.IDExpirationMs {
+			s.emit(appendKey(nil, t.id), nil)
+			s.drop(t)
+		}
+	})
+}
+
+// idsPerStep is the number of transactional ids that one step of a walk visits.
+const idsPerStep = 64
+
+// walk is one step of a walk over all transactional ids, in their order.
+func (s *Shard) walk(from string, visit func(t *transaction)) (next string) {
+	return s.order.Walk(from, idsPerStep, func(id string) int {
+		visit(s.ids[id])
+		return 1
+	})
+}
+
 // sorted returns the selected transactions, sorted by id.
-func (s *Shard) sorted(selects func(*transaction) bool) []*transaction {
+func sorted(ids map[string]*transaction, selects func(*transaction) bool) []*transaction {
 	var ts []*transaction
-	for _, t := range s.ids {
+	for _, t := range ids {
 		if selects(t) {
 			ts = append(ts, t)
 		}

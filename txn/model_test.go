@@ -203,7 +203,7 @@ func (m *model) flush(n int) {
 // states is the part of a shard that its records have.
 func states(s *Shard) string {
 	var b strings.Builder
-	for _, t := range s.sorted(func(*transaction) bool { return true }) {
+	for _, t := range sorted(s.ids, func(*transaction) bool { return true }) {
 		fmt.Fprintf(&b, "%s: %s\n", t.id, &t.value)
 	}
 	return b.String()
@@ -500,7 +500,7 @@ func (m *model) end() {
 			m.t.Errorf("transactions %v are open for ever in %v", p.open, at)
 		}
 	}
-	for _, t := range m.shard.sorted(func(t *transaction) bool { return t.state == Ongoing || t.state.prepared() }) {
+	for _, t := range sorted(m.shard.ids, func(t *transaction) bool { return t.state == Ongoing || t.state.prepared() }) {
 		m.t.Errorf("%s is %s for ever", t.id, t.state)
 	}
 	if m.shard.Deadline() != -1 {

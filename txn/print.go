@@ -8,7 +8,7 @@ import (
 // String shows each transactional id with its transaction.
 func (s *Shard) String() string {
 	var b strings.Builder
-	for _, t := range s.sorted(func(*transaction) bool { return true }) {
+	for _, t := range sorted(s.ids, func(*transaction) bool { return true }) {
 		fmt.Fprintf(&b, "%s: %s", t.id, &t.value)
 		if t.lastEpoch != -1 {
 			fmt.Fprintf(&b, " last=%d", t.lastEpoch)

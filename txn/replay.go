@@ -27,6 +27,7 @@ func (s *Shard) Replay(key, value []byte) error {
 		t = s.create(id)
 	}
 	t.value, t.lastEpoch = v, v.lastEpoch()
+	s.noteState(t)
 	s.charge(t)
 	return nil
 }
@@ -66,7 +67,7 @@ func (s *Shard) Loaded(now int64) {
 	for _, t := range s.ids {
 		t.began = now - max(wall-t.startedAt, 0)
 	}
-	for _, t := range s.sorted(func(t *transaction) bool { return t.state.prepared() }) {
+	for _, t := range sorted(s.ids, func(t *transaction) bool { return t.state.prepared() }) {
 		s.writeMarkers(now, t)
 	}
 }

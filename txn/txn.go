@@ -26,6 +26,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/base/ordered"
 	"github.com/millrace/millrace/internal/base/schedule"
 	"github.com/millrace/millrace/wire"
 )
@@ -83,6 +84,8 @@ const (
 type Shard struct {
 	options Options
 	ids     map[string]*transaction
+	order   ordered.Set             // the keys of ids
+	ongoing map[string]*transaction // the ids in the state Ongoing
 	records []Record
 	markers []*Marker
 	retries schedule.Queue[*writing] // retries of failed markers
@@ -94,7 +97,7 @@ type Shard struct {
 // active.
 func New(o Options) *Shard {
 	o = o.withDefaults()
-	return &Shard{options: o, ids: map[string]*transaction{}, memory: newAccount(o.Memory)}
+	return &Shard{options: o, ids: map[string]*transaction{}, ongoing: map[string]*transaction{}, memory: newAccount(o.Memory)}
 }
 
 // Len returns the number of transactional ids.
@@ -143,6 +146,7 @@ func (s *Shard) wall(now int64) int64 {
 func (s *Shard) create(id string) *transaction {
 	t := &transaction{id: strings.Clone(id), value: value{producerID: -1, previousID: -1, nextID: -1, producerEpoch: -1, startedAt: -1}, lastEpoch: -1}
 	s.ids[t.id] = t
+	s.order.Add(t.id)
 	s.charge(t)
 	return t
 }
@@ -150,6 +154,17 @@ func (s *Shard) create(id string) *transaction {
 func (s *Shard) drop(t *transaction) {
 	s.memory.Charge(-t.bytes)
 	delete(s.ids, t.id)
+	delete(s.ongoing, t.id)
+	s.order.Delete(t.id)
+}
+
+// noteState updates the field ongoing after the state of a transaction has changed.
+func (s *Shard) noteState(t *transaction) {
+	if t.state == Ongoing {
+		s.ongoing[t.id] = t
+	} else {
+		delete(s.ongoing, t.id)
+	}
 }
 
 // charge updates the memory of a transaction that has changed.
@@ -162,6 +177,7 @@ func (s *Shard) charge(t *transaction) {
 // enter changes the state and emits the record of the transaction.
 func (s *Shard) enter(now int64, t *transaction, to State) {
 	t.state, t.updatedAt = to, s.wall(now)
+	s.noteState(t)
 	s.charge(t)
 	s.emit(appendKey(nil, t.id), appendValue(nil, &t.value, s.recordVersion(&t.value)))
 }

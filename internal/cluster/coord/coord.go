@@ -13,6 +13,9 @@
 // records that were emitted before it are durable. That also holds for heartbeats, and for the
 // markers of transactions. If nothing has to be appended, responses leave at once.
 //
+// Administration does not delay these rounds. Work that grows with the number of groups or
+// transactional ids is a stepped task (steps.go), and other tasks are decided between its steps.
+//
 // Nothing is rolled back. If an append fails or waits too long for its replicas, the state is
 // dropped, its clients are told to repeat their requests, and the log is replayed into a new state.
 // The same happens when this broker stops leading the partition. A follower replays the log as its
@@ -50,6 +53,9 @@ type Options struct {
 	Log   *slog.Logger
 	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
 	MayExpire func() bool
+	// Admin runs the end of a request for many groups or transactional ids, whose response may be
+	// long. It must not block. nil: the shard that responds last runs it.
+	Admin func(job func())
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their
 	// requests. 0: 5,000.
@@ -72,6 +78,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Wall == nil {
 		o.Wall = o.Now
+	}
+	if o.Admin == nil {
+		o.Admin = func(job func()) { job() }
 	}
 	o.CommitMs = cmp.Or(o.CommitMs, 5_000)
 	o.LoadBytes = cmp.Or(o.LoadBytes, 1<<20)
@@ -96,11 +105,14 @@ type runner struct {
 	// copying is the same for partitions that other brokers lead. One is replayed at a time,
 	// because no client waits for it.
 	copying chan struct{}
-	running sync.WaitGroup
-	turns   turns
-	queued  atomic.Int64 // bytes of the undecided tasks
-	loadAll sync.Once
-	found   atomic.Bool // LoadAll has finished
+	// stepping has one element while no shard runs steps. So administration uses at most one core
+	// for each coordinator.
+	stepping chan struct{}
+	running  sync.WaitGroup
+	turns    turns
+	queued   atomic.Int64 // bytes of the undecided tasks
+	loadAll  sync.Once
+	found    atomic.Bool // LoadAll has finished
 
 	mu     sync.Mutex
 	shards map[int32]*shard // shards by partition
@@ -126,6 +138,8 @@ type state interface {
 	Advance(now int64)
 	Release()
 
+	// isLarge reports whether even a small request for the key may take long.
+	isLarge(key string) bool
 	// machine returns the argument of Task.Decide.
 	machine() any
 	// emit moves the records that the state has emitted to r. It is called after each other method.
@@ -143,6 +157,7 @@ func (r *runner) init(topic string, k kind, o Options) {
 		loads = 1 // on every machine
 	}
 	r.loading, r.copying = newTurns(loads), newTurns(1)
+	r.stepping = newTurns(1)
 }
 
 func newTurns(n int) chan struct{} {

@@ -475,7 +475,7 @@ func TestTopicRemoved(t *testing.T) {
 	for i := range int32(8) {
 		w.groups.Load(i)
 	}
-	w.groups.TopicRemoved("t", wire.UUID{})
+	w.groups.TopicsRemoved([]*meta.Topic{{Name: "t"}})
 	wait.For(w.t, "a load that takes long", func() bool { return w.commit("g0", 1).wait(t) == wire.CoordinatorLoadInProgress })
 	w.reads.Store(nil)
 	close(gate)
@@ -501,7 +501,7 @@ func TestTopicRemovedUnderACommit(t *testing.T) {
 	w.ask("g", func(*group.Shard, int64) { close(held); <-hold })
 	<-held
 	last := w.commit("g", 2)
-	w.groups.TopicRemoved("t", wire.UUID{})
+	w.groups.TopicsRemoved([]*meta.Topic{{Name: "t"}})
 	close(hold)
 	last.wait(t)
 	if got := w.committed("g"); got != -1 {

@@ -365,7 +365,7 @@ func TestReplicasThatDoNotCome(t *testing.T) {
 	member := w.join("g", "", &joined)
 	w.now.Add(4_999)
 	s := w.groups.all()[0]
-	s.step()
+	s.runAsGuest()
 	if late.answered() || member.answered() {
 		t.Fatal("answered before the time")
 	}

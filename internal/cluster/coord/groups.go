@@ -2,7 +2,6 @@ package coord
 
 import (
 	"cmp"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/deadline"
@@ -57,51 +56,19 @@ func NewGroups(o GroupOptions) *Groups {
 	return g
 }
 
-// SubmitEach lets the shards of several groups in an image decide. Each shard is asked once, for all
-// its groups. i is an index in ids. done is called when all shards have responded, with one error
-// code for each group. GroupOptions.Go must be set.
-func (g *Groups) SubmitEach(im *meta.Image, ids []string, bytes int, decide func(s *group.Shard, now int64, i int), done func(codes []wire.Code)) {
-	codes := make([]wire.Code, len(ids))
-	topic := im.TopicByName(g.topic)
-	if topic == nil || len(ids) == 0 {
-		for i := range codes {
-			codes[i] = wire.NotCoordinator
-		}
-		done(codes)
-		return
-	}
-	places := map[int32][]int{}
-	for i, id := range ids {
-		p := Partition(id, int32(len(topic.Partitions)))
-		places[p] = append(places[p], i)
-	}
-	var left atomic.Int32
-	left.Store(int32(len(places)))
-	for p, places := range places {
-		g.SubmitTo(p, NewTask(bytes/len(ids)*len(places), func(s *group.Shard, now int64) {
-			for _, i := range places {
-				decide(s, now, i)
-			}
-		}, func(code wire.Code) {
-			for _, i := range places {
-				codes[i] = code
-			}
-			switch {
-			case left.Add(-1) > 0:
-			case len(ids) == 1:
-				done(codes)
-			default:
-				// The response may be long, so it is not encoded on a shard's goroutine.
-				g.options.Go(func() { done(codes) })
-			}
-		}))
-	}
-}
-
-// TopicRemoved tells all active shards that a topic was deleted. Copies find out when they become
+// TopicsRemoved tells all active shards that topics were deleted. Copies find out when they become
 // active. It does not block.
-func (g *Groups) TopicRemoved(topic string, id wire.UUID) {
-	g.tellActive(func(s *group.Shard, now int64) { s.TopicRemoved(now, topic, id) })
+func (g *Groups) TopicsRemoved(topics []*meta.Topic) {
+	g.tellActive(func() *Task[group.Shard] {
+		unmarked := topics
+		return NewSteppedTask(0, func(s *group.Shard, _ int64) bool {
+			for _, t := range unmarked { // all in the first step, so that no later request sees their offsets
+				s.MarkTopicRemoved(t.Name, t.ID)
+			}
+			unmarked = nil
+			return s.RemoveMarked()
+		}, noResponse)
+	})
 }
 
 func (g *Groups) taken(part int) bool {
@@ -114,7 +81,7 @@ func (g *Groups) copies() int {
 }
 
 func (g *Groups) newState(s *shard) state {
-	state, o := &groupState{options: &g.options}, g.options.Group
+	state, o := &groupState{options: &g.options, shard: s}, g.options.Group
 	if g.options.Go != nil {
 		o.Background = func(work func(), done func(now int64)) {
 			g.options.Go(func() {
@@ -129,7 +96,7 @@ func (g *Groups) newState(s *shard) state {
 
 // resume calls f in a round of the shard, unless the shard has dropped this state meanwhile.
 func (s *groupState) resume(in *shard, f func(now int64)) {
-	t := &Task[group.Shard]{Respond: func(wire.Code) {}}
+	t := &Task[group.Shard]{Respond: noResponse}
 	t.Decide = func(current *group.Shard, now int64) {
 		if current == s.Shard {
 			f(now)
@@ -143,7 +110,9 @@ func (s *groupState) resume(in *shard, f func(now int64)) {
 type groupState struct {
 	*group.Shard
 	options  *GroupOptions
+	shard    *shard
 	expireAt int64
+	expiring bool // a search for expired offsets is in progress
 }
 
 func (s *groupState) Loaded(now int64) {
@@ -165,11 +134,23 @@ func (s *groupState) Advance(now int64) {
 	s.Shard.Advance(now)
 	if s.expireAt <= now {
 		s.expireAt = deadline.After(now, s.options.ExpireMs)
-		if may := s.options.MayExpire; may == nil || may() {
-			s.Expire(now)
+		if !s.expiring {
+			s.expiring = true
+			s.shard.beginSteps(NewWalk(s.expireFrom, noResponse).asJob())
 		}
 	}
 }
+
+// expireFrom is a step of the search for expired offsets.
+func (s *groupState) expireFrom(_ *group.Shard, now int64, from string) (next string) {
+	if may := s.options.MayExpire; may == nil || may() {
+		next = s.ExpireFrom(now, from)
+	}
+	s.expiring = next != ""
+	return next
+}
+
+func (s *groupState) isLarge(groupID string) bool { return s.MemberBytes(groupID) > guestGroup }
 
 func (s *groupState) replay(producerID int64, key, value []byte) error {
 	if producerID >= 0 {

@@ -41,9 +41,10 @@ func (g *Groups) StoreLinked(ctx context.Context, im *meta.Image, groups []group
 func (g *Groups) OwnOffsets(ctx context.Context, partitions []int32, topics []string) ([]group.OwnOffsets, error) {
 	lists := make([][]group.OwnOffsets, len(partitions))
 	done := make(chan error, len(partitions))
+	topics = slices.Sorted(slices.Values(topics))
 	for i, p := range partitions {
-		decide := func(s *group.Shard, _ int64) { lists[i] = s.OwnOffsets(topics) }
-		g.SubmitTo(p, NewTask(0, decide, func(code wire.Code) {
+		step := func(s *group.Shard, _ int64, from string) string { return s.OwnOffsetsFrom(topics, from, &lists[i]) }
+		g.SubmitTo(p, NewWalk(step, func(code wire.Code) {
 			var err error
 			if code != wire.None {
 				err = fmt.Errorf("the groups in %s-%d cannot be read: %w", g.topic, p, code)

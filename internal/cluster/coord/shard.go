@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,7 +38,8 @@ var (
 // One goroutine at a time runs the shard. Its own goroutine loads the log, waits for timers and
 // handles failures. Any other goroutine may run one round when it brings a quick task or the result
 // of a batch and finds the shard idle. So an event loop responds to heartbeats itself, and a commit
-// changes the goroutine once, to the flush and back.
+// changes the goroutine once, to the flush and back. Such a guest does only a bounded amount of
+// work (guest.go), and leaves the rest to the shard's goroutine.
 type shard struct {
 	runner    *runner
 	partition *replica.Partition
@@ -70,6 +72,7 @@ type shard struct {
 
 	queue    taskList // tasks that are accepted and not decided
 	waiting  taskList // decided tasks whose response is not known yet: joins and syncs
+	stepped  taskList // tasks that have begun and need further steps
 	pending  round    // round that is decided and not appended
 	inFlight round    // round that is appended (in part while phase is appending) and not durable
 	phase    phase
@@ -119,7 +122,10 @@ func (r *round) add(x keyValue) {
 }
 
 // afterDurable calls f when the records so far are durable, or with an error code if they are lost.
-func (r *round) afterDurable(f func(code wire.Code)) { r.responses.push(&job{done: f}) }
+// quick says that f takes little time.
+func (r *round) afterDurable(quick bool, f func(code wire.Code)) {
+	r.responses.push(&job{done: f, quick: quick})
+}
 
 func (r *round) writes(producerID int64) {
 	if r.writers == nil {
@@ -163,7 +169,7 @@ func (s *shard) putOwn(t *job) {
 	s.inbox.tasks.push(t)
 	s.inbox.Unlock()
 	if quick {
-		s.step()
+		s.runAsGuest()
 	} else {
 		s.signal()
 	}
@@ -189,7 +195,7 @@ func (s *shard) put(t *job) {
 	case code != wire.None:
 		t.respond(code)
 	case first && quick:
-		s.step()
+		s.runAsGuest()
 	case first:
 		s.signal()
 	}
@@ -271,7 +277,7 @@ func (s *shard) batchEnded(_ *replica.AckWaiter, err error) {
 	s.inbox.Lock()
 	s.inbox.batchDone, s.inbox.err = true, err
 	s.inbox.Unlock()
-	s.step()
+	s.runAsGuest()
 }
 
 // run is the shard's goroutine.
@@ -308,41 +314,38 @@ func (s *shard) serve() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serving = true
+	mode := asOwner
 	for {
 		err := s.failed
 		if err == nil {
-			err = s.round()
+			err = s.round(s.runner.o.Now(), mode)
+		}
+		if mode == withSteps {
+			s.runner.stepping <- struct{}{}
+			mode = asOwner
 		}
 		if err != nil {
 			s.serving, s.failed = false, nil
 			return err
 		}
-		if s.queue.Empty() || s.full() || s.mustWait(s.queue.First()) {
-			s.sleep()
+		if !s.canDecide() {
+			mode = s.sleep()
 		}
 	}
 }
 
-// step runs a round on the calling goroutine, if the shard is idle and no long work is due.
-// Otherwise the shard's goroutine runs it.
-func (s *shard) step() {
-	if !s.mu.TryLock() {
-		s.signal()
-		return
-	}
-	rest := true
-	if s.serving && s.failed == nil && s.due() > s.runner.o.Now() {
-		s.failed = s.round()
-		rest = s.failed != nil || !s.queue.Empty() || s.due() < s.armed
-	}
-	s.mu.Unlock()
-	if rest {
-		s.signal()
-	}
-}
+// roundMode says how much a round may do.
+type roundMode uint8
+
+const (
+	asGuest   roundMode = iota // only a little quick work
+	asOwner                    // everything but the further steps of stepped tasks
+	withSteps                  // also those steps; the shard has the turn for them
+)
 
 // round accepts new tasks, decides them, and appends their records if possible.
-func (s *shard) round() error {
+func (s *shard) round(now int64, mode roundMode) error {
+	hadQueue := !s.queue.Empty()
 	if err := s.takeInbox(); err != nil {
 		return err
 	}
@@ -352,13 +355,23 @@ func (s *shard) round() error {
 	if epoch, leads := s.partition.Leads(); !leads || epoch != s.epoch {
 		return wire.NotLeaderOrFollower
 	}
-	s.now = max(s.now, s.runner.o.Now())
+	s.now = max(s.now, now)
 	if s.late() {
 		return errLate
 	}
 	s.advance()
-	s.decide()
+	s.decide(mode)
+	if hadQueue && s.queue.Empty() {
+		s.signal() // takeInbox has left the newer tasks in the inbox
+	}
+	if mode == withSteps {
+		s.runSteps()
+	}
 	s.runner.giveRoom()
+	if mode == asGuest && !s.pending.isSmall() {
+		s.signal()
+		return nil
+	}
 	return s.dispatch()
 }
 
@@ -422,18 +435,33 @@ func (s *shard) advance() {
 	}
 }
 
+// canDecide reports whether the first queued task can be decided now.
+func (s *shard) canDecide() bool {
+	return !s.queue.Empty() && !s.full() && !s.mustWait(s.queue.First())
+}
+
 // decide lets the shard decide the queued tasks.
-func (s *shard) decide() {
-	for !s.queue.Empty() && !s.full() && !s.mustWait(s.queue.First()) {
-		t := s.queue.Pop()
-		bytes := int64(t.bytes)
-		t.task.decideOn(s.state.machine(), s.now)
-		s.runner.queued.Add(-bytes)
-		if !t.ready {
-			t.waits = true
-			s.waiting.push(t)
+func (s *shard) decide(mode roundMode) {
+	for n := 0; s.canDecide(); n++ {
+		if mode == asGuest && !s.guestMayDecide(s.queue.First(), n) {
+			return
 		}
-		s.state.emit(&s.pending)
+		s.decideTask(s.queue.Pop())
+	}
+}
+
+// decideTask decides a task, or one step of a stepped task.
+func (s *shard) decideTask(t *job) {
+	t.task.decideOn(s.state.machine(), s.now)
+	s.state.emit(&s.pending)
+	if t.stepped && !t.ready {
+		s.stepped.push(t)
+		return
+	}
+	s.runner.queued.Add(-int64(t.bytes))
+	if !t.ready {
+		t.waits = true
+		s.waiting.push(t)
 	}
 }
 
@@ -544,19 +572,31 @@ func (s *shard) build() (b record.Batch, next int, err error) {
 	return b, next, err
 }
 
-// sleep waits for work. Other goroutines may run the shard meanwhile.
-func (s *shard) sleep() {
+// sleep waits for work. Other goroutines may run the shard meanwhile. It returns the mode of
+// the next round.
+func (s *shard) sleep() roundMode {
 	if at := s.due(); s.armed == 0 || at < s.armed {
 		s.armed = at
 		s.timer.Reset(deadline.Milliseconds(max(at-s.now, 1)))
 	}
 	at := s.armed
+	var turn <-chan struct{}
+	if s.canStep() {
+		turn = s.runner.stepping
+	}
 	s.mu.Unlock()
-	late := s.await(nil, s.timer, at) == isLate
+	if turn != nil {
+		runtime.Gosched() // the turn may be free at once, and other goroutines may wait for this core
+	}
+	event := s.await(turn, s.timer, at)
 	s.mu.Lock()
-	if late {
+	switch event {
+	case isReady:
+		return withSteps
+	case isLate:
 		s.armed = 0
 	}
+	return asOwner
 }
 
 // drop removes the state of the shard, and responds to all waiting clients with an error.
@@ -566,6 +606,7 @@ func (s *shard) drop(err error) {
 	code := codeOf(err)
 	s.refuse(code)
 	s.runner.refuseTasks(&s.queue, code)
+	s.runner.refuseTasks(&s.stepped, code)
 	s.inFlight.responses.respond(code)
 	s.pending.responses.respond(code)
 	s.waiting.respond(code)

@@ -32,9 +32,16 @@ func NewShares(o ShareOptions) *Shares {
 	return s
 }
 
-// TopicRemoved does the same as Groups.TopicRemoved.
-func (s *Shares) TopicRemoved(id wire.UUID) {
-	s.tellActive(func(states *share.Shard, _ int64) { states.TopicRemoved(id) })
+// TopicsRemoved does the same as Groups.TopicsRemoved. There must be at least one topic.
+func (s *Shares) TopicsRemoved(topics []*meta.Topic) {
+	s.tellActive(func() *Task[share.Shard] {
+		rest := topics
+		return NewSteppedTask(0, func(states *share.Shard, _ int64) bool {
+			states.TopicRemoved(rest[0].ID)
+			rest = rest[1:]
+			return len(rest) > 0
+		}, noResponse)
+	})
 }
 
 func (s *Shares) taken(part int) bool {
@@ -60,6 +67,8 @@ func (s *shareState) Deadline() int64 { return -1 }
 func (s *shareState) Advance(int64)   {}
 func (s *shareState) machine() any    { return s.Shard }
 
+func (s *shareState) isLarge(string) bool { return false }
+
 func (s *shareState) replay(_ int64, key, value []byte) error { return s.Replay(key, value) }
 
 // endTransaction does nothing, because nobody writes markers into __share_group_state.
@@ -74,7 +83,7 @@ func (s *shareState) emit(r *round) {
 		return
 	}
 	end := s.shard.end // the snapshots of the checkpoint get later offsets
-	r.afterDurable(func(code wire.Code) {
+	r.afterDurable(true, func(code wire.Code) {
 		if code == wire.None {
 			s.options.Go(func() { s.deleteBefore(end) })
 		}

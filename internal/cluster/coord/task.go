@@ -16,7 +16,7 @@ type Task[S any] struct {
 	// lost. Decide may have run or not.
 	Respond func(code wire.Code)
 	// Quick tasks are decided at once on the caller's goroutine, such as an event loop, if the
-	// shard is idle.
+	// shard is idle. Both Decide and Respond must take little time.
 	Quick bool
 	// Bytes is the memory that the request holds until it is decided.
 	Bytes int
@@ -54,6 +54,9 @@ type job struct {
 	done  func(code wire.Code)
 	quick bool
 	bytes int
+	key   string // the group or the transactional id, if the task came through Submit
+	// stepped means that Decide is called again until the task is ready.
+	stepped bool
 
 	shard *shard
 	own   bool // a task of the broker itself, which is never refused
@@ -97,6 +100,7 @@ func (t *job) respond(code wire.Code) {
 	}
 	// the owner may reuse the task inside Respond
 	t.shard = nil
+	t.key = ""
 	t.ready = false
 	t.waits = false
 	t.refused = wire.None
@@ -114,6 +118,7 @@ func (c *coordinator[S]) Submit(id string, t *Task[S]) {
 		t.asJob().respond(wire.NotCoordinator)
 		return
 	}
+	t.key = id
 	c.SubmitTo(Partition(id, topic.Partitions()), t)
 }
 
@@ -127,11 +132,11 @@ func (c *coordinator[S]) SubmitTo(partition int32, t *Task[S]) {
 	s.put(t.asJob())
 }
 
-// tellActive lets each shard that this broker leads run decide, as a task that is never refused.
-func (c *coordinator[S]) tellActive(decide func(s *S, now int64)) {
+// tellActive gives a task from newTask to each shard that this broker leads. It is never refused.
+func (c *coordinator[S]) tellActive(newTask func() *Task[S]) {
 	for _, s := range c.all() {
 		if _, leads := s.partition.Leads(); leads {
-			s.putOwn(NewTask(0, decide, func(wire.Code) {}).asJob())
+			s.putOwn(newTask().asJob())
 		}
 	}
 }

@@ -113,6 +113,7 @@ type txnState struct {
 	options           *TransactionOptions
 	shard             *shard
 	abortAt, expireAt int64
+	expiring          bool // a search for expired ids is in progress
 
 	written struct {
 		sync.Mutex
@@ -145,8 +146,30 @@ func (s *txnState) Advance(now int64) {
 	}
 	if s.expireAt <= now {
 		s.expireAt = deadline.After(now, s.options.ExpireMs)
-		s.Expire(now)
+		if !s.expiring {
+			s.expiring = true
+			s.shard.beginSteps(NewWalk(s.expireFrom, noResponse).asJob())
+		}
 	}
+}
+
+// expireFrom is a step of the search for expired transactional ids.
+func (s *txnState) expireFrom(_ *txn.Shard, now int64, from string) (next string) {
+	next = s.ExpireFrom(now, from)
+	s.expiring = next != ""
+	return next
+}
+
+// isLarge reports whether the transaction has many partitions. Each of its records has them all.
+func (s *txnState) isLarge(id string) bool {
+	partitions := 0
+	for _, t := range s.Describe(id).Topics {
+		partitions += len(t.Partitions)
+		if partitions > guestItems {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *txnState) Release() {
@@ -173,7 +196,11 @@ func (s *txnState) emit(r *round) {
 	}
 	if ms := s.TakeMarkers(); len(ms) > 0 {
 		epoch := s.shard.epoch
-		r.afterDurable(func(code wire.Code) {
+		partitions := 0
+		for _, m := range ms {
+			partitions += len(m.Partitions)
+		}
+		r.afterDurable(partitions <= guestItems, func(code wire.Code) {
 			if code == wire.None {
 				s.options.Write(ms, epoch, s.markersWritten)
 			}
@@ -191,7 +218,7 @@ func (s *txnState) markersWritten(results []Written) {
 	if !first {
 		return
 	}
-	t := &Task[txn.Shard]{Respond: func(wire.Code) {}, Quick: true}
+	t := &Task[txn.Shard]{Respond: noResponse, Quick: len(results) <= guestItems}
 	t.Decide = func(now *txn.Shard, at int64) {
 		s.written.Lock()
 		list := s.written.list

@@ -188,6 +188,7 @@ var packages = []rule{
 	{0, "internal/base/stack", ""},
 	{0, "internal/base/budget", ""},
 	{0, "internal/base/list", ""},
+	{0, "internal/base/ordered", ""},
 	{0, "internal/base/schedule", ""},
 	{0, "internal/base/work", ""},
 	{0, "internal/tools/damage", ""},
@@ -281,7 +282,7 @@ func TestDecisionsArePure(t *testing.T) {
 	forbidden := []string{"time.Now(", "time.Since(", "time.After(", "time.NewTimer(", "time.NewTicker(", "time.Sleep(", "rand.Int", "\tgo func", "\tgo "}
 	// the goroutine and the clock around the deterministic voter
 	driver := filepath.Join("quorum", "quorum.go")
-	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/cluster/reach", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/journal", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
+	for _, folder := range []string{"meta", "group", "internal/cluster/streams", "share", "txn", "internal/schemas", "internal/base/ordered", "internal/base/schedule", "internal/cluster/balance", "internal/cluster/demotion", "internal/cluster/reach", "internal/security/acl", "internal/security/quota", "quorum", "engine", "internal/storage/journal", "internal/storage/logstate", "internal/storage/remote", "segment", "replica"} {
 		for name, src := range sources(t, folder) {
 			if name == driver {
 				continue
