@@ -39,6 +39,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			Now:       h.now,
 			Wall:      h.wall,
 			MayExpire: h.wallClock.MayExpire,
+			Admin:     h.workers.Admin.Go,
 			Log:       h.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),
@@ -49,7 +50,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			return t != nil && (id.IsZero() || t.ID == id)
 		},
 		ExpireMs: c.Int64("offsets.retention.check.interval.ms"),
-		Go:       h.workers.Check.Go,
+		Go:       h.workers.Check.GoLarge,
 		Group: group.Options{
 			InitialRebalanceDelayMs: orNone(c.Int64("group.initial.rebalance.delay.ms")),
 			MinSessionMs:            orNone(c.Int64("group.min.session.timeout.ms")),

@@ -71,10 +71,7 @@ func (p *groupProtocols) addStats(s *NodeStats) {
 // Limits of a call to Groups.
 const (
 	// groupPatience is the time for all shards together.
-	groupPatience = 3 * time.Second
-	// groupsAtOnce is the number of groups for which a shard is asked at a time, so that other
-	// requests come in between.
-	groupsAtOnce   = 64
+	groupPatience  = 3 * time.Second
 	offsetsOfGroup = 1 << 16 // committed offsets of one group
 	longestGroup   = 255     // bytes of a group's name
 )
@@ -152,37 +149,34 @@ func (gl *groupLags) list(ctx context.Context, partitions bool, most int) (l Gro
 	return l
 }
 
-// groupsOf collects the groups of a shard. After an error some of them are missing.
+// groupsOf collects the groups of a shard. After an error they are missing.
 func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool, most int) (all groupLook, code wire.Code) {
 	all.most = most
-	var list []group.Listing
-	code = gl.look(ctx, shard, func(s *group.Shard) { list = s.List(group.NewFilter(nil, nil)) })
+	got := groupLook{most: most} // the task may still change it after ctx has ended
+	filter := group.NewFilter(nil, nil)
+	var listed []group.Listing // groups that are not taken yet
+	from, atEnd := "", false
+	step := func(s *group.Shard, _ int64) (more bool) {
+		if len(listed) > 0 {
+			got.take(s, listed[:1], partitions)
+			listed = listed[1:]
+		} else {
+			from = s.ListFrom(filter, from, &listed)
+			atEnd = from == ""
+		}
+		return (len(listed) > 0 || !atEnd) && got.most >= 0
+	}
+	result := make(chan wire.Code, 1)
+	gl.groups.SubmitTo(shard, coord.NewSteppedTask(0, step, func(code wire.Code) { result <- code }))
+	select {
+	case code = <-result:
+	case <-ctx.Done():
+		code = wire.RequestTimedOut
+	}
 	if code != wire.None {
 		return all, code
 	}
-	for len(list) > 0 && all.most >= 0 {
-		some := list[:min(groupsAtOnce, len(list))]
-		list = list[len(some):]
-		got := groupLook{most: all.most}
-		if code = gl.look(ctx, shard, func(s *group.Shard) { got.take(s, some, partitions) }); code != wire.None {
-			return all, code
-		}
-		all = groupLook{append(all.groups, got.groups...), all.leftOut + got.leftOut, got.most}
-	}
-	return all, wire.None
-}
-
-// look calls f on a shard and waits for the end. After an error f may still run, so its results
-// must not be read.
-func (gl *groupLags) look(ctx context.Context, shard int32, f func(s *group.Shard)) wire.Code {
-	result := make(chan wire.Code, 1)
-	gl.groups.SubmitTo(shard, coord.NewTask(0, func(s *group.Shard, _ int64) { f(s) }, func(code wire.Code) { result <- code }))
-	select {
-	case code := <-result:
-		return code
-	case <-ctx.Done():
-		return wire.RequestTimedOut
-	}
+	return got, wire.None
 }
 
 // groupLook collects the groups of a shard.
