@@ -186,7 +186,7 @@ func New(o Options) *Member {
 	for _, v := range o.Config.Voters() {
 		n.named = append(n.named, v.Address())
 	}
-	n.o.Dialer.Resolver = new(peer.Resolver)
+	n.o.Dialer.Resolver = peer.NewResolver(o.Log)
 	n.o.Dialer.Failed = func(err *peer.SetupError) {
 		n.lastSetupError.Store(err)
 		if o.Dialer.Failed != nil {
@@ -436,6 +436,7 @@ func (m *Member) Close() (err error) {
 			err = errors.Join(err, m.quorum.Close())
 		}
 		m.Links.closeBrokers() // no further image can add any
+		m.o.Dialer.Resolver.Close()
 	})
 	return err
 }
