@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oiweiwei/gokrb5.fork/v9/gssapi"
@@ -31,10 +32,12 @@ type Initiator struct {
 	login krbconfig.Login
 	now   func() time.Time
 
-	asking chan struct{} // the channel has an element while a login reads the files or asks the KDC
+	asking chan struct{} // the channel has an element while a goroutine reads the files or asks the KDC
 	// The holder of asking owns these two.
 	kdc *transport  // nil until krb5.conf could be read
 	tgt *credential // ticket-granting ticket from the keytab; may be nil
+
+	lastAsked atomic.Pointer[kdcAddress] // nil until a request is sent
 
 	mu    sync.Mutex
 	hosts map[string]hostTicket
@@ -54,7 +57,7 @@ const (
 	ticketTimeout = 10 * time.Second // time limit for all requests that one ticket needs
 	// retryPause follows a failed request. It is also the time that a broker has to accept a ticket.
 	retryPause = 2 * time.Second
-	// A renewal delays a login that has a valid ticket, so it is short and rare while the KDC fails.
+	// A login that has a valid ticket waits only briefly for a renewal, and rarely while the KDC fails.
 	renewalTimeout = time.Second
 	renewalPause   = 30 * time.Second
 )
@@ -97,6 +100,9 @@ func (i *Initiator) update(host string, change func(*hostTicket)) {
 	i.hosts[host] = h
 }
 
+// ticketFor returns a ticket for a host. The requests to the KDC run on their own goroutine, which
+// ends after ticketTimeout at the latest. They outlive the login that began them, because a node gives
+// each attempt to connect less time than a slow KDC may need.
 func (i *Initiator) ticketFor(caller context.Context, host string) (*credential, error) {
 	old, ask, err := i.stored(host)
 	if !ask {
@@ -108,31 +114,65 @@ func (i *Initiator) ticketFor(caller context.Context, host string) (*credential,
 	}
 	ctx, cancel := context.WithTimeout(caller, timeout)
 	defer cancel()
+	type result struct {
+		ticket *credential
+		err    error
+	}
+	fetched := make(chan result, 1)
 	select {
 	case i.asking <- struct{}{}:
-		defer func() { <-i.asking }()
+		go func() {
+			defer func() { <-i.asking }()
+			ticket, err := i.renew(host, pause)
+			fetched <- result{ticket, err}
+		}()
 	case <-ctx.Done():
-		if old != nil {
-			return old, nil
-		}
-		return nil, fmt.Errorf("the KDC has not responded to an earlier request: %w", ctx.Err())
 	}
-	if old, ask, err = i.stored(host); !ask { // another login has asked meanwhile
+	select {
+	case r := <-fetched:
+		return r.ticket, r.err
+	case <-ctx.Done():
+	}
+	if old == nil {
+		return nil, i.unfinished(ctx.Err())
+	}
+	i.update(host, func(h *hostTicket) { // Further logins do not wait for this renewal.
+		if h.ticket == old {
+			h.retryAt = i.now().Add(pause)
+		}
+	})
+	return old, nil
+}
+
+// renew fetches and stores the ticket for a host, unless another login has done so meanwhile. After
+// a failure it returns the earlier ticket if that is valid, and the KDC is not asked again for the
+// time of pause. Its caller holds asking.
+func (i *Initiator) renew(host string, pause time.Duration) (*credential, error) {
+	old, ask, err := i.stored(host)
+	if !ask {
 		return old, err
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), ticketTimeout)
+	defer cancel()
 	ticket, err := i.fetch(ctx, host)
-	switch {
-	case err == nil:
+	if err == nil {
 		// Near the end of a cached ticket-granting ticket, each new ticket is due at once.
 		i.update(host, func(h *hostTicket) { *h = hostTicket{ticket: ticket, retryAt: i.now().Add(retryPause)} })
 		return ticket, nil
-	case caller.Err() == nil:
-		i.update(host, func(h *hostTicket) { h.err, h.retryAt = err, i.now().Add(pause) })
 	}
+	i.update(host, func(h *hostTicket) { h.err, h.retryAt = err, i.now().Add(pause) })
 	if old != nil {
 		return old, nil
 	}
 	return nil, err
+}
+
+// unfinished returns the error of a login that cannot wait any longer for the KDC.
+func (i *Initiator) unfinished(cause error) error {
+	if last := i.lastAsked.Load(); last != nil {
+		return fmt.Errorf("%w of the realm %q responds over TCP: %s has sent no response yet: %w", ErrNoKDC, last.realm, last.address, cause)
+	}
+	return fmt.Errorf("%w has been found yet: %w", ErrNoKDC, cause)
 }
 
 // fetch asks the KDC for a ticket. Its caller holds asking.
@@ -142,7 +182,7 @@ func (i *Initiator) fetch(ctx context.Context, host string) (*credential, error)
 		if err != nil {
 			return nil, err
 		}
-		i.kdc = &transport{conf: conf, failed: map[string]time.Time{}}
+		i.kdc = &transport{conf: conf, failed: map[string]time.Time{}, lastAsked: &i.lastAsked}
 	}
 	tgt, err := i.grantingTicket(ctx)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/millrace/millrace/internal/security/kerberos/krbconfig"
 	"github.com/millrace/millrace/internal/testing/kerberostest"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func acceptorOf(login krbconfig.Login, rules ...string) Acceptor {
@@ -256,6 +258,42 @@ func TestAKDCThatMisbehaves(t *testing.T) {
 			t.Errorf("the error has the type %T", err)
 		}
 	}
+}
+
+// The first request reaches the KDC only after the login that began it has given up.
+func TestARequestToTheKDCOutlivesItsLogin(t *testing.T) {
+	t.Parallel()
+	kdc := kerberostest.Start(t)
+	login := kdc.Login("kafka/localhost", kdc.Keytab("kafka/localhost"))
+	slow := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer slow.Close()
+	login.Environment.KDCs = slow.Addr().String()
+	i := NewInitiator(login)
+	ctx, giveUp := context.WithCancel(t.Context())
+	gaveUp := make(chan struct{})
+	go func() {
+		for {
+			conn, err := slow.Accept()
+			if err != nil {
+				return
+			}
+			giveUp()
+			<-gaveUp
+			if upstream, err := net.Dial("tcp", kdc.Address); err == nil {
+				go io.Copy(conn, upstream)
+				io.Copy(upstream, conn)
+				upstream.Close()
+			}
+			conn.Close()
+		}
+	}()
+	_, err := i.Client(ctx, "localhost").Step(nil)
+	close(gaveUp)
+	checkError(t, err, slow.Addr().String()+" has sent no response yet")
+	wait.ForNoError(t, "a login that does not wait for the KDC", func() error {
+		_, err := i.Client(ctx, "localhost").Step(nil)
+		return err
+	})
 }
 
 func TestTheNextKDCTakesOver(t *testing.T) {

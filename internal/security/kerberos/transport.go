@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,7 +27,11 @@ type transport struct {
 	conf *krb5Conf
 	// failed has the last time at which each address did not respond. The others are asked first.
 	failed map[string]time.Time
+	// lastAsked gets the destination of each request. Other goroutines read it.
+	lastAsked *atomic.Pointer[kdcAddress]
 }
+
+type kdcAddress struct{ realm, address string }
 
 // send returns the response of the first KDC that responds.
 func (t *transport) send(ctx context.Context, realm string, request []byte) ([]byte, error) {
@@ -37,6 +42,7 @@ func (t *transport) send(ctx context.Context, realm string, request []byte) ([]b
 	slices.SortStableFunc(addresses, func(a, b string) int { return t.failed[a].Compare(t.failed[b]) })
 	var causes []string
 	for _, address := range addresses {
+		t.lastAsked.Store(&kdcAddress{realm, address})
 		response, err := roundTrip(ctx, address, request)
 		if err == nil {
 			return response, nil
