@@ -19,6 +19,9 @@ import "github.com/millrace/millrace/wire"
 //	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies,
 //	   cluster links, the times of accepted losses
 //
+// Level 8 is that of release 0.6.0, and is frozen like the levels before it. New records and new
+// frames between nodes must wait for level 9, which the first of them adds.
+//
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (

@@ -44,6 +44,12 @@ func TestDataOfRelease0_5_0(t *testing.T) {
 	openDataOf(t, "0.5.0")
 }
 
+// Release 0.6.0 adds the records of level 8, such as cluster links.
+func TestDataOfRelease0_6_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.6.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {
@@ -70,6 +76,14 @@ func openDataOf(t *testing.T, release string) {
 			}
 			if release >= "0.4.0" {
 				commands(t, "-b", b.Kafka).Must(0, "config set client-metrics/all metrics=* interval.ms=12345")
+			}
+			var source *broker
+			if release >= "0.6.0" {
+				source = newBroker(t, "--port", "0", "--data-dir", t.TempDir())
+				source.StartAndAwait()
+				create(t, source, "linked", 1, nil)
+				commands(t, "-b", b.Kafka).Must(0, "link create old --no-acls --from "+source.Kafka)
+				produceAndAwaitCopy(t, source, b, "before the upgrade")
 			}
 			c.end(b)
 			if c.removed != "" {
@@ -101,6 +115,9 @@ func openDataOf(t *testing.T, release string) {
 			if release >= "0.4.0" {
 				commands(t, "-b", b.Kafka).Must(0, "config get client-metrics/all", "12345")
 			}
+			if source != nil {
+				produceAndAwaitCopy(t, source, b, "after the upgrade")
+			}
 			// The open transaction hides the last record until a new producer with its id aborts it.
 			endTransaction(t, b.Client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
 			want = append(want, "behind the open transaction", "after")
@@ -123,6 +140,14 @@ func openDataOf(t *testing.T, release string) {
 			b.Stop()
 		})
 	}
+}
+
+// produceAndAwaitCopy writes a record to the topic "linked" of the source of a link, and waits until
+// the target has the same records as the source.
+func produceAndAwaitCopy(t *testing.T, source, target *broker, value string) {
+	t.Helper()
+	brokertest.Produce(t, source.Client(), &kgo.Record{Topic: "linked", Value: []byte(value)})
+	commands(t, "-b", target.Kafka).Until(0, "consume linked -e", committedValues(t, source, "linked")...)
 }
 
 // fillEverything stores one of each kind of data, and returns the committed values of topic t.

@@ -40,7 +40,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // and so do the features of level 6.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"} {
+	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"} {
 		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
@@ -193,6 +193,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	}
 	if six != nil {
 		six.mustWork()
+	}
+	if release == "0.6.0" { // it has the level of this build, so a node can still go back
+		restart(stays, old)
 	}
 	s.end()
 	t.Logf("%d records", s.count.Load())

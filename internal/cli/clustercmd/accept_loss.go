@@ -23,7 +23,8 @@ func newAcceptLoss() *cobra.Command {
 topics unless you name some. cluster health fails until you accept the loss. Consumers then pass over the offsets. While the replica
 of another broker may have the records, the command refuses: start that broker instead.
 
-A backup keeps its copy of the missing records until it runs with --accept-loss. With brokers before 0.6.0, copy the backup first.
+A backup keeps its copy of the missing records until it runs with --accept-loss. With brokers of an old release, copy the backup
+first, as docs/upgrading.md describes under "While old releases run".
 
 A transaction whose marker may be among the lost records is listed, too, and is aborted in that partition.
 
