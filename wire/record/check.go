@@ -162,7 +162,8 @@ type CheckOptions struct {
 	// matter.
 	Rewritten bool
 	// Quick means that Check runs on an event loop. For a batch that is not Cheap it returns ErrSlow.
-	// That takes less time than a call of Cheap before Check.
+	// That takes less time than a call of Cheap before Check. It also checks a small gzip batch, whose
+	// decompression it stops at 64 KiB.
 	Quick bool
 }
 
@@ -195,7 +196,7 @@ func (b Batch) Check(o *CheckOptions) error {
 		if codec == LZ4 {
 			block = lz4OnlyBlock(b.Records(), cheapRaw)
 		}
-		if block == nil && !b.Cheap() {
+		if block == nil && !b.Cheap() && (codec != Gzip || !gzipLooksSmall(b.Records())) {
 			return ErrSlow
 		}
 	}
@@ -289,6 +290,12 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 	if b.Codec() != None {
 		c = cursor{in: openInflater(b.Codec(), b.Records(), o.MaxRaw), most: o.MaxRecord}
 		defer c.in.close()
+	}
+	if o.Quick && b.Codec() == Gzip {
+		c.in.maxRaw = min(c.in.maxRaw, cheapRaw)
+		if c.win = c.in.next(); c.in.err == errRawTooLarge {
+			return ErrSlow
+		}
 	}
 	if block != nil {
 		if c.win = c.in.onlyLZ4(block, cheapRaw); c.win == nil {

@@ -207,6 +207,8 @@ func TestCheap(t *testing.T) {
 	}{
 		"none of 1 MiB":             {wrapWith(t, None, 1<<20), true},
 		"gzip":                      {wrap(Gzip, 1000, gzipped(fits)), false},
+		"gzip above":                {wrap(Gzip, 2000, gzipped(over)), false},
+		"gzip with a small end":     {wrap(Gzip, 2000, append(gzipped(over[:len(over)-9]), gzipped(over[len(over)-9:])...)), false},
 		"zstd":                      {wrap(Zstd, 1000, zstded(fits)), true},
 		"zstd above":                {wrap(Zstd, 2000, zstded(over)), false},
 		"zstd of unsaid size":       {streamed, true},
@@ -232,7 +234,7 @@ func TestCheap(t *testing.T) {
 		quick := limits()
 		quick.Quick = true
 		want := c.b.Check(&o)
-		if !c.want {
+		if !c.want && name != "gzip" { // the check finds out that it is small
 			want = ErrSlow
 		}
 		if got := c.b.Check(&quick); fmt.Sprint(got) != fmt.Sprint(want) {

@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"sync"
@@ -139,12 +140,22 @@ func (d *inflater) nextGzip() []byte {
 	return d.read(d.gzip)
 }
 
-// read fills the window from a stream.
+// smallGzip is the largest gzip stream that an event loop decompresses, in bytes. That is the batch size
+// of most producers.
+const smallGzip = 16 << 10
+
+// gzipLooksSmall reports whether a gzip stream is worth a try on an event loop. Its last four bytes
+// claim the size of the output, but only the decompression proves that.
+func gzipLooksSmall(src []byte) bool {
+	return 4 <= len(src) && len(src) <= smallGzip && binary.LittleEndian.Uint32(src[len(src)-4:]) <= cheapRaw
+}
+
+// read fills the window from a stream. It stops as soon as the output exceeds the limit.
 func (d *inflater) read(r io.Reader) []byte {
-	n := 0
-	for n < len(d.buf) && d.err == nil {
+	n, room := 0, int(min(int64(len(d.buf)-1), d.maxRaw-d.raw))+1
+	for n < room && d.err == nil {
 		var m int
-		m, d.err = r.Read(d.buf[n:])
+		m, d.err = r.Read(d.buf[n:room])
 		n += m
 	}
 	if n > 0 && d.err == io.EOF {
