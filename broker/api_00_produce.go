@@ -2,8 +2,6 @@ package broker
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/engine"
@@ -20,10 +18,10 @@ import (
 // connection.
 //
 // Each partition of a request carries one batch. The event loop checks the batches if that is
-// cheap. Otherwise a worker checks them, and the connection reads no further request meanwhile. The
-// batches are then appended in the order of the request, and the next request of the connection may
-// begin. With acks=0 and acks=1 the request ends there. With acks=all the response is sent when the
-// high watermarks have passed every batch.
+// cheap (produce_check.go). Otherwise a worker checks them, and the connection reads no further request
+// meanwhile. The batches are then appended in the order of the request, a very large one by a worker,
+// and the next request of the connection may begin. With acks=0 and acks=1 the request ends there. With
+// acks=all the response is sent when the high watermarks have passed every batch.
 //
 // If the compression of a batch differs from the topic's compression.type, the worker recompresses
 // it. That takes memory in addition to the frame. So the worker recompresses a few batches at a
@@ -41,11 +39,10 @@ const maxPartitions = 1 << 17
 // A produce is the state of one produce request. The event loop takes it from the pool. prepare
 // creates an item for each partition, check validates the batches, and append writes them in order.
 //
-// Three events can interrupt this: batches that a worker has to check (checkLater), a log that needs
-// file work first (Partition.WhenReady), and a question to the transaction coordinator (verify). The
-// connection is held meanwhile. Each event posts a func to the event loop, which continues with
-// append. During these steps the produce belongs to the event loop, or to the one goroutine that
-// checks its batches or takes the response.
+// Each value of progress can interrupt this, such as batches that a worker has to check, a log that
+// needs file work first, or the end of the turn. The connection is held meanwhile, and the event loop
+// then continues with advance. During these steps the produce belongs to the event loop, or to the one
+// goroutine that works on its batches or takes the response.
 //
 // With acks=all the request then waits for its batches. AckWaiter.Done reports each of them on any
 // goroutine, and the timer calls expire when the client's time-out has passed.
@@ -59,12 +56,15 @@ type produce struct {
 	c   *call
 	req wire.ProduceRequest
 
-	resp    wire.ProduceResponse
-	items   []produceItem
-	checked int   // first item that is not checked yet
-	next    int   // first item that is not appended yet
-	now     int64 // ms, monotonic
-	wall    int64 // ms since 1970
+	resp     wire.ProduceResponse
+	items    []produceItem
+	prepared int // first topic that has no items yet
+	cost     int // estimate for the check of all items
+	place    checkPlace
+	checked  int   // first item that is not checked yet
+	next     int   // first item that is not appended yet
+	now      int64 // ms, monotonic
+	wall     int64 // ms since 1970
 	// throttle is the time in ms for which the client should wait.
 	throttle int32
 	named    bool // the response contains a topic name that is a view of the frame
@@ -124,87 +124,79 @@ func (n *Node) handleProduce(c *call) {
 	s.c = c
 	s.now = n.nowOn(c.conn)
 	s.wall = n.wallOn(c.conn)
-	if err := s.req.Decode(c.header.Version, c.body); err != nil {
+	if err := s.decode(); err != nil {
 		s.abort(err)
 		return
 	}
-	slow, err := s.prepare()
-	if err != nil {
-		s.abort(err)
-		return
-	}
+	s.txn.refused = s.deniedTxn()
 	s.throttle = c.chargeProduce()
 	s.refs.Store(1)
 	s.waiting.Store(1)
-	next := unchecked
-	if !slow && s.check(true) {
-		next = s.append()
-	}
-	if next != appended {
+	if next := s.advance(); next != appended {
 		s.hold(next)
 	}
 }
 
-// obstacle returns why append has stopped, for the recorder. when arranges that ready is called once,
-// on any goroutine, as soon as append can continue.
+// decode decodes the request and makes room for its items.
+func (s *produce) decode() error {
+	if err := s.req.Decode(s.c.header.Version, s.c.body); err != nil {
+		return err
+	}
+	count := 0
+	for i := range s.req.Topics {
+		count += len(s.req.Topics[i].Partitions)
+	}
+	if count > maxPartitions {
+		return errTooManyPartitions
+	}
+	if cap(s.items) < count {
+		// Waiters point into the items, so they must not move.
+		s.items = make([]produceItem, 0, count)
+	}
+	return nil
+}
+
+// advance continues with the request until it is appended or has to wait. It runs on the event loop.
+func (s *produce) advance() progress {
+	if s.prepared < len(s.req.Topics) {
+		if !s.prepare() {
+			return turnIsOver
+		}
+		if s.place = s.firstPlace(); s.place != onLoop {
+			return unchecked
+		}
+		s.check()
+	}
+	if s.c.conn.Closed() {
+		s.giveUp()
+	}
+	return s.append()
+}
+
+// obstacle returns why advance has stopped, for the recorder. when arranges that ready is called once,
+// on any goroutine, as soon as advance can continue.
 func (s *produce) obstacle(next progress) (cause recorder.Cause, when func(ready func())) {
 	switch next {
 	case mustWait:
 		return recorder.Disk, s.items[s.next].p.WhenReady
 	case unchecked:
 		return recorder.Worker, s.checkLater
+	case longAppend:
+		return recorder.Worker, s.appendLater
 	}
 	return recorder.Coordinator, s.verify
 }
 
-// checkLater checks batches on a worker. Then it calls ready, on any goroutine.
-func (s *produce) checkLater(ready func()) {
-	check := func() {
-		s.n.workers.Check.Go(func() {
-			s.check(false)
-			ready()
-		})
-	}
-	if !s.needsRecompression {
-		check()
-		return
-	}
-	s.n.recompressions.Acquire(func() {
-		s.recompressing = true
-		check()
-	})
-}
-
-// An event loop checks at most checkOnLoop bytes of one request, which takes about a millisecond. A
-// compressed batch that record.Batch.Cheap accepts counts as cheapBatchIs bytes. A zstd batch
-// counts four times as much, because its decompression takes four times as long.
-const (
-	checkOnLoop  = 4 << 20
-	cheapBatchIs = 64 << 10
-	zstdBatchIs  = 4 * cheapBatchIs
-)
-
-// prepare creates an item for each partition and finds its batch. slow reports that a worker has to
-// check the batches.
-func (s *produce) prepare() (slow bool, err error) {
-	count := 0
-	for i := range s.req.Topics {
-		count += len(s.req.Topics[i].Partitions)
-	}
-	if count > maxPartitions {
-		return false, errTooManyPartitions
-	}
-	s.items = s.items[:0]
-	if cap(s.items) < count {
-		// Waiters point into the items, so they must not move.
-		s.items = make([]produceItem, 0, count)
-	}
+// prepare creates an item for each partition and finds its batch. It returns false if the turn is over
+// before the last topic.
+func (s *produce) prepare() bool {
 	refused := s.refused()
-	s.txn.refused = s.deniedTxn()
 	byID := s.c.header.Version >= 13
-	work := 0
-	for i := range s.req.Topics {
-		t := &s.req.Topics[i]
+	for first := s.prepared; s.prepared < len(s.req.Topics); s.prepared++ {
+		if s.prepared > first && s.c.conn.TurnIsOver() {
+			return false
+		}
+		t := &s.req.Topics[s.prepared]
 		topic, unknown := s.n.topic(t.Name, t.TopicID, byID)
 		s.named = s.named || (topic == nil && !byID)
 		denied := (topic != nil || !byID) && !s.c.mayUse(topic, t.Name, mayWrite)
@@ -218,39 +210,8 @@ func (s *produce) prepare() (slow bool, err error) {
 			if it.err == nil && topic == nil {
 				it.err = unknown
 			}
-			if it.err == nil && topic.Internal && s.c.header.ClientID != "__admin_client" {
-				it.err = wire.InvalidTopicException
-			}
 			if it.err == nil {
-				it.p, it.err = partitionOf(topic, t.Partitions[j].Index)
-			}
-			if it.err == nil && !topic.Internal && it.p.Log().NearlyFull() {
-				it.err = engine.ErrDiskFull
-			}
-			if it.err == nil {
-				it.batch, it.err = record.Only(t.Partitions[j].Records)
-			}
-			if it.err == nil && it.batch.Transactional() {
-				s.addTransactional(it.batch)
-			}
-			work += len(it.batch)
-			if it.err != nil {
-				continue
-			}
-			// The whole check uses one version of the settings, because they may change meanwhile.
-			it.config = topic.Config()
-			if it.foreign() {
-				slow, s.needsRecompression = true, true
-			}
-			if it.config.HeaderOnly {
-				continue
-			}
-			switch it.batch.Codec() {
-			case record.None:
-			case record.Zstd:
-				work += zstdBatchIs
-			default:
-				work += cheapBatchIs
+				s.prepareItem(it, t.Partitions[j].Index, t.Partitions[j].Records)
 			}
 		}
 	}
@@ -259,7 +220,32 @@ func (s *produce) prepare() (slow bool, err error) {
 			s.items[i].err = s.txn.refused
 		}
 	}
-	return slow || work > checkOnLoop, nil
+	return true
+}
+
+// prepareItem finds the partition and the batch of an item whose topic the client may use.
+func (s *produce) prepareItem(it *produceItem, index int32, records []byte) {
+	if it.topic.Internal && s.c.header.ClientID != "__admin_client" {
+		it.err = wire.InvalidTopicException
+		return
+	}
+	if it.p, it.err = partitionOf(it.topic, index); it.err != nil {
+		return
+	}
+	if !it.topic.Internal && it.p.Log().NearlyFull() {
+		it.err = engine.ErrDiskFull
+		return
+	}
+	if it.batch, it.err = record.Only(records); it.err != nil {
+		return
+	}
+	if it.batch.Transactional() {
+		s.addTransactional(it.batch)
+	}
+	// The whole check uses one version of the settings, because they may change meanwhile.
+	it.config = it.topic.Config()
+	s.needsRecompression = s.needsRecompression || it.foreign()
+	s.cost += it.checkCost()
 }
 
 // refused returns the error that applies to every partition of the request, or nil.
@@ -273,118 +259,7 @@ func (s *produce) refused() error {
 	return nil
 }
 
-// rawAtLeast is the size to which every batch may decompress, in bytes. A topic that allows larger
-// messages raises the limit. It bounds the work and the memory of a worker.
-const rawAtLeast = 64 << 20
-
-// foreign reports whether the compression of the batch differs from the topic's compression.type.
-func (it *produceItem) foreign() bool {
-	return it.config.Recompress && record.Codec(it.config.Codec) != it.batch.Codec()
-}
-
-// recompressAtOnce is the number of recompressed bytes after which a worker stops, so that they are
-// appended and freed first.
-const recompressAtOnce = 4 << 20
-
-// maxRecompressions limits the requests that hold recompressed batches at the same time. Each holds
-// at most recompressAtOnce bytes and one more batch.
-const maxRecompressions = 16
-
-// check validates the batches and recompresses some of them. It runs on the event loop, or on a
-// worker while the connection is held. On the loop it returns false at the first batch that takes
-// too long.
-func (s *produce) check(onLoop bool) bool {
-	recompressed := 0
-	for ; s.checked < len(s.items) && recompressed < recompressAtOnce; s.checked++ {
-		it := &s.items[s.checked]
-		if it.err != nil {
-			continue
-		}
-		c := it.config
-		foreign := it.foreign()
-		oneTime := it.batch.LogAppendTime()
-		time := it.batch.MaxTimestamp()
-		rewritten := foreign || it.needsRecount
-		it.err = it.batch.Check(&record.CheckOptions{
-			Now:                s.wall,
-			TimestampBeforeMax: c.TimestampBeforeMaxMs,
-			TimestampAfterMax:  c.TimestampAfterMaxMs,
-			LogAppendTime:      c.LogAppendTime,
-			Compacted:          c.CleanupCompact,
-			HeaderOnly:         c.HeaderOnly && !rewritten && maxRecord(c) == 0,
-			ZstdAllowed:        s.c.header.Version >= 7,
-			MaxBytes:           maxBatch(c),
-			MaxRecord:          maxRecord(c),
-			MaxRaw:             maxRaw(c),
-			FromClient:         true,
-			Rewritten:          rewritten,
-			Quick:              onLoop,
-		})
-		if it.err == record.ErrSlow {
-			it.err = nil
-			return false
-		}
-		if it.err == record.ErrOffsetDeltas {
-			it.err = nil
-			it.needsRecount = true
-			s.needsRecompression = true
-			return true // a worker continues here, because recompression is slow
-		}
-		if it.err == nil && rewritten {
-			o := record.RecompressOptions{MaxRaw: maxRaw(c), OneTime: oneTime, Time: time}
-			if foreign { // otherwise the batch stays uncompressed and may grow by a few bytes
-				o.Codec = record.Codec(c.Codec)
-				o.Level = codecLevel(c)
-				o.MaxBytes = int(c.MaxMessageBytes)
-			}
-			it.batch, it.err = it.batch.Recompress(o)
-			it.recompressed = true
-			recompressed += len(it.batch)
-		}
-		if it.err == nil && len(it.batch) > int(c.SegmentBytes) {
-			it.err = wire.RecordListTooLarge
-		}
-	}
-	return true
-}
-
-// maxBatch converts max.message.bytes for record.CheckOptions, where 0 means no limit. Here 0
-// refuses every batch.
-func maxBatch(c *config.TopicConfig) int {
-	if c.MaxMessageBytes == 0 {
-		return -1
-	}
-	return int(c.MaxMessageBytes)
-}
-
-// noRecordLimit is the default of max.decompressed.message.bytes, in bytes: the largest record that
-// a Java client can hold.
-const noRecordLimit = 2147483639
-
-// maxRecord returns max.decompressed.message.bytes. It returns 0 for the default, so that the check
-// need not read the records.
-func maxRecord(c *config.TopicConfig) int64 {
-	if c.MaxDecompressedBytes == noRecordLimit {
-		return 0
-	}
-	return int64(c.MaxDecompressedBytes)
-}
-
-func maxRaw(c *config.TopicConfig) int64 { return max(rawAtLeast, 2*int64(c.MaxMessageBytes)) }
-
-func codecLevel(c *config.TopicConfig) int {
-	switch record.Codec(c.Codec) {
-	case record.Gzip:
-		return int(c.GzipLevel)
-	case record.LZ4:
-		return int(c.LZ4Level)
-	case record.Zstd:
-		return int(c.ZstdLevel)
-	}
-	return record.DefaultLevel
-}
-
-// progress is the result of append.
+// progress is the result of advance.
 type progress uint8
 
 const (
@@ -392,43 +267,68 @@ const (
 	mustWait                   // a log needs file work first; the next item is not appended yet
 	unchecked                  // the remaining items have to be checked first
 	unverified                 // the next item begins a transaction, so the coordinator is asked first
+	longAppend                 // the append of the next item would keep the event loop for too long
+	turnIsOver                 // the other connections of the event loop go first
 )
+
+// appendNext appends the next item, or says what has to happen before.
+func (s *produce) appendNext() progress {
+	it := &s.items[s.next]
+	o := replica.AppendOptions{All: s.req.Acks == -1, Now: s.now, Guard: it.guard}
+	if o.All { // before the append, because another goroutine may call Done at once
+		s.refs.Add(1)
+		s.waiting.Add(1)
+	}
+	a, pending, err := it.p.Append(it.batch, o, &it.AckWaiter)
+	it.appended = a
+	if o.All && !pending {
+		s.refs.Add(-1)
+		s.waiting.Add(-1)
+	}
+	opensTxn := err != nil && !it.verified && it.batch.Transactional()
+	switch {
+	case pending: // Done sets it.err, and may have done so already
+	case err != nil && isWait(err):
+		return mustWait
+	case opensTxn && err == wire.InvalidTxnState:
+		return unverified
+	case opensTxn && err == wire.InvalidProducerEpoch: // Kafka finds this before it asks the coordinator
+		it.refuse(err)
+	default:
+		it.err = err
+	}
+	s.next++
+	return appended
+}
+
+// appendLater appends the next item on a worker. Then it calls ready, on any goroutine.
+func (s *produce) appendLater(ready func()) {
+	s.n.workers.Check.GoLarge(func() {
+		next := s.appendNext()
+		if next == appended {
+			ready()
+			return
+		}
+		_, when := s.obstacle(next)
+		when(ready)
+	})
+}
 
 // append appends the items that are checked, in the order of the request.
 func (s *produce) append() progress {
-	o := replica.AppendOptions{All: s.req.Acks == -1, Now: s.now}
-	for ; s.next < s.checked; s.next++ {
-		it := &s.items[s.next]
-		if it.err != nil {
-			continue
-		}
-		o.Guard = it.guard
-		if o.All { // before the append, because another goroutine may call Done at once
-			s.refs.Add(1)
-			s.waiting.Add(1)
-		}
-		a, pending, err := it.p.Append(it.batch, o, &it.AckWaiter)
-		it.appended = a
-		if pending {
-			continue // Done sets it.err, and may have done so already
-		}
-		if o.All {
-			s.refs.Add(-1)
-			s.waiting.Add(-1)
-		}
-		if err != nil && isWait(err) {
-			return mustWait
-		}
-		if err != nil && !it.verified && it.batch.Transactional() {
-			if err == wire.InvalidTxnState {
-				return unverified
-			}
-			if err == wire.InvalidProducerEpoch { // Kafka finds this before it asks the coordinator
-				it.refuse(err)
-				continue
+	for first := s.next; s.next < s.checked; {
+		switch it := &s.items[s.next]; {
+		case it.err != nil:
+			s.next++
+		case it.p.AppendIsLong(len(it.batch)):
+			return longAppend
+		case s.next > first && s.c.conn.TurnIsOver():
+			return turnIsOver
+		default:
+			if next := s.appendNext(); next != appended {
+				return next
 			}
 		}
-		it.err = err
 	}
 	s.endRecompression()
 	if s.checked < len(s.items) {
@@ -452,21 +352,6 @@ func (s *produce) append() progress {
 	return appended
 }
 
-// endRecompression frees the recompressed batches, which are in the log now, and lets the next
-// request recompress.
-func (s *produce) endRecompression() {
-	if !s.recompressing {
-		return
-	}
-	s.recompressing = false
-	for i := range s.items[:s.checked] {
-		if it := &s.items[i]; it.recompressed {
-			it.batch = nil
-		}
-	}
-	s.n.recompressions.Release()
-}
-
 // hold stops the connection from reading further requests until every batch is appended. It must be
 // called on the event loop, before Frame returns.
 func (s *produce) hold(next progress) {
@@ -476,22 +361,28 @@ func (s *produce) hold(next progress) {
 	conn.Hold()
 	var resume func()
 	ready := func() { conn.Post(resume) }
-	since := recorder.Now()
-	cause, when := s.obstacle(next)
+	var since int64
+	var cause recorder.Cause
+	await := func(next progress) {
+		since = recorder.Now()
+		if next == turnIsOver {
+			cause = recorder.EventLoop
+			conn.Later(resume)
+			return
+		}
+		var when func(func())
+		cause, when = s.obstacle(next)
+		when(ready)
+	}
 	resume = func() {
 		s.traceHold(cause, since)
-		if conn.Closed() {
-			s.giveUp()
-		}
-		if next := s.append(); next != appended {
-			since = recorder.Now()
-			cause, when = s.obstacle(next)
-			when(ready)
+		if next := s.advance(); next != appended {
+			await(next)
 		} else if !conn.Closed() {
 			conn.Unhold()
 		}
 	}
-	when(ready)
+	await(next)
 }
 
 // giveUp marks the remaining items as failed, because the connection is closed and nothing waits
@@ -511,7 +402,7 @@ func (s *produce) rebind() {
 		panic("broker: a request that was decoded does not decode again: " + err.Error())
 	}
 	i := 0
-	for t := range s.req.Topics {
+	for t := range s.prepared {
 		for _, p := range s.req.Topics[t].Partitions {
 			if it := &s.items[i]; it.batch != nil && !it.recompressed {
 				it.batch = record.Batch(p.Records[:len(it.batch):len(it.batch)])
@@ -556,120 +447,6 @@ func (s *produce) expire() {
 	}
 }
 
-// respond sends the response and returns the produce to the pool. It runs on any goroutine.
-func (s *produce) respond() {
-	c := s.c
-	s.count()
-	if s.req.Acks == 0 && s.refusedNothing() {
-		s.free()
-		c.drop()
-		return
-	}
-	if s.req.Acks == 0 {
-		// An acks=0 request has no response that could carry the error. Kafka closes the
-		// connection, too, so that the client refreshes its metadata.
-		err := s.firstError()
-		s.free()
-		c.fail(fmt.Errorf("produce with acks=0: %w", err))
-		return
-	}
-	s.resp.Default()
-	s.resp.ThrottleTimeMs = s.throttle
-	i := 0
-	for t := range s.req.Topics {
-		from := &s.req.Topics[t]
-		rt := s.resp.AddTopic()
-		rt.TopicID = from.TopicID
-		for j := range from.Partitions {
-			it := &s.items[i]
-			i++
-			rt.Name = from.Name
-			if it.topic != nil {
-				rt.Name = it.topic.Name // the frame may be reused already
-			}
-			rp := rt.AddPartition()
-			rp.Index = from.Partitions[j].Index
-			if it.err != nil {
-				s.explain(rp, it)
-				continue
-			}
-			rp.BaseOffset = it.appended.BaseOffset
-			rp.LogAppendTimeMs = it.appended.LogAppendTime
-			rp.LogStartOffset = it.appended.LogStart
-		}
-	}
-	r := c.begin()
-	r.Buf = s.resp.Append(c.header.Version, r.Buf)
-	s.free()
-	c.send()
-}
-
-// explain writes the error of an item into the response.
-func (s *produce) explain(rp *wire.ProduceResponsePartition, it *produceItem) {
-	rp.BaseOffset = -1
-	if rp.ErrorCode = codeOf(it.err); rp.ErrorCode == wire.KafkaStorageError && s.c.header.Version <= 3 {
-		// Older clients do not know the code and would not retry.
-		rp.ErrorCode = wire.NotLeaderOrFollower
-	}
-	rp.ErrorMessage = wire.StrOrNull(messageOf(it.err))
-	// Kafka finds these errors when it appends to the log, and its response then has the log start.
-	switch rp.ErrorCode {
-	case wire.InvalidRecord, wire.InvalidTimestamp, wire.OutOfOrderSequenceNumber, wire.InvalidProducerEpoch, wire.InvalidTxnState:
-		if it.config != nil {
-			rp.LogStartOffset = it.p.LogStart()
-		}
-	}
-	if check, ok := errors.AsType[*record.CheckError](it.err); ok && len(check.Records) > 0 {
-		explainRecords(rp, it, check)
-	}
-	if rp.ErrorCode != wire.NotLeaderOrFollower || it.topic == nil {
-		return
-	}
-	if h, ok := s.n.leaderOf(it.topic, rp.Index, s.c.conn); ok {
-		rp.CurrentLeader = &wire.ProduceResponseLeader{LeaderID: h.id, LeaderEpoch: h.epoch}
-		for _, e := range s.resp.NodeEndpoints {
-			if e.NodeID == h.id {
-				return
-			}
-		}
-		if h.host != "" {
-			s.resp.NodeEndpoints = append(s.resp.NodeEndpoints, wire.ProduceResponseNodeEndpoint{
-				NodeID: h.id, Host: h.host, Port: h.port, Rack: wire.StrOrNull(h.rack),
-			})
-		}
-	}
-}
-
-// explainRecords lists the records for which the batch was refused. The texts are Kafka's.
-func explainRecords(rp *wire.ProduceResponsePartition, it *produceItem, check *record.CheckError) {
-	for _, r := range check.Records {
-		if r.MissingKey() {
-			r.Reason = fmt.Sprintf("%s in topic partition %s-%d", r.Reason, it.topic.Name, it.p.Index)
-		}
-		rp.RecordErrors = append(rp.RecordErrors, wire.ProduceResponseRecordError{BatchIndex: r.Index, BatchIndexErrorMessage: wire.Str(r.Reason)})
-	}
-	if rp.ErrorCode != wire.InvalidRecord {
-		return
-	}
-	var first []string
-	for _, r := range rp.RecordErrors[:min(3, len(rp.RecordErrors))] {
-		first = append(first, fmt.Sprintf("RecordError(batchIndex=%d, message='%s')", r.BatchIndex, r.BatchIndexErrorMessage.Value))
-	}
-	rp.ErrorMessage = wire.Str(fmt.Sprintf("%s due to %d record errors in total, and only showing the first three errors at most: [%s]",
-		check.Reason, len(rp.RecordErrors), strings.Join(first, ", ")))
-}
-
-func (s *produce) refusedNothing() bool { return s.firstError() == nil }
-
-func (s *produce) firstError() error {
-	for i := range s.items {
-		if s.items[i].err != nil {
-			return s.items[i].err
-		}
-	}
-	return nil
-}
-
 func (s *produce) abort(err error) {
 	c := s.c
 	s.free()
@@ -687,6 +464,8 @@ func (s *produce) free() {
 	s.n = nil
 	s.c = nil
 	s.items = s.items[:0]
+	s.prepared = 0
+	s.cost = 0
 	s.checked = 0
 	s.next = 0
 	s.named = false

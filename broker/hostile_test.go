@@ -336,7 +336,7 @@ func TestHostileLargeColdRequests(t *testing.T) {
 // Each batch is small enough to be checked on the event loop, but all together are not.
 func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
 	t.Parallel()
-	for codec, most := range map[record.Codec]int{record.LZ4: checkOnLoop/cheapBatchIs - 1, record.Zstd: checkOnLoop/zstdBatchIs - 1} {
+	for codec, most := range map[record.Codec]int{record.LZ4: smallCheck/decompressCost - 1, record.Zstd: smallCheck/(4*decompressCost) - 1} {
 		t.Run(codec.String(), func(t *testing.T) {
 			n := startNode(t)
 			id := createTopic(t, n, "t", 1, "millrace.durability", "os")
@@ -353,7 +353,7 @@ func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
 					}
 					next++
 				}
-				return n.workers.Check.Load().Started
+				return n.workers.Check.Large.Load().Started
 			}
 			if checkersAfter(most) != 0 {
 				t.Errorf("%d small batches were given to a worker", most)

@@ -175,7 +175,7 @@ func (s *produce) traceHold(cause recorder.Cause, since int64) {
 	t := &s.c.reply.Trace
 	if waited := recorder.Now() - since; waited > t.HeldFor {
 		t.Held, t.HeldFor = cause, waited
-		if cause != recorder.Worker {
+		if cause != recorder.Worker && cause != recorder.EventLoop {
 			t.Subject = s.items[s.next].p
 		}
 	}

@@ -57,6 +57,8 @@ type Partition struct {
 	Index  int32
 	opened atomic.Bool // written under mu: highWatermark is known
 	sealed atomic.Bool // written under mu: appends wait for the end of a handover
+	// longAppends counts the running calls of Append with more than longAppend bytes.
+	longAppends atomic.Int32
 
 	// log and flushBatch are written under mu. They change when the replica moves to another
 	// directory.
@@ -167,6 +169,10 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	if err = p.lead(); err != nil {
 		return a, false, err // without the lock, which a blocked write of a follower may hold
 	}
+	if len(b) > longAppend {
+		p.longAppends.Add(1)
+		defer p.longAppends.Add(-1)
+	}
 	p.mu.Lock()
 	c := p.Topic.Config()
 	flush, err := p.writableLocked(c, producerWrites, o.All)
@@ -187,6 +193,13 @@ func (p *Partition) Append(b record.Batch, o AppendOptions, w *AckWaiter) (a eng
 	a.LogStart = logStartOf(p.RemoteList(), a.LogStart)
 	return a, p.completeAppend(c, a, len(b), &o, w, flush), nil
 }
+
+// longAppend is the size in bytes above which the write of a batch takes more than a millisecond.
+const longAppend = 2 << 20
+
+// AppendIsLong reports whether an Append of so many bytes would take too long for an event loop: by its
+// size, or because it would wait for the append of such a batch.
+func (p *Partition) AppendIsLong(size int) bool { return size > longAppend || p.longAppends.Load() > 0 }
 
 // writableLocked returns nil if this broker may append. If flush is set, the caller queues a flush
 // after unlock.
