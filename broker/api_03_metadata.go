@@ -39,22 +39,70 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 		c.reply.Abort(errIsolated)
 		return
 	}
-	missing := n.missingTopics(c, req)
-	if len(missing) == 0 {
-		if n.broker.member.Client.FailoverPending() {
-			c.keep()
-			n.broker.member.Client.AfterFailover(func() { n.respondMetadata(c, req, nil) })
-			return
-		}
-		if req.Topics == nil && c.hasAuthorizer() && n.image().TopicCount() > checkOnLoopTopics {
-			c.holdConnection()
-			n.workers.Check.Go(func() { n.respondMetadata(c, req, nil) })
-			return
-		}
-		n.respondMetadata(c, req, nil)
-		return
+	if c.onLoop() && n.isLongMetadata(c, req) {
+		c.holdConnection()
 	}
-	n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.respondMetadata(c, req, codes) })
+	if missing := n.missingTopics(c, req); len(missing) > 0 {
+		n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.respondMetadata(c, req, codes) })
+	} else if n.broker.member.Client.FailoverPending() {
+		n.broker.member.Client.AfterFailover(func() { n.respondMetadata(c, req, nil) })
+	} else {
+		n.respondMetadata(c, req, nil)
+	}
+}
+
+// respondMetadata sends the response. Any goroutine may call it, because a worker builds a long one.
+// codes has the errors of topics that could not be created.
+func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
+	switch {
+	case !n.isLongMetadata(c, req):
+		n.buildMetadata(c, req, codes)
+	case req.Topics == nil:
+		c.resume(adminLarge, func() { n.buildMetadata(c, req, codes) })
+	default:
+		c.resume(clientLarge, func() { n.buildMetadata(c, req, codes) })
+	}
+}
+
+// The work for a Metadata response is counted in partitions. shortMetadata takes about a millisecond.
+const (
+	shortMetadata     = 5000
+	workForTopic      = 2
+	workForPermission = 8
+)
+
+// isLongMetadata reports whether the response is too much work for an event loop.
+func (n *Node) isLongMetadata(c *call, req *wire.MetadataRequest) bool {
+	topics, partitions := countMetadata(n.image(), req)
+	each := workForTopic
+	if c.hasAuthorizer() {
+		each += workForPermission
+		if req.IncludeTopicAuthorizedOperations {
+			each += workForPermission
+		}
+	}
+	return each*topics+partitions > shortMetadata
+}
+
+// countMetadata returns upper limits of the topics and partitions in a response.
+func countMetadata(im *meta.Image, req *wire.MetadataRequest) (topics, partitions int) {
+	if req.Topics == nil {
+		return im.TopicCount(), im.PartitionCount()
+	}
+	for i := range req.Topics {
+		if t := askedTopic(im, &req.Topics[i]); t != nil {
+			partitions = min(partitions+len(t.Partitions), im.PartitionCount()) // a name may be repeated
+		}
+	}
+	return len(req.Topics), partitions
+}
+
+// askedTopic returns a topic of a request, or nil if it does not exist.
+func askedTopic(im *meta.Image, asked *wire.MetadataRequestTopic) *meta.Topic {
+	if asked.TopicID.IsZero() {
+		return im.TopicByName(asked.Name.Value)
+	}
+	return im.TopicByID(asked.TopicID)
 }
 
 // checkMetadata refuses topic IDs in versions 10 and 11, which have the field but do not support
@@ -80,9 +128,6 @@ func refuseMetadata(req *wire.MetadataRequest, code wire.Code) *wire.MetadataRes
 	}
 	return resp
 }
-
-// checkOnLoopTopics is the number of topics whose permissions an event loop checks for one request.
-const checkOnLoopTopics = 500
 
 // mayCreate reports whether the client may create a topic.
 func (c *call) mayCreate(topic string) bool {
@@ -110,11 +155,13 @@ func (n *Node) missingTopics(c *call, req *wire.MetadataRequest) []string {
 	return slices.Compact(names)
 }
 
-// respondMetadata sends the response. It may run on any goroutine. codes has the errors of topics
-// that could not be created.
-func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
+// buildMetadata builds and sends the response.
+func (n *Node) buildMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
 	b := metadataBuilder{node: n, call: c, conn: c.conn, version: c.header.Version, image: n.image(), operations: req.IncludeTopicAuthorizedOperations}
 	b.resp.Default()
+	topics, partitions := countMetadata(b.image, req)
+	b.resp.Topics = make([]wire.MetadataResponseTopic, 0, min(topics, b.image.TopicCount()))
+	b.spare = make([]wire.MetadataResponsePartition, partitions)
 	b.brokers()
 	if id := b.image.ClusterID(); id != "" {
 		b.resp.ClusterID = wire.Str(id)
@@ -137,12 +184,7 @@ func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[str
 	for i := range req.Topics {
 		asked := &req.Topics[i]
 		byID := !asked.TopicID.IsZero()
-		var t *meta.Topic
-		if byID {
-			t = b.image.TopicByID(asked.TopicID)
-		} else {
-			t = b.image.TopicByName(asked.Name.Value)
-		}
+		t := askedTopic(b.image, asked)
 		name := asked.Name.Value
 		if t != nil {
 			name = t.Name
@@ -172,7 +214,7 @@ func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[str
 			b.absent(asked.Name.Value, codes)
 		}
 	}
-	c.respond(func(dst []byte) []byte { return b.resp.Append(b.version, dst) })
+	c.respondLong(&b.resp, b.size)
 }
 
 // metadataBuilder builds a response from one image.
@@ -184,7 +226,9 @@ type metadataBuilder struct {
 	image      *meta.Image
 	operations bool
 	resp       wire.MetadataResponse
-	alive      []int32 // brokers that a client of this listener can reach, ascending
+	spare      []wire.MetadataResponsePartition // one allocation for the partitions of all topics
+	size       int                              // approximate bytes of the response
+	alive      []int32                          // brokers that a client of this listener can reach, ascending
 	// dirs has the working log directories of each. It is nil if the broker has not reported any.
 	dirs [][]wire.UUID
 }
@@ -219,6 +263,7 @@ func (b *metadataBuilder) addBroker(br *meta.Broker) bool {
 	a.Host = host
 	a.Port = port
 	a.Rack = wire.StrOrNull(br.Rack)
+	b.size += 64 + len(host) + len(br.Rack)
 	return true
 }
 
@@ -274,8 +319,13 @@ func (b *metadataBuilder) topic(t *meta.Topic) {
 	if b.operations {
 		a.TopicAuthorizedOperations = b.call.operations(meta.ACLTopic, t.Name)
 	}
-	for i := range t.Partitions {
-		b.partition(a.AddPartition(), t, int32(i))
+	count := len(t.Partitions)
+	a.Partitions, b.spare = b.spare[:count:count], b.spare[count:]
+	b.size += 30 + len(t.Name)
+	for i := range a.Partitions {
+		p := &a.Partitions[i]
+		b.partition(p, t, int32(i))
+		b.size += 26 + 4*(len(p.ReplicaNodes)+len(p.ISRNodes)+len(p.OfflineReplicas))
 	}
 }
 

@@ -116,6 +116,14 @@ func (t *commitTask) decide(s *group.Shard, now int64) {
 }
 
 func (t *commitTask) respond(code wire.Code) {
+	if t.Bytes > smallResponse { // tested here, so that a small commit allocates no closure
+		t.c.resume(clientLarge, func() { t.send(code) })
+		return
+	}
+	t.send(code)
+}
+
+func (t *commitTask) send(code wire.Code) {
 	t.fill(code)
 	c := t.c
 	r := c.begin()

@@ -27,6 +27,7 @@ type offsetFetch struct {
 	n       *Node
 	c       *call
 	version int16
+	lane    lane // the workers that build a long response
 	groups  []string
 	asks    []group.FetchRequest
 	denied  []bool           // flag for each group, whether the client may not describe it
@@ -65,6 +66,26 @@ func (n *Node) handleOffsetFetch(c *call) {
 		c.fail(errTooManyPartitions)
 		return
 	}
+	all := slices.ContainsFunc(s.req.Groups, func(g wire.OffsetFetchRequestGroup) bool { return g.Topics == nil })
+	many := len(s.req.Groups) > fewGroups
+	s.lane = clientLarge
+	if all || many { // a tool is asking, and the response may be much longer than the request
+		s.lane = adminLarge
+		c.holdConnection()
+	}
+	if many {
+		c.resume(adminLarge, s.submit)
+	} else {
+		s.submit()
+	}
+}
+
+// fewGroups is the number of groups that an event loop passes to their shards for one request.
+const fewGroups = 16
+
+// submit asks the shards of the groups.
+func (s *offsetFetch) submit() {
+	n, c := s.n, s.c
 	s.dropRepeated()
 	for i := range s.req.Groups {
 		s.ask(&s.req.Groups[i])
@@ -75,7 +96,13 @@ func (n *Node) handleOffsetFetch(c *call) {
 			s.got[i] = sh.FetchOffsets(now, &s.asks[i])
 			s.size.Add(int64(fetchedSize(s.got[i])))
 		}
-	}, s.respond)
+	}, func(codes []wire.Code) {
+		if s.size.Load() > smallResponse {
+			c.resume(s.lane, func() { s.respond(codes) })
+		} else {
+			s.respond(codes)
+		}
+	})
 }
 
 // fetchedSize returns the approximate size of a group's offsets in a response, in bytes.
@@ -168,7 +195,7 @@ func (s *offsetFetch) respond(codes []wire.Code) {
 	if s.version < 8 {
 		s.flatten(resp)
 	}
-	s.c.respond(func(dst []byte) []byte { return resp.Append(s.version, dst) })
+	s.c.respondLong(resp, int(s.size.Load()))
 }
 
 // fill adds the offsets of a group to the response, in the order of the request.
@@ -205,6 +232,7 @@ func (s *offsetFetch) fill(rg *wire.OffsetFetchResponseGroup, i int) {
 		}
 		t := rg.AddGroupTopic()
 		t.Name, t.TopicID = g.Name, g.ID
+		t.Partitions = slices.Grow(t.Partitions, len(g.Partitions))
 		for k := range g.Partitions {
 			from, p := &g.Partitions[k], t.AddGroupPartition()
 			p.Index = from.Partition
@@ -223,6 +251,7 @@ func (s *offsetFetch) flatten(resp *wire.OffsetFetchResponse) {
 	for i := range g.Topics {
 		from, t := &g.Topics[i], resp.AddTopic()
 		t.Name = from.Name
+		t.Partitions = slices.Grow(t.Partitions, len(from.Partitions))
 		for j := range from.Partitions {
 			q, p := &from.Partitions[j], t.AddPartition()
 			p.Index = q.Index

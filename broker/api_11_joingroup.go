@@ -86,11 +86,13 @@ func (t *joinTask) respond(code wire.Code) {
 	if t.version < 7 && !resp.ProtocolName.Valid {
 		resp.ProtocolName = wire.Str("")
 	}
+	size := 0
 	for i := range got.Members {
 		m, rm := &got.Members[i], resp.AddMember()
 		rm.MemberID = m.Member
 		rm.GroupInstanceID = m.Instance
 		rm.Metadata = m.Metadata
+		size += 16 + len(m.Member) + len(m.Instance.Value) + len(m.Metadata)
 	}
-	t.c.respond(func(dst []byte) []byte { return resp.Append(t.version, dst) })
+	t.c.respondBySize(size, func() { t.c.respondLong(resp, size) })
 }

@@ -27,9 +27,10 @@ func (n *Node) handleDescribeGroups(c *call, req *wire.DescribeGroupsRequest) {
 	n.broker.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, _ int64, i int) {
 		got[i] = s.Describe(ids[i])
 		_, exists[i] = s.Lookup(ids[i])
-	}, func(codes []wire.Code) {
+	}, onAdmin(c, func(codes []wire.Code) {
 		resp := new(wire.DescribeGroupsResponse)
 		resp.Default()
+		resp.Groups = make([]wire.DescribeGroupsResponseGroup, 0, len(ids))
 		size := 0
 		for i, id := range ids {
 			g := resp.AddGroup()
@@ -52,8 +53,8 @@ func (n *Node) handleDescribeGroups(c *call, req *wire.DescribeGroupsRequest) {
 				g.AuthorizedOperations = c.operations(meta.ACLGroup, id)
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(version, dst) })
-	})
+		c.respondLong(resp, size)
+	}))
 }
 
 // describeGroup adds a group to the response and returns its approximate size in bytes.

@@ -23,7 +23,7 @@ func (n *Node) handleListGroups(c *call, req *wire.ListGroupsRequest) {
 		n.listGroups(c, req)
 		return
 	}
-	n.workers.Cold.Go(func() {
+	c.resume(adminIO, func() {
 		n.broker.groups.LoadAll(n.disks.Data)
 		n.listGroups(c, req)
 	})
@@ -46,9 +46,7 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 		n.broker.groups.SubmitTo(p, coord.NewWalk(step, func(code wire.Code) {
 			codes[i] = code
 			if left.Add(-1) == 0 {
-				// There may be thousands of groups, so the response is not built on a shard's
-				// goroutine.
-				n.workers.Check.Go(func() { respondListGroups(c, lists, codes) })
+				c.resume(adminLarge, func() { respondListGroups(c, lists, codes) })
 			}
 		}))
 	}
@@ -57,6 +55,11 @@ func (n *Node) listGroups(c *call, req *wire.ListGroupsRequest) {
 func respondListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 	resp := new(wire.ListGroupsResponse)
 	resp.Default()
+	count, size := 0, 0
+	for _, list := range lists {
+		count += len(list)
+	}
+	resp.Groups = make([]wire.ListGroupsResponseGroup, 0, count)
 	all := c.allowedSilently(meta.OpDescribe, meta.ACLCluster, meta.ClusterName)
 	for i := range lists {
 		switch codes[i] {
@@ -75,11 +78,12 @@ func respondListGroups(c *call, lists [][]group.Listing, codes []wire.Code) {
 			g.ProtocolType = l.ProtocolType
 			g.GroupState = l.State.String()
 			g.GroupType = l.Kind.String()
+			size += 8 + len(g.GroupID) + len(g.ProtocolType) + len(g.GroupState) + len(g.GroupType)
 		}
 	}
 	if resp.ErrorCode != wire.None {
 		resp.Groups = nil
 	}
 	slices.SortFunc(resp.Groups, func(a, b wire.ListGroupsResponseGroup) int { return strings.Compare(a.GroupID, b.GroupID) })
-	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+	c.respondLong(resp, size)
 }

@@ -124,6 +124,7 @@ func (h *controllerHalf) addTopicSettings(req *wire.CreateTopicsRequest, resp *w
 	for i := range req.Topics {
 		asked[req.Topics[i].Name] = &req.Topics[i]
 	}
+	shared := map[string][]wire.CreateTopicsResponseConfig{} // by settingsKey
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		t.Configs = []wire.CreateTopicsResponseConfig{}
@@ -134,6 +135,11 @@ func (h *controllerHalf) addTopicSettings(req *wire.CreateTopicsRequest, resp *w
 		for _, s := range asked[t.Name].Configs {
 			overrides[s.Name] = s.Value.Value
 		}
+		key := settingsKey(overrides, nil)
+		if configs, ok := shared[key]; ok {
+			t.Configs = configs
+			continue
+		}
 		for _, e := range h.config.EffectiveTopic(overrides) {
 			s := t.AddConfig()
 			s.Name = e.Name
@@ -142,6 +148,7 @@ func (h *controllerHalf) addTopicSettings(req *wire.CreateTopicsRequest, resp *w
 			s.ConfigSource = int8(e.Source)
 			s.IsSensitive = e.Sensitive
 		}
+		shared[key] = t.Configs
 	}
 }
 

@@ -48,7 +48,7 @@ func (n *Node) handleDeleteRecords(c *call, req *wire.DeleteRecordsRequest) {
 	}
 	d.left.Store(int64(len(d.parts)))
 	for range min(len(d.parts), deletionsAtOnce) {
-		n.workers.Cold.Go(d.one)
+		n.workers.AdminIO.Go(d.one)
 	}
 }
 
@@ -87,7 +87,7 @@ func (d *recordsDeletion) one() {
 	case left == 0:
 		d.respond()
 	case left >= deletionsAtOnce: // the running ones continue with the rest
-		d.n.workers.Cold.Go(d.one)
+		d.n.workers.AdminIO.Go(d.one)
 	}
 }
 

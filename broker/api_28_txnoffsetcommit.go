@@ -140,7 +140,9 @@ func (t *txnCommitTask) verify() {
 		}})
 }
 
-func (t *txnCommitTask) respond(code wire.Code) {
+func (t *txnCommitTask) respond(code wire.Code) { t.c.respondBySize(t.Bytes, func() { t.send(code) }) }
+
+func (t *txnCommitTask) send(code wire.Code) {
 	c := t.c
 	version := c.header.Version
 	if code == wire.NotEnoughReplicas || (code == wire.CoordinatorLoadInProgress && version < 2) {

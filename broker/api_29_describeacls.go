@@ -28,44 +28,45 @@ func (n *Node) handleDescribeACLs(c *call, req *wire.DescribeAclsRequest) {
 	}
 	resp := new(wire.DescribeAclsResponse)
 	resp.Default()
+	size := 0
 	respond := func(err error) {
 		resp.ErrorMessage = wire.Str("") // as in Kafka
 		if err != nil {
-			resp.Resources = nil
+			resp.Resources, size = nil, 0
 			resp.ErrorCode, resp.ErrorMessage = codeOf(err), wire.Str(messageOr(err))
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		c.respondLong(resp, size)
 	}
 	if err := c.mayManageACLs(meta.OpDescribe); err != nil {
 		respond(err)
 		return
 	}
-	n.workers.Check.Go(func() { // there may be very many ACLs
-		var last *wire.DescribeAclsResponseResource
-		count := 0
-		n.image().EachMatchingACL(&filter, func(a *meta.ACL) bool {
-			if count++; count > maxACLsInResponse {
-				return false
-			}
-			if last == nil || last.ResourceType != int8(a.Resource) || last.PatternType != int8(a.Pattern) || last.ResourceName != a.Name {
-				last = resp.AddResource()
-				last.ResourceType = int8(a.Resource)
-				last.PatternType = int8(a.Pattern)
-				last.ResourceName = a.Name
-			}
-			x := last.AddACL()
-			x.Principal = a.Principal
-			x.Host = a.Host
-			x.Operation = int8(a.Operation)
-			x.PermissionType = int8(a.Permission)
-			return true
-		})
-		if count > maxACLsInResponse {
-			respond(errManyACLs)
-			return
+	var last *wire.DescribeAclsResponseResource
+	count := 0
+	n.image().EachMatchingACL(&filter, func(a *meta.ACL) bool {
+		if count++; count > maxACLsInResponse {
+			return false
 		}
-		respond(nil)
+		if last == nil || last.ResourceType != int8(a.Resource) || last.PatternType != int8(a.Pattern) || last.ResourceName != a.Name {
+			last = resp.AddResource()
+			last.ResourceType = int8(a.Resource)
+			last.PatternType = int8(a.Pattern)
+			last.ResourceName = a.Name
+			size += 8 + len(a.Name)
+		}
+		x := last.AddACL()
+		x.Principal = a.Principal
+		x.Host = a.Host
+		x.Operation = int8(a.Operation)
+		x.PermissionType = int8(a.Permission)
+		size += 6 + len(a.Principal) + len(a.Host)
+		return true
 	})
+	if count > maxACLsInResponse {
+		respond(errManyACLs)
+		return
+	}
+	respond(nil)
 }
 
 var (

@@ -2,6 +2,8 @@ package broker
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/millrace/millrace/internal/config"
@@ -34,16 +36,13 @@ const (
 const maxConfigsResponse = 32 << 20
 
 func (n *Node) handleDescribeConfigs(c *call, req *wire.DescribeConfigsRequest) {
-	// A request may name thousands of resources with 350 settings each, so it is not processed on
-	// the event loop.
-	n.workers.Check.Go(func() {
-		d := configsBuilder{node: n, call: c, synonyms: req.IncludeSynonyms, docs: req.IncludeDocumentation}
-		d.resp.Default()
-		for i := range req.Resources {
-			d.describe(&req.Resources[i])
-		}
-		c.respond(func(dst []byte) []byte { return d.resp.Append(c.header.Version, dst) })
-	})
+	d := configsBuilder{node: n, call: c, synonyms: req.IncludeSynonyms, docs: req.IncludeDocumentation, topics: map[string]describedConfigs{}}
+	d.resp.Default()
+	d.resp.Results = make([]wire.DescribeConfigsResponseResult, 0, len(req.Resources))
+	for i := range req.Resources {
+		d.describe(&req.Resources[i])
+	}
+	c.respondLong(&d.resp, d.encoded)
 }
 
 // mayConfigure returns an error code if the client may not see or change the settings of a
@@ -67,13 +66,41 @@ type configsBuilder struct {
 	call           *call
 	synonyms, docs bool // the client has requested synonyms, or documentation
 	resp           wire.DescribeConfigsResponse
-	size           int            // approximate size in bytes
+	size           int            // work so far, as the approximate bytes of a response with all settings
+	encoded        int            // approximate size of the response in bytes
 	broker         []config.Entry // the settings of this broker, after their first use
+	// topics has the described settings by settingsKey. Most topics have the same ones, so their
+	// results share a slice.
+	topics map[string]describedConfigs
+}
+
+// describedConfigs has the requested settings of a resource.
+type describedConfigs struct {
+	configs []wire.DescribeConfigsResponseConfig
+	all     int // number of settings, including those that are not requested
+	size    int // approximate size in bytes
+}
+
+// settingsKey returns the same text for the same settings and the same requested names.
+func settingsKey(set map[string]string, requested []string) string {
+	if len(set) == 0 && len(requested) == 0 {
+		return ""
+	}
+	var key []byte
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		key = append(strconv.AppendQuote(key, name), '=')
+		key = strconv.AppendQuote(key, set[name])
+	}
+	for _, name := range requested {
+		key = strconv.AppendQuote(key, name)
+	}
+	return string(key)
 }
 
 func (d *configsBuilder) describe(resource *wire.DescribeConfigsRequestResource) {
 	result := d.resp.AddResult()
 	d.size += 16 + len(resource.ResourceName)
+	d.encoded += 16 + len(resource.ResourceName)
 	result.ResourceType, result.ResourceName = resource.ResourceType, resource.ResourceName
 	if d.size > maxConfigsResponse {
 		result.ErrorCode, result.ErrorMessage = wire.PolicyViolation, wire.Str("The response would be too large: request fewer resources at a time.")
@@ -83,66 +110,83 @@ func (d *configsBuilder) describe(resource *wire.DescribeConfigsRequestResource)
 		result.ErrorCode, result.ErrorMessage = code, wire.Str(code.Message())
 		return
 	}
-	entries, err := d.entries(resource.ResourceType, resource.ResourceName)
+	described, err := d.resource(resource)
 	if err != nil {
 		result.ErrorCode, result.ErrorMessage = err.code, wire.Str(err.text)
 		return
 	}
 	result.ErrorMessage = wire.Str("") // as in Kafka
-	d.size += 16 * len(entries)        // also counts the work for settings that are not requested
-	var wanted map[string]bool
-	if len(resource.ConfigurationKeys) > 0 {
-		wanted = make(map[string]bool, len(resource.ConfigurationKeys))
-		for _, key := range resource.ConfigurationKeys {
-			wanted[key] = true
-		}
+	result.Configs = described.configs
+	d.size += described.size + 16*described.all // also counts the work for settings that are not requested
+	d.encoded += described.size
+}
+
+// resource returns the requested settings of a resource.
+func (d *configsBuilder) resource(r *wire.DescribeConfigsRequestResource) (describedConfigs, *refusal) {
+	if r.ResourceType != topicResource {
+		entries, err := d.entries(r.ResourceType, r.ResourceName)
+		return d.requested(entries, r.ConfigurationKeys), err
+	}
+	if reason := meta.CheckName(r.ResourceName); reason != "" {
+		return describedConfigs{}, &refusal{wire.InvalidTopicException, reason}
+	}
+	t := d.node.image().TopicByName(r.ResourceName)
+	if t == nil {
+		return describedConfigs{}, &refusal{wire.UnknownTopicOrPartition, ""}
+	}
+	key := settingsKey(t.Config, r.ConfigurationKeys)
+	described, ok := d.topics[key]
+	if !ok {
+		described = d.requested(d.node.config.DescribeTopic(t.Config), r.ConfigurationKeys)
+		d.topics[key] = described
+	}
+	return described, nil
+}
+
+// requested converts the entries with the given names, or all without names.
+func (d *configsBuilder) requested(entries []config.Entry, names []string) describedConfigs {
+	described := describedConfigs{all: len(entries)}
+	wanted := make(map[string]bool, len(names))
+	for _, name := range names {
+		wanted[name] = true
+	}
+	if len(names) == 0 {
+		described.configs = make([]wire.DescribeConfigsResponseConfig, 0, len(entries))
 	}
 	for i := range entries {
-		if wanted == nil || wanted[entries[i].Name] {
-			d.add(result, &entries[i])
+		if len(names) == 0 || wanted[entries[i].Name] {
+			d.add(&described, &entries[i])
 		}
 	}
+	return described
 }
 
-func (d *configsBuilder) add(result *wire.DescribeConfigsResponseResult, e *config.Entry) {
-	s := result.AddConfig()
-	s.Name = e.Name
-	s.Value = entryValue(*e)
-	s.ReadOnly = e.ReadOnly
-	s.ConfigSource = int8(e.Source)
-	s.IsSensitive = e.Sensitive
-	s.ConfigType = int8(e.Type)
-	d.size += 16 + len(e.Name) + len(e.Value)
+func (d *configsBuilder) add(to *describedConfigs, e *config.Entry) {
+	s := wire.DescribeConfigsResponseConfig{
+		Name: e.Name, Value: entryValue(*e), ReadOnly: e.ReadOnly, ConfigSource: int8(e.Source), IsSensitive: e.Sensitive, ConfigType: int8(e.Type),
+	}
+	to.size += 16 + len(e.Name) + len(e.Value)
 	if d.docs {
 		s.Documentation = wire.Str(e.Doc)
-		d.size += len(e.Doc)
+		to.size += len(e.Doc)
 	}
-	if !d.synonyms {
-		return
-	}
-	for _, from := range e.Synonyms {
-		y := s.AddSynonym()
-		y.Name, y.Source = from.Name, int8(from.Source)
-		if !from.Null {
-			y.Value = wire.Str(from.Value)
+	if d.synonyms {
+		for _, from := range e.Synonyms {
+			y := s.AddSynonym()
+			y.Name, y.Source = from.Name, int8(from.Source)
+			if !from.Null {
+				y.Value = wire.Str(from.Value)
+			}
+			to.size += 8 + len(from.Name) + len(from.Value)
 		}
-		d.size += 8 + len(from.Name) + len(from.Value)
 	}
+	to.configs = append(to.configs, s)
 }
 
-// entries returns the settings of a resource in the order of their names.
+// entries returns the settings of a resource other than a topic, in the order of their names.
 func (d *configsBuilder) entries(kind int8, name string) ([]config.Entry, *refusal) {
 	n := d.node
 	switch kind {
-	case topicResource:
-		if reason := meta.CheckName(name); reason != "" {
-			return nil, &refusal{wire.InvalidTopicException, reason}
-		}
-		t := n.image().TopicByName(name)
-		if t == nil {
-			return nil, &refusal{wire.UnknownTopicOrPartition, ""}
-		}
-		return n.config.DescribeTopic(t.Config), nil
 	case subscriptionResource:
 		if name == "" {
 			return nil, &refusal{wire.InvalidRequest, "Client metrics subscription name must not be empty"}

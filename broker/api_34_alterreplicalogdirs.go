@@ -35,9 +35,7 @@ func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsR
 		return
 	}
 	allowed := c.allowedOnCluster(meta.OpAlter)
-	// A move begins with file work, so the request is not processed on the event loop.
-	c.keep()
-	n.workers.Cold.Go(func() {
+	c.resume(adminIO, func() { // a move begins with file work
 		resp := new(wire.AlterReplicaLogDirsResponse)
 		resp.Default()
 		for _, t := range requestedDirs(req) {

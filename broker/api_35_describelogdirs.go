@@ -40,31 +40,45 @@ func (n *Node) handleDescribeLogDirs(c *call, req *wire.DescribeLogDirsRequest) 
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}
-	// The request reads the file system and may list very many partitions, so it is not processed
-	// on the event loop.
-	n.workers.Cold.Go(func() {
+	c.resume(adminIO, func() {
 		if req.Topics == nil {
 			n.broker.losses.Search()
 		}
-		add := func(path string) *wire.DescribeLogDirsResponseResult {
-			d := resp.AddResult()
-			d.LogDir, d.IsCordoned = cordon.Absolute(path), n.broker.cordons.Has(path)
-			return d
+		n.addLogDirs(resp)
+		next := c.adminLane()
+		if req.Topics == nil {
+			next = adminLarge
 		}
-		for _, dir := range n.disks.Data {
-			d := add(dir.Path())
-			if total, usable, err := dir.Space(); err == nil && dir.Err() == nil {
-				d.TotalBytes, d.UsableBytes = total, usable
-				(&dirSizes{d, dir, n.broker.table, n.broker.mover}).list(n.image(), req)
-			} else {
-				d.ErrorCode = wire.KafkaStorageError
+		c.resume(next, func() {
+			for i, dir := range n.disks.Data {
+				if d := &resp.Results[i]; d.ErrorCode == wire.None {
+					(&dirSizes{d, dir, n.broker.table, n.broker.mover}).list(n.image(), req)
+				}
 			}
-		}
-		for _, path := range n.disks.NotFound {
-			add(path).ErrorCode = wire.KafkaStorageError
-		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+			c.respondWith(resp)
+		})
 	})
+}
+
+// addLogDirs adds the directories without their partitions, first those of disks.Data. It asks the
+// file systems for their sizes, and so it may block.
+func (n *Node) addLogDirs(resp *wire.DescribeLogDirsResponse) {
+	add := func(path string) *wire.DescribeLogDirsResponseResult {
+		d := resp.AddResult()
+		d.LogDir, d.IsCordoned = cordon.Absolute(path), n.broker.cordons.Has(path)
+		return d
+	}
+	for _, dir := range n.disks.Data {
+		d := add(dir.Path())
+		if total, usable, err := dir.Space(); err == nil && dir.Err() == nil {
+			d.TotalBytes, d.UsableBytes = total, usable
+		} else {
+			d.ErrorCode = wire.KafkaStorageError
+		}
+	}
+	for _, path := range n.disks.NotFound {
+		add(path).ErrorCode = wire.KafkaStorageError
+	}
 }
 
 // dirSizes builds the result of one log directory.

@@ -15,7 +15,7 @@ import (
 //   - delegation.HolderType lets an administrator list the tokens of any user.
 
 func (n *Node) handleDescribeDelegationToken(c *call, req *wire.DescribeDelegationTokenRequest) {
-	if c.client.node || !c.client.auth.MayManageTokens() {
+	if !c.mayManageTokens {
 		resp := &wire.DescribeDelegationTokenResponse{ErrorCode: wire.DelegationTokenRequestNotAllowed}
 		if !n.tokens.Enabled() && delegation.AsksForHolders(req) {
 			resp.ErrorCode = wire.DelegationTokenAuthDisabled // `user delete` then has nothing to warn of
@@ -23,13 +23,11 @@ func (n *Node) handleDescribeDelegationToken(c *call, req *wire.DescribeDelegati
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}
-	caller := delegation.Caller{User: c.client.auth.Principal.Name, Allowed: c.allowedSilently}
-	n.workers.Check.Go(func() { // there may be very many tokens
-		resp, foreign := n.tokens.Describe(n.image(), caller, req)
-		if foreign > 0 && n.permissions.denials.first(n.now(), denial{name: config.TokenKey}) {
-			n.log.Warn("delegation tokens were created with another key than this node has, so they are not listed", "tokens", foreign,
-				"remedy", "give all brokers and controllers the same "+config.TokenKey)
-		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+	caller := delegation.Caller{User: c.userName(), Allowed: c.allowedSilently}
+	resp, foreign := n.tokens.Describe(n.image(), caller, req)
+	if foreign > 0 && n.permissions.denials.first(n.now(), denial{name: config.TokenKey}) {
+		n.log.Warn("delegation tokens were created with another key than this node has, so they are not listed", "tokens", foreign,
+			"remedy", "give all brokers and controllers the same "+config.TokenKey)
+	}
+	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 }

@@ -37,7 +37,7 @@ func (n *Node) handleDeleteGroups(c *call, req *wire.DeleteGroupsRequest) {
 		if decided[i] == wire.None && changes[i] == nil {
 			decided[i] = s.Delete(now, ids[i])
 		}
-	}, func(codes []wire.Code) {
+	}, onAdmin(c, func(codes []wire.Code) {
 		resp := &wire.DeleteGroupsResponse{Results: make([]wire.DeleteGroupsResponseResult, len(ids))}
 		var left atomic.Int64
 		left.Store(1)
@@ -58,7 +58,7 @@ func (n *Node) handleDeleteGroups(c *call, req *wire.DeleteGroupsRequest) {
 			}
 		}
 		done()
-	})
+	}))
 }
 
 // deleteShareGroup deletes the states of a share group, and then the group.

@@ -28,24 +28,21 @@ func (n *Node) handleListPartitionReassignments(c *call, req *wire.ListPartition
 		respondReassignmentsDenied(c, req)
 		return
 	}
-	// A cluster may have very many partitions, so they are not listed on the event loop.
-	n.workers.Check.Go(func() {
-		resp := new(wire.ListPartitionReassignmentsResponse)
-		resp.Default()
-		var topic *wire.ListPartitionReassignmentsResponseTopic
-		for _, r := range meta.ListPartitionReassignments(n.image(), topics) {
-			if topic == nil || topic.Name != r.Topic {
-				topic = resp.AddTopic()
-				topic.Name = r.Topic
-			}
-			p := topic.AddPartition()
-			p.PartitionIndex = r.Partition
-			p.Replicas = r.Replicas
-			p.AddingReplicas = r.Adding
-			p.RemovingReplicas = r.Removing
+	resp := new(wire.ListPartitionReassignmentsResponse)
+	resp.Default()
+	var topic *wire.ListPartitionReassignmentsResponseTopic
+	for _, r := range meta.ListPartitionReassignments(n.image(), topics) {
+		if topic == nil || topic.Name != r.Topic {
+			topic = resp.AddTopic()
+			topic.Name = r.Topic
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+		p := topic.AddPartition()
+		p.PartitionIndex = r.Partition
+		p.Replicas = r.Replicas
+		p.AddingReplicas = r.Adding
+		p.RemovingReplicas = r.Removing
+	}
+	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 }
 
 // respondReassignmentsDenied repeats the partitions of the request without their replicas, as Kafka

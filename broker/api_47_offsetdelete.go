@@ -55,7 +55,8 @@ func (n *Node) handleOffsetDelete(c *call) {
 		s.respond(wire.InvalidGroupID)
 		return
 	}
-	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }, s.respond))
+	decide := func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }
+	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), decide, onAdmin(c, s.respond)))
 }
 
 // sort separates the partitions of a topic that exist from the others.

@@ -36,24 +36,22 @@ func (n *Node) handleDescribeClientQuotas(c *call, req *wire.DescribeClientQuota
 	}
 	resp.ErrorMessage = wire.Str("") // as in Kafka
 	resp.Entries = []wire.DescribeClientQuotasResponseEntry{}
-	n.workers.Check.Go(func() { // there may be very many quotas
-		n.image().EachQuota(func(e *meta.QuotaEntity, values map[string]float64) bool {
-			if !filter.matches(e) {
-				return true
-			}
-			entry := resp.AddEntry()
-			e.EachPart(func(kind string, name meta.QuotaName) {
-				x := entry.AddEntity()
-				x.EntityType, x.EntityName = kind, wire.NullString{Value: name.Name, Valid: name.Kind == meta.QuotaNamed}
-			})
-			for _, key := range slices.Sorted(maps.Keys(values)) {
-				v := entry.AddValue()
-				v.Key, v.Value = key, values[key]
-			}
+	n.image().EachQuota(func(e *meta.QuotaEntity, values map[string]float64) bool {
+		if !filter.matches(e) {
 			return true
+		}
+		entry := resp.AddEntry()
+		e.EachPart(func(kind string, name meta.QuotaName) {
+			x := entry.AddEntity()
+			x.EntityType, x.EntityName = kind, wire.NullString{Value: name.Name, Valid: name.Kind == meta.QuotaNamed}
 		})
-		respond()
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			v := entry.AddValue()
+			v.Key, v.Value = key, values[key]
+		}
+		return true
 	})
+	respond()
 }
 
 // quotaFilter selects entities. A part of exact with the kind QuotaAbsent matches everything.

@@ -34,10 +34,8 @@ func (n *Node) handleDescribeUserScramCredentials(c *call, req *wire.DescribeUse
 	}
 	resp.ErrorMessage = wire.Str("") // not null, as in Kafka
 
-	n.workers.Check.Go(func() { // there may be very many users
-		describeScramUsers(n.image(), req, resp)
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+	describeScramUsers(n.image(), req, resp)
+	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 }
 
 // describeScramUsers adds the requested users to the response.

@@ -12,15 +12,10 @@ import (
 // The copy of a cluster link lists none until it is taken over. Its transactions have their
 // coordinators at the source, so tools would take them for hanging ones.
 
-func (n *Node) handleDescribeProducers(c *call) {
-	c.keep()
-	req := new(wire.DescribeProducersRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
-	n.workers.Cold.Go(func() { // logs may have to be opened
+func (n *Node) handleDescribeProducers(c *call, req *wire.DescribeProducersRequest) {
+	c.resume(adminIO, func() { // logs may have to be opened
 		resp := new(wire.DescribeProducersResponse)
+		size := 0
 		for i := range req.Topics {
 			t := &req.Topics[i]
 			rt := wire.DescribeProducersResponseTopic{Name: t.Name}
@@ -34,15 +29,17 @@ func (n *Node) handleDescribeProducers(c *call) {
 				}
 				list, err := n.producersOf(t.Name, index)
 				rt.Partitions = append(rt.Partitions, describeProducers(index, list, err))
+				size += 16 + 40*len(list)
 			}
 			resp.Topics = append(resp.Topics, rt)
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		c.resume(adminLaneFor(size), func() { c.respondLong(resp, size) })
 	})
 }
 
 func describeProducers(index int32, list []engine.Producer, err error) wire.DescribeProducersResponsePartition {
 	rp := wire.DescribeProducersResponsePartition{PartitionIndex: index}
+	rp.ActiveProducers = make([]wire.DescribeProducersResponseProducer, 0, len(list))
 	if err != nil {
 		rp.ErrorCode = readCodeOf(err)
 		rp.ErrorMessage = wire.StrOrNull(messageOf(err))

@@ -34,7 +34,7 @@ func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransaction
 				return
 			}
 		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
+		c.respondLong(resp, size)
 	}
 	places := map[int32][]int{}
 	topic := n.image().TopicByName(meta.TransactionsTopic)
@@ -55,7 +55,7 @@ func (n *Node) handleDescribeTransactions(c *call, req *wire.DescribeTransaction
 	left.Store(int32(len(places)) + 1)
 	one := func() {
 		if left.Add(-1) == 0 {
-			n.workers.Check.Go(finish) // the response may be long
+			c.resume(c.adminLane(), finish)
 		}
 	}
 	for p, places := range places {

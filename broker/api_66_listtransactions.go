@@ -18,7 +18,11 @@ import (
 //     Kafka.
 
 func (n *Node) handleListTransactions(c *call, req *wire.ListTransactionsRequest) {
-	n.workers.Cold.Go(func() { // after a start, the shards have to be found first
+	if n.broker.transactions.FoundAll() {
+		n.listTransactions(c, req)
+		return
+	}
+	c.resume(adminIO, func() { // after a start, the shards have to be found first
 		n.broker.transactions.LoadAll(n.disks.Data)
 		n.listTransactions(c, req)
 	})
@@ -61,7 +65,7 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 	left.Store(int32(len(partitions)) + 1)
 	one := func() {
 		if left.Add(-1) == 0 {
-			n.workers.Check.Go(finish) // there may be many thousands
+			c.resume(adminLarge, finish)
 		}
 	}
 	for i, p := range partitions {

@@ -34,7 +34,8 @@ func (n *Node) handlePushTelemetry(c *call) {
 	c.keep()
 	_ = req.Decode(c.header.Version, c.body) // the frame may have moved; it was decoded before
 	metrics := req.Metrics
-	n.workers.Check.Go(func() { c.respondToPush(push.Decode(metrics)) })
+	c.holdConnection()
+	c.resume(adminLarge, func() { c.respondToPush(push.Decode(metrics)) })
 }
 
 func (c *call) respondToPush(code wire.Code) {

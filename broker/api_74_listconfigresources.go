@@ -47,23 +47,20 @@ func (n *Node) handleListConfigResources(c *call, req *wire.ListConfigResourcesR
 			return true
 		})
 	}
-	// There may be very many topics, so they are not listed on the event loop.
-	n.workers.Check.Go(func() {
-		if slices.Contains(types, subscriptionResource) {
-			im.EachSubscription(func(name string, _ map[string]string) bool {
-				add(subscriptionResource, name)
-				return true
-			})
-		}
-		if slices.Contains(types, groupResource) {
-			im.EachConfiguredGroup(func(id string) { add(groupResource, id) })
-		}
-		if slices.Contains(types, topicResource) {
-			im.EachTopic(func(t *meta.Topic) bool {
-				add(topicResource, t.Name)
-				return true
-			})
-		}
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+	if slices.Contains(types, subscriptionResource) {
+		im.EachSubscription(func(name string, _ map[string]string) bool {
+			add(subscriptionResource, name)
+			return true
+		})
+	}
+	if slices.Contains(types, groupResource) {
+		im.EachConfiguredGroup(func(id string) { add(groupResource, id) })
+	}
+	if slices.Contains(types, topicResource) {
+		im.EachTopic(func(t *meta.Topic) bool {
+			add(topicResource, t.Name)
+			return true
+		})
+	}
+	c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 }

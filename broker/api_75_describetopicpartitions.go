@@ -22,17 +22,14 @@ func (n *Node) handleDescribeTopicPartitions(c *call, req *wire.DescribeTopicPar
 		c.fail(errTooManyPartitions)
 		return
 	}
-	// A request may name very many topics, so it is not processed on the event loop.
-	n.workers.Check.Go(func() {
-		d := topicsPage{
-			metadata: metadataBuilder{node: n, call: c, conn: c.conn, version: apiFor(wire.KeyMetadata).max, image: n.image()},
-			left:     max(1, min(int(req.ResponsePartitionLimit), n.config.Int("max.request.partition.size.limit"))),
-		}
-		d.resp.Default()
-		d.metadata.brokers()
-		d.describe(req)
-		c.respond(func(dst []byte) []byte { return d.resp.Append(c.header.Version, dst) })
-	})
+	d := topicsPage{
+		metadata: metadataBuilder{node: n, call: c, conn: c.conn, version: apiFor(wire.KeyMetadata).max, image: n.image()},
+		left:     max(1, min(int(req.ResponsePartitionLimit), n.config.Int("max.request.partition.size.limit"))),
+	}
+	d.resp.Default()
+	d.metadata.brokers()
+	d.describe(req)
+	c.respond(func(dst []byte) []byte { return d.resp.Append(c.header.Version, dst) })
 }
 
 // topicsPage builds a response.

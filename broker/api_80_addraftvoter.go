@@ -19,13 +19,7 @@ import (
 //   - A node that runs alone responds with UNSUPPORTED_VERSION, as Kafka does with a fixed set of
 //     voters.
 
-func (h *controllerHalf) handleAddRaftVoter(c *call) {
-	c.keep()
-	req := new(wire.AddRaftVoterRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleAddRaftVoter(c *call, req *wire.AddRaftVoterRequest) {
 	build := func(err error) response {
 		resp := new(wire.AddRaftVoterResponse)
 		resp.Default()

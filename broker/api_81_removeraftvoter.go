@@ -15,13 +15,7 @@ import (
 // removeVoterWithin is the longest time for which a request waits for another change of the voters.
 const removeVoterWithin = 10 * time.Second
 
-func (h *controllerHalf) handleRemoveRaftVoter(c *call) {
-	c.keep()
-	req := new(wire.RemoveRaftVoterRequest)
-	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+func (h *controllerHalf) handleRemoveRaftVoter(c *call, req *wire.RemoveRaftVoterRequest) {
 	build := func(err error) response {
 		resp := new(wire.RemoveRaftVoterResponse)
 		resp.Default()

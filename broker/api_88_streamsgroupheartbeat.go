@@ -45,10 +45,10 @@ func (n *Node) handleStreamsGroupHeartbeat(c *call) {
 	t.c, t.client = c, c.groupClient()
 	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes && t.req.Topology == nil
 	t.reset()
-	if t.Quick {
+	if t.Quick || !c.onLoop() {
 		t.submit()
 	} else {
-		n.workers.Check.Go(t.submit) // the check of a topology is too slow for an event loop
+		c.resume(clientSmall, t.submit) // the check of a topology is too slow for an event loop
 	}
 }
 
@@ -92,7 +92,7 @@ func (t *streamsHeartbeatTask) respond(code wire.Code) {
 		t.reset()
 		t.resp.ErrorCode = code
 	case t.missing != nil:
-		t.c.node.workers.Check.Go(t.createAndSend)
+		t.c.resume(clientSmall, t.createAndSend)
 		return
 	}
 	t.send()

@@ -54,7 +54,7 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call, req *wire.DescribeShareG
 				addShareOffsets(&resp.Groups[i], t.Name, t.ID, partitions, wire.None)
 			}
 		})
-	}, func(codes []wire.Code) {
+	}, onAdmin(c, func(codes []wire.Code) {
 		if count.Load() > maxPartitions {
 			c.fail(errResponseTooLarge)
 			return
@@ -64,10 +64,8 @@ func (n *Node) handleDescribeShareGroupOffsets(c *call, req *wire.DescribeShareG
 				resp.Groups[i] = shareOffsetsOfGroup{GroupID: ids[i], ErrorCode: code, ErrorMessage: wire.Str(code.Message())}
 			}
 		}
-		n.findShareOffsets(resp.Groups, func() {
-			c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-		})
-	})
+		n.findShareOffsets(c, resp.Groups, func() { c.respondLong(resp, 32*int(count.Load())) })
+	}))
 }
 
 // namedShareOffsets returns the response for a group with the partitions that the request names.
@@ -114,7 +112,7 @@ func messageOfCode(code wire.Code) wire.NullString {
 
 // findShareOffsets sets the offsets and the lags of the partitions of the topics with an id. done
 // is called on a worker.
-func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
+func (n *Node) findShareOffsets(c *call, groups []shareOffsetsOfGroup, done func()) {
 	type wanted struct {
 		sharelink.Call
 		name logends.Partition
@@ -144,7 +142,7 @@ func (n *Node) findShareOffsets(groups []shareOffsetsOfGroup, done func()) {
 	}
 	onResponse := func() {
 		if left.Add(-1) == 0 {
-			n.workers.Cold.Go(finish) // it waits for other leaders
+			c.resume(adminIO, finish) // it waits for other leaders
 		}
 	}
 	for _, g := range groups {

@@ -69,7 +69,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call, req *wire.AlterShareGroupOf
 	}
 	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal) {
 		return s.AlterShareOffsets(now, req.GroupID, partitions)
-	}, respond)
+	}, onAdmin(c, respond))
 }
 
 // shareTopic returns a topic in which the client wants to change offsets, or the error code.

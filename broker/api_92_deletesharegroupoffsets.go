@@ -44,7 +44,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call, req *wire.DeleteShareGroup
 	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (_ *group.ShareChange, refusal group.Refusal) {
 		change, refusal = s.DeleteShareOffsets(now, req.GroupID, ids)
 		return change, refusal
-	}, respond)
+	}, onAdmin(c, respond))
 }
 
 // reportDeletedTopics sets the results of the topics that exist. change is nil if none has states.

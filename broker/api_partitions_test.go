@@ -375,10 +375,10 @@ func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 	t.Parallel()
 	a := startAdminNode(t)
 	a.mustCreate(newTopic("d", 100, 1))
-	cold := &a.workers.Cold
+	pool := &a.workers.AdminIO
 	hold := make(chan struct{})
-	for range cold.Load().Limit {
-		cold.Go(func() { <-hold })
+	for range pool.Load().Limit {
+		pool.Go(func() { <-hold })
 	}
 	partitions := map[int32]int64{}
 	for i := range int32(100) {
@@ -388,13 +388,13 @@ func TestDeleteRecordsLeavesRoomForOthers(t *testing.T) {
 	go func() { answer <- a.deleteRecords(2, partitions, "d") }()
 	queued := 0
 	wait.For(t, "the request", func() bool {
-		queued = cold.Load().Queued
+		queued = pool.Load().Queued
 		return queued > 0
 	})
 	for range 2 * runtime.GOMAXPROCS(0) { // its loop has come to others since: no more of it comes
 		ask[*kmsg.ApiVersionsResponse](dial(t, a.Node), kmsg.NewPtrApiVersionsRequest())
 	}
-	queued = cold.Load().Queued
+	queued = pool.Load().Queued
 	if queued > 16 {
 		t.Errorf("%d partitions are queued at once", queued)
 	}

@@ -114,7 +114,7 @@ func (c *call) operations(on meta.ACLResource, name string) int32 {
 
 // mayUse reports whether the client may read or write a topic. t is nil if the topic does not
 // exist. A connection remembers the topics that it may use until the ACLs change, so Produce and
-// Fetch need one look-up. It must be called on the event loop of the connection.
+// Fetch need one look-up. Only the handler may call it. On a worker it remembers nothing.
 func (c *call) mayUse(t *replica.Topic, name string, want topicRights) bool {
 	if !c.hasAuthorizer() {
 		return true
@@ -125,6 +125,9 @@ func (c *call) mayUse(t *replica.Topic, name string, want topicRights) bool {
 	}
 	if t == nil {
 		return c.allowed(op, meta.ACLTopic, name)
+	}
+	if !c.onLoop() {
+		return c.allowed(op, meta.ACLTopic, t.Name)
 	}
 	r, changed := &c.client.rights, c.node.image().ACLsChangedAt()
 	if r.changed != changed {

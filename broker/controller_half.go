@@ -122,8 +122,10 @@ func (h *controllerHalf) Frame(conn *netio.Conn, reply *netio.Reply) {
 	case c == nil:
 	case from != nil && !h.member.MayDecideForClients():
 		c.respond(func(dst []byte) []byte { return dst }) // undecided: the broker waits for another leader
-	default:
+	case a.cost.staysOnLoop(c.body):
 		a.control(h, c)
+	default:
+		c.offload(a, func() { a.control(h, c) })
 	}
 }
 

@@ -44,21 +44,21 @@ func (r *responder) stored(c *call, err error) []byte {
 	return text
 }
 
-// body returns the encoded response.
-func (r *responder) body(c *call, err error) []byte {
+// appendBody appends the encoded response.
+func (r *responder) appendBody(dst []byte, c *call, err error) []byte {
 	resp := r.blank
 	switch before, repeated := errors.AsType[*forward.Decided](err); {
 	case !repeated:
 		resp = r.build(err)
 	case r.complete == nil:
-		return before.Response
+		return append(dst, before.Response...)
 	case json.Unmarshal(before.Response, resp) != nil:
 		resp = r.build(forward.ErrUnknown)
 	}
 	if r.complete != nil {
 		r.complete(resp)
 	}
-	return resp.Append(c.header.Version, nil)
+	return resp.Append(c.header.Version, dst)
 }
 
 // proposals makes the proposals of a request, and calls done with the result of the last one.
@@ -78,7 +78,6 @@ func (h *controllerHalf) propose(c *call, decide func(im *meta.Image, now int64)
 // proposeWith is propose for any request. If this node ceases to be the leader meanwhile, the next
 // leader is asked, because clients expect the brokers to find the controller.
 func (h *controllerHalf) proposeWith(c *call, run proposals, r responder) {
-	c.keep()
 	if c.refusal != nil {
 		h.respondDecided(c, &r, c.refusal)
 		return
@@ -101,7 +100,7 @@ func (h *controllerHalf) proposeWith(c *call, run proposals, r responder) {
 		case isResult(err):
 			h.respondDecided(c, &r, err)
 		case !c.client.node:
-			h.forwardAfter(c, &r, err, inLog.Load())
+			c.resume(c.adminLane(), func() { h.forwardAfter(c, &r, err, inLog.Load()) })
 		case id == nil && inLog.Load(): // the sender would repeat the request, and nothing would notice that
 			h.respondDecided(c, &r, forward.ErrUnknown)
 		case c.trusted && h.image().Level() >= accessLevel: // the client has connected to the controller listener
@@ -123,13 +122,12 @@ func isResult(err error) bool {
 func (h *controllerHalf) respondDecided(c *call, r *responder, err error) {
 	_, repeated := errors.AsType[*forward.Decided](err)
 	respond := func() {
-		h.workers.Check.Go(func() { // a long response is not encoded on the quorum's goroutine
-			body := r.body(c, err)
+		c.resume(c.adminLane(), func() { // a long response is not encoded on the quorum's goroutine
 			if repeated && !c.client.node { // another node may have made that response
-				h.passOn(c, append(wire.AppendResponseHeader(nil, c.header.Key, c.header.Version, c.header.CorrelationID), body...))
+				h.passOn(c, r.appendBody(wire.AppendResponseHeader(nil, c.header.Key, c.header.Version, c.header.CorrelationID), c, err))
 				return
 			}
-			c.respond(func(dst []byte) []byte { return append(dst, body...) })
+			c.respond(func(dst []byte) []byte { return r.appendBody(dst, c, err) })
 		})
 	}
 	if err == nil {

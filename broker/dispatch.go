@@ -3,10 +3,12 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/node/login"
@@ -32,8 +34,12 @@ type call struct {
 	body   []byte
 	kept   bool
 	holds  bool // the connection passes no further request until the call ends
-	// caller is the client for which the request is authorized. It is empty without an authorizer.
+	job    *job // the latest stay with the workers; nil: none
+	// caller is the client for which the request is authorized. Without an authorizer it is empty
+	// for the requests of producers and consumers.
 	caller acl.Caller
+	// mayManageTokens is a copy of the connection's state for a handler on a worker.
+	mayManageTokens bool
 	// spent is set if request_percentage applies to the client. The response may be sent by any
 	// goroutine, which must not read the state of the connection.
 	spent     quotas.HandlerTime
@@ -80,13 +86,14 @@ func (p *statePool[T]) put(s *T) { p.pool.Put(s) }
 type client struct {
 	parked list.List[fetch] // fetches that wait for bytes; dropped when the connection closes
 	// node reports that the other end is another node, which forwards requests to the controller.
-	node    bool
-	peer    bool // the node is a broker at a listener for clients
-	traced  traced
-	auth    login.State
-	rights  rights
-	budgets quotas.Client
-	share   shareClient
+	node      bool
+	peer      bool // the node is a broker at a listener for clients
+	traced    traced
+	auth      login.State
+	rights    rights
+	budgets   quotas.Client
+	share     shareClient
+	forwarded *work.Limiter // see forwardedQueue
 	// id and host are those of the last heartbeat, as groups store them.
 	id, host string
 	software string // name and version from ApiVersions, for client telemetry
@@ -183,29 +190,36 @@ func (n *common) newCall(conn *netio.Conn, reply *netio.Reply, a *api, header *w
 		c.forwardedAs = from.Request
 	case c.client.node:
 		c.trusted = true
-	case a.decided || n.permissions.rules != nil:
+	case a.cost.loopBody == 0 || n.permissions.rules != nil:
 		c.caller = c.client.callerOf(c)
 	}
 	return c
 }
 
-// serve calls the handler of the API, or sends the request to the controller.
+// serve handles a request on the event loop or on a worker. It must be called on the event loop.
 func (n *Node) serve(c *call, a *api) {
-	if a.before != nil && a.before(n, c, a) {
-		return
+	if b := c.budgets(); b != nil {
+		c.spent.Bucket = b.Request
 	}
-	if a.decided && !c.client.node && n.quorum.Leader() != n.id && (a.local == nil || !a.local(c)) {
+	switch {
+	case !a.cost.staysOnLoop(c.body):
+		c.offload(a, func() { n.route(c, a) })
+	case c.spent.Bucket != nil:
+		n.timed(c, a)
+	default:
+		n.route(c, a)
+	}
+}
+
+// route calls the handler of the API, or sends the request to the controller.
+func (n *Node) route(c *call, a *api) {
+	switch {
+	case a.before != nil && a.before(n, c, a):
+	case a.decided && !c.client.node && n.quorum.Leader() != n.id && (a.local == nil || !a.local(c)):
 		n.controller.forward(c)
-		return
+	default:
+		a.handle(n, c)
 	}
-	if a.slow {
-		c.holdConnection()
-	}
-	if b := c.budgets(); b != nil && b.Request != nil {
-		n.timed(c, a, b.Request)
-		return
-	}
-	a.handle(n, c)
 }
 
 // Closed is called by netio when a connection has closed.
@@ -225,7 +239,8 @@ func (h *brokerHalf) connectionClosed(conn *netio.Conn, cl *client) {
 }
 
 // keep makes the frame valid until the call ends, with header.ClientID, body and every view of it.
-// It must be called on the event loop before the handler returns. Further calls do nothing.
+// It must be called before the handler returns. Further calls do nothing, and neither does the call
+// of a handler on a worker.
 func (c *call) keep() {
 	if c.kept {
 		return
@@ -244,15 +259,6 @@ func (c *call) keep() {
 	}
 }
 
-// holdConnection delays the further requests of a client until the call ends. It must be called on
-// the event loop. The connection of another node is not held, because it serves many clients.
-func (c *call) holdConnection() {
-	if !c.client.node {
-		c.holds = true
-		c.conn.Hold()
-	}
-}
-
 // afterFollowUp calls respond when followUp is done.
 func (c *call) afterFollowUp(respond func()) {
 	if c.followUp == nil {
@@ -266,6 +272,14 @@ func (c *call) afterFollowUp(respond func()) {
 func (c *call) respond(body func(dst []byte) []byte) {
 	r := c.begin()
 	r.Buf = body(r.Buf)
+	c.send()
+}
+
+// respondLong sends a response of about size bytes. A buffer that grows step by step would leave
+// four times the response to the garbage collector.
+func (c *call) respondLong(resp response, size int) {
+	r := c.begin()
+	r.Buf = resp.Append(c.header.Version, slices.Grow(r.Buf, size))
 	c.send()
 }
 
@@ -314,6 +328,9 @@ func (c *call) drop() {
 func (c *call) finish() {
 	if c.forwarding != nil {
 		c.forwarding.End()
+	}
+	if c.job != nil {
+		c.job.traceEnd(&c.reply.Trace)
 	}
 	if c.holds {
 		c.conn.Post(c.conn.Unhold)

@@ -43,7 +43,7 @@ func (n *Node) handleExport(conn *netio.Conn, reply *netio.Reply, header wire.He
 	}
 	conn.Hold() // A client has one request at a time with the workers.
 	respond := func() {
-		n.workers.Check.Go(func() { // the image may be very large
+		n.workers.AdminLarge.Go(func() { // the image may be very large
 			defer conn.Post(conn.Unhold)
 			reply.Buf = backupapi.AppendResponse(reply.Buf, n.image(), request.Known, rules != nil)
 			reply.Send()

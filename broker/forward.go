@@ -40,7 +40,6 @@ func (h *controllerHalf) forwardAfter(c *call, r *responder, err error, inLog bo
 }
 
 func (h *controllerHalf) forwardWith(c *call, send func(*member.Forwarding, func(*forward.ID) []byte, func([]byte, error))) {
-	c.keep()
 	withOrigin := h.image().Level() >= accessLevel
 	if !withOrigin && c.hasAuthorizer() && !h.permissions.rules.IsSuper(c.caller.Principal) {
 		c.fail(errOldController)
@@ -62,12 +61,14 @@ func (h *controllerHalf) forwardWith(c *call, send func(*member.Forwarding, func
 		return (&origin{c.caller.Principal, c.caller.Host, c.refusals, id}).wrap(c.reply.Frame)
 	}
 	send(f, frame, func(response []byte, err error) {
-		if response != nil {
-			h.passOn(c, response)
-			return
-		}
-		c.refusal = err // without one this node is the controller, or closes the connection
-		apiFor(c.header.Key).control(h, c)
+		c.resume(c.adminLane(), func() {
+			if response != nil {
+				h.passOn(c, response)
+				return
+			}
+			c.refusal = err // without one this node is the controller, or closes the connection
+			apiFor(c.header.Key).control(h, c)
+		})
 	})
 }
 

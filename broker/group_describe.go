@@ -54,7 +54,7 @@ func describeGroups[G any, P interface {
 			d.describe(s, ids[i], g)
 			size.Add(int64(d.size(g)))
 		}
-	}, func(codes []wire.Code) {
+	}, onAdmin(c, func(codes []wire.Code) {
 		if size.Load() > maxGroupResponse {
 			c.fail(errResponseTooLarge)
 			return
@@ -74,8 +74,8 @@ func describeGroups[G any, P interface {
 				*f.operations = c.operations(meta.ACLGroup, id)
 			}
 		}
-		c.respond(func(dst []byte) []byte { return d.encode(dst, groups) })
-	})
+		c.respond(func(dst []byte) []byte { return d.encode(slices.Grow(dst, int(size.Load())), groups) })
+	}))
 }
 
 // mayUseGroup returns the code with which an admin request for a group is refused, or None.

@@ -82,16 +82,21 @@ func (p *groupProtocols) checkOffered(im *meta.Image, kind group.Kind) group.Ref
 	return group.Refusal{Code: wire.UnsupportedVersion, Message: "The cluster offers no " + kind.String() + " groups, because " + why + "."}
 }
 
-// groupClient returns the sender of a heartbeat. It must be called on the event loop of the
-// connection.
+// groupClient returns the sender of a heartbeat. Only the handler may call it.
 func (c *call) groupClient() group.Client {
-	if c.client.host == "" {
-		c.client.host = "/" + c.conn.RemoteAddr().Addr().Unmap().String()
+	var who group.Client
+	if c.onLoop() {
+		who.ID, who.Host = c.client.id, c.client.host
 	}
-	if c.client.id != c.header.ClientID { // the ID in the header is a view of the frame
-		c.client.id = strings.Clone(c.header.ClientID)
+	if who.Host == "" {
+		who.Host = "/" + c.conn.RemoteAddr().Addr().Unmap().String()
 	}
-	who := group.Client{ID: c.client.id, Host: c.client.host}
+	if who.ID != c.header.ClientID { // the ID in the header is a view of the frame
+		who.ID = strings.Clone(c.header.ClientID)
+	}
+	if c.onLoop() {
+		c.client.id, c.client.host = who.ID, who.Host
+	}
 	if c.hasAuthorizer() {
 		n, caller := c.node, c.caller
 		who.MayDescribe = func(topic string) bool {

@@ -54,14 +54,14 @@ func (c *call) chargeFetch(b *quota.Bucket, size int) (wait int32, empty bool) {
 }
 
 // timed calls the handler and charges its time on the event loop to the client.
-func (n *Node) timed(c *call, a *api, b *quota.Bucket) {
+func (n *Node) timed(c *call, a *api) {
 	// The call may be in use again when the handler returns.
 	conn := c.conn
 	cl := c.client
 	reply := c.reply
-	spent := quotas.HandlerTime{Bucket: b, Began: time.Now(), BeganAt: n.microsOn(conn)}
+	spent := quotas.HandlerTime{Bucket: c.spent.Bucket, Began: time.Now(), BeganAt: n.microsOn(conn)}
 	c.spent = spent
-	a.handle(n, c)
+	n.route(c, a)
 	reply.Trace.Throttles[recorder.RequestPercentage] = n.quotas.Mute(conn, &cl.budgets, spent.Charge(n.microsOn(conn)))
 }
 
@@ -91,7 +91,14 @@ func (c *call) throttle(wait int64) {
 
 // tellThrottled writes the throttle time into an encoded response, whose body begins at c.bodyAt.
 func (c *call) tellThrottled() {
-	if c.spent.Bucket != nil && c.reply.Framing() {
+	switch {
+	case c.job != nil:
+		wait := c.job.charge()
+		c.throttled = max(c.throttled, wait)
+		if c.spent.Began.IsZero() { // otherwise timed sets this field, perhaps at this moment
+			c.reply.Trace.Throttles[recorder.RequestPercentage] = wait
+		}
+	case c.spent.Bucket != nil && c.reply.Framing():
 		c.throttled = max(c.throttled, quotas.Millis(c.spent.Wait()))
 	}
 	if c.throttled > 0 {

@@ -57,8 +57,7 @@ func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
 }
 
 // checkSettingsFirst checks the settings of brokers in a client's request on a worker, and serves
-// the request afterwards. It returns false if the request has nothing to check. It must be called
-// on the event loop, before Frame returns.
+// the request afterwards. It returns false if the request has nothing to check.
 func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 	if c.client.node || c.refusals != nil || !c.allowedSilently(meta.OpAlterConfigs, meta.ACLCluster, meta.ClusterName) {
 		return false
@@ -67,16 +66,14 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 	if len(changes) == 0 {
 		return false
 	}
-	c.keep()
 	c.refusals = &settingsRefusals{CheckedBy: strconv.Itoa(int(n.id))}
 	// The client may use a new listener or create a topic next, so the controller must know changed
 	// listeners and cordons by then.
 	c.followUp = func(respond func()) {
 		n.broker.clientListeners.AfterChange(func() { n.broker.registration.ReportCordons(n.image(), respond) })
 	}
-	conn := c.conn
-	conn.Hold()
-	n.workers.Files.Go(func() {
+	c.holdConnection()
+	c.resume(adminIO, func() {
 		checker := settingsChecker{n.id, n.config, n.listeners, n.broker.clientListeners, n.broker.cordons, n.log}
 		for i := range changes {
 			if reason := c.refusals.of(changes[i].Resource.Name != ""); *reason == "" {
@@ -85,10 +82,7 @@ func (n *Node) checkSettingsFirst(c *call, a *api) bool {
 				}
 			}
 		}
-		conn.Post(func() {
-			conn.Unhold()
-			n.serve(c, a)
-		})
+		c.resume(c.adminLane(), func() { n.route(c, a) })
 	})
 	return true
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -53,19 +52,8 @@ func TestOneConnectionDoesNotFillTheQueuesOfTheWorkers(t *testing.T) {
 
 // queuedBy returns the number of jobs that send causes while all workers are busy.
 func queuedBy(t *testing.T, n *Node, send func()) int {
-	release := make(chan struct{})
-	defer close(release)
-	for _, pool := range []*work.Pool{&n.workers.Cold, &n.workers.Check.Pool} {
-		for range pool.Load().Limit {
-			busy := make(chan struct{})
-			pool.Go(func() {
-				close(busy)
-				<-release
-			})
-			<-busy
-		}
-	}
-	queued := func() int { return n.workers.Cold.Load().Queued + n.workers.Check.Load().Queued }
+	defer occupy(t, &n.workers.Admin, &n.workers.AdminIO)()
+	queued := func() int { return queuedForAdmin(n) + n.workers.AdminIO.Load().Queued }
 	send()
 	wait.For(t, "the first job", func() bool { return queued() > 0 })
 	for range 2 * runtime.GOMAXPROCS(0) { // A loop that serves another connection has handled the bytes that it had read.

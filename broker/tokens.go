@@ -26,7 +26,7 @@ var errTokenLevel = &meta.Refusal{Code: wire.UnsupportedVersion, Message: "Deleg
 // refuseTokenRequest is api.before for the requests that change tokens. A request that must not be
 // forwarded gets its refusal from the handler of this node.
 func (n *Node) refuseTokenRequest(c *call, a *api) bool {
-	if !c.client.auth.MayManageTokens() {
+	if !c.mayManageTokens {
 		c.refusal = wire.DelegationTokenRequestNotAllowed
 	} else if _, ok := meta.NeedLevel(n.image(), meta.TokenLevel); !ok {
 		c.refusal = errTokenLevel
@@ -54,7 +54,7 @@ func (h *controllerHalf) proposeForToken(c *call, decide func(*meta.Image) ([]me
 	h.proposeWith(c, oneProposal(func(im *meta.Image, _ int64) ([]meta.Record, error) { return decide(im) }), r)
 }
 
-// userName returns the name of the client's principal, for a request that the controller decides.
+// userName returns the name of the client's principal, for an administrative request.
 func (c *call) userName() string {
 	if _, name, ok := strings.Cut(c.caller.Principal, ":"); ok {
 		return name

@@ -144,7 +144,8 @@ type Trace struct {
 	Finished   int64 // the response is complete; the event loop sets it if the handler has not
 	Follower   int32 // the replica that ended the phase Followers
 	Disk       int64 // ns of the phase Read
-	// Held is the reason of the longest wait before Appended, and HeldFor its length in ns.
+	// Held is the reason of the longest wait before Appended, and HeldFor its length in ns. For other
+	// requests than Produce they give the part of the phase Wait that was spent with the workers.
 	Held      Cause
 	HeldFor   int64
 	Throttles [numQuotas]int32 // ms
@@ -189,7 +190,7 @@ func (t *Trace) lose(api *API, p *Phases) time.Duration {
 	p[Queue] = max(p[Queue]-time.Duration(t.Woken-t.Read), 0)
 	p[ResponseQueue] = 0
 	if api.WaitsFor == None {
-		p[Wait] = 0
+		p[Wait] = min(p[Wait], time.Duration(t.HeldFor))
 	}
 	return p.Sum()
 }
@@ -203,7 +204,7 @@ func (t *Trace) cause(api *API, lost *Phases) (Phase, Cause) {
 		}
 	}
 	switch {
-	case longest == Append && 2*time.Duration(t.HeldFor) > lost[Append]:
+	case (longest == Append || longest == Wait) && 2*time.Duration(t.HeldFor) > lost[longest]:
 		return longest, t.Held
 	case longest == Append || longest == Handle:
 		return longest, Handler

@@ -25,8 +25,10 @@ type Pools struct {
 	Check SizedPool
 	// Admin computes for administration. It has one goroutine for two processors, so that it never takes
 	// them all. Its jobs must not wait for a disk, another node or each other.
-	Admin Pool
-	Cold  Pool // reads of pages that are not in memory
+	Admin      Pool
+	AdminLarge LargeJobs // the way into Admin for jobs of more than a few milliseconds
+	AdminIO    Pool      // administration that waits for disks or other nodes
+	Cold       Pool      // reads of pages that are not in memory
 }
 
 // SizedPool is a Pool for jobs of about a millisecond at most. Larger jobs have goroutines of their own,
@@ -52,6 +54,8 @@ func NewPools() *Pools {
 	w.Check.max = sleep.Cores()
 	w.Check.Large.max = sleep.Cores()
 	w.Admin.max = max(1, sleep.Cores()/2)
+	w.AdminLarge.init(&w.Admin)
+	w.AdminIO.max = 16
 	w.Cold.max = 16
 	return w
 }
@@ -60,7 +64,7 @@ func NewPools() *Pools {
 // Jobs give jobs to other pools, and may hold locks that these jobs need. So no pool ends before
 // all of them are idle.
 func (w *Pools) Stop() {
-	pools := [...]*Pool{&w.Admin, &w.Check.Pool, &w.Check.Large, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
+	pools := [...]*Pool{&w.Admin, &w.AdminIO, &w.Check.Pool, &w.Check.Large, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
 	for given := uint64(0); ; {
 		now := uint64(0)
 		for _, p := range pools {
