@@ -33,11 +33,11 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race race-quick compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race race-quick compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate audit bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
-  Further checks of a change=race.*|api|compat.*|console|gate|lint-.*;\
+  Further checks of a change=race.*|api|compat.*|console|gate|audit|lint-.*;\
   Faults and fuzzing=sim|crash.*|chaos.*|fuzz.*|mutants|soak;\
   Benchmarks=bench.*|growth|figures;\
   Packages and releases=.*
@@ -85,6 +85,10 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 	@env -u MILLRACE_BROKERS $(BIN) bench suite replicas --cell R3-20mb --cell R3-lone --allow-disturbed --dir dist/gate/replicas || [ $$? = 4 ]
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
 	$(GO) test ./broker -vet=off -count=1 -v -run TestTheRecorderCostsLittleCPU -alone
+
+audit: build ## each API in its largest ordinary form on one large node, where no bystander may wait; 4 minutes; CASES=regexp: by name; PROFILES=folder: store CPU profiles
+	$(if $(PROFILES),@mkdir -p '$(PROFILES)')
+	$(WITH_BINARY) $(GO) test ./test/audit -vet=off -count=1 -v -timeout 30m -run 'TestAudit/($(or $(CASES),.))' -large -profiles '$(abspath $(PROFILES))'
 
 bench-kafka: build ## measure the main tables of BENCHMARKS.md beside Apache Kafka and write the page; 20 minutes, resumable; STEPS="everyday java": only these, for bench-page; SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
@@ -172,7 +176,7 @@ ALONE := $(ALONE)|TestStateFollowsTheBatchesOfACompactedFollower|TestAnInterrupt
 ALONE := $(ALONE)|TestRetentionLeavesNoUnsyncedSegmentBehind|TestALoweredBaseOffsetIsFoundInALogWithGaps|TestEachFlippedBitIsFoundAndRepaired
 ALONE := $(ALONE)|TestEveryOperationFails|TestCrashAtEveryOperation|TestExactlyTheSettingsWithAnEffectAreRead|TestPacketLossIsNoSickness
 # Packages without goroutines, and tests of the binary, which is built without the race detector.
-SINGLE := test/(e2e|crash|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
+SINGLE := test/(e2e|crash|audit|howto)|examples.*|cmd/.*|internal/(cli|client|ops|web)(/.*)?|wire|wire/.*|meta|group|share|txn|index|fuzz|fuzz/.*|internal/(storage/.*|security/(acl|sasl)|base/(list|schedule|csvtext|deadline|text.*|cgroup)|cluster/(balance|streams)|testing/.*|tools/sim)|bench/(report|internal/).*
 SINGLE := $(SINGLE)|internal/(base/(diskspace|invariant|javaregexp|notation)|cluster/(reach|staleness|walltime)|fetch|nodecall|node/(backupapi|clusterlink/diff)|schemas/(avro|types))
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$') ./internal/storage/iosched

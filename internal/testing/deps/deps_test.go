@@ -29,6 +29,7 @@ var packages = []rule{
 	{9, "test/compat", ""},              // the real binary with clients of other projects
 	{9, "test/chaos", ""},               // three nodes and clients of other projects, under faults
 	{9, "test/crash", ""},               // kills of the real binary
+	{9, "test/audit", ""},               // each API on a large node, beside bystanders
 	{9, "test/howto", ""},               // the commands of docs/how-to
 	{9, "test/dist", ""},                // packages and images, installed and run
 	{9, "examples", ""},                 // programs for users to copy
