@@ -33,7 +33,7 @@ ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 APIDIFF     := golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 
 .DEFAULT_GOAL := help
-.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race race-quick compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate audit bench-kafka bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
+.PHONY: help build install uninstall clients dist image licenses share check-dist check-engine check-deploy arm64 demo bench test test-all race race-quick compile-tests compile-race sim crash crash-memory crash-disks mutants fuzz fuzz-coverage fuzz-mutants soak gate audit bench-kafka bench-neighbours bench-volume bench-vanish bench-against bench-bucket bench-link bench-sick bench-page bench-sustained bench-soak bench-soak-page growth compat console compat-quick compile-clients compat-answers compat-three chaos chaos-stuck lint lint-go lint-scripts vulncheck release-check api generate docs figures clean
 
 # Each group is a title and a pattern. A target appears in the first group whose pattern matches its name.
 HELP_GROUPS := Everyday=build|install|demo|test|test-all|lint|generate|docs|clean;\
@@ -97,6 +97,10 @@ bench-kafka: build ## measure the main tables of BENCHMARKS.md beside Apache Kaf
 # $(call suite,NAME) runs a further suite of kafkabench. Its steps are kept by commit, so a second call continues an interrupted run.
 suite = $(GO) run ./bench/internal/kafkabench -suite $(1) -millrace $(BIN) -commit '$(COMMIT)' -pairs $(or $(PAIRS),0) $(if $(SMALL),-small) \
   -dir dist/bench-$(1)/$(COMMIT)$(if $(PAIRS),-$(PAIRS))$(if $(SMALL),-small)
+
+bench-neighbours: build ## the latency of one client beside five noisy neighbours, beside Apache Kafka, for BENCHMARKS.md; 7 minutes; PAIRS=N; CASES="alone large" only prints
+	@test/compat/setup.sh kafka
+	@$(call suite,neighbours) -steps '$(addprefix neighbours-,$(CASES))'
 
 bench-volume: build ## a modelled cloud volume beside Apache Kafka, for BENCHMARKS.md; 8 minutes; needs root and 12 GiB of memory; PAIRS=N; PROFILE=small, laptop or free, and CASES="cold wide" only print
 	@test/compat/setup.sh kafka

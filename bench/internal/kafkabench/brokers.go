@@ -61,6 +61,8 @@ type cluster struct {
 	trust         *tls.Config
 
 	defaultRetention bool // retentionInterval does not apply
+
+	tenants *tenants // nil before the first step of the suite neighbours
 }
 
 func (c *cluster) isKafka() bool { return c.binary == "" }
@@ -84,6 +86,8 @@ func (s *session) needBrokers(ctx context.Context, nodes int) error {
 func (s *session) newClusters(parent string) (clusters [2]*cluster) {
 	for kind := range clusters {
 		clusters[kind] = &cluster{name: s.names()[kind], binary: s.binaries()[kind], parent: parent}
+		// With thousands of partitions, a retention check in each second would be a further neighbour.
+		clusters[kind].defaultRetention = s.suite == neighboursSuite
 	}
 	return clusters
 }
@@ -109,6 +113,9 @@ func stop(clusters [2]*cluster) {
 	for _, c := range clusters {
 		if c == nil {
 			continue
+		}
+		if c.tenants != nil {
+			c.tenants.close()
 		}
 		for _, node := range c.nodes {
 			node.Kill()

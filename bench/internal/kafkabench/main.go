@@ -1,8 +1,8 @@
 //go:build linux
 
 // Kafkabench measures every table of BENCHMARKS.md beside Apache Kafka, and writes the documents.
-// `make bench-kafka`, `make bench-volume` and `make bench-vanish` each run one of its suites in the
-// root of the repository, and replace only the tables that they have measured.
+// The make targets bench-kafka, bench-neighbours, bench-volume and bench-vanish each run one of its
+// suites in the root of the repository, and replace only the tables that they have measured.
 //
 // The run consists of steps. Each step measures both brokers in turns and stores its rows in a
 // file, so an interrupted run continues with the next step. All steps must be of one build.
@@ -69,7 +69,7 @@ func main() {
 	flag.IntVar(&s.pairs, "pairs", 0, "pairs of runs in each step; 0: 1, 4 or 6, as the step has it")
 	flag.StringVar(&s.commit, "commit", "", "the commit of the binary")
 	flag.BoolVar(&s.small, "small", false, "only try the machinery with tiny loads, and write the documents to DIR/page")
-	flag.StringVar(&s.suite, "suite", kafkaSuite, "the steps to run: kafka, volume or vanish")
+	flag.StringVar(&s.suite, "suite", kafkaSuite, "the steps to run: kafka, neighbours, volume or vanish")
 	flag.StringVar(&s.profile, "profile", pageProfile, "the disk of the suite volume: cloud, small, laptop or free")
 	serveVolume := flag.Bool("serve-volume", false, "act as the disk of the suite volume, which starts this process itself")
 	only := flag.String("steps", "", "measure only these tables or steps, such as java or java-keys, and print them")
@@ -158,14 +158,14 @@ func (s *session) storesSteps() bool { return s.writesPage() || (s.old == "" && 
 // prepareSuite fails early if the machine cannot run the suite.
 func (s *session) prepareSuite(ctx context.Context) error {
 	switch s.suite {
-	case kafkaSuite:
+	case kafkaSuite, neighboursSuite:
 		return nil
 	case volumeSuite:
 		return volume.Check(s.profile)
 	case vanishSuite:
 		return enterOwnNetwork(ctx)
 	}
-	return fmt.Errorf("there is no suite %q: the suites are kafka, volume and vanish", s.suite)
+	return fmt.Errorf("there is no suite %q: the suites are kafka, neighbours, volume and vanish", s.suite)
 }
 
 func (s *session) run(ctx context.Context) error {

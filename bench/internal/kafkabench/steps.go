@@ -35,11 +35,12 @@ func backlog(bytes int64) bench.Spec {
 	return bench.Spec{Rate: 1000, BatchRecords: 250, Producers: 4, Partitions: 4, Consumers: 2, Backlog: bytes, Duration: time.Second}
 }
 
-// Each suite has a make target, bench-NAME. Only the first one runs on any machine.
+// Each suite has a make target, bench-NAME. volume and vanish need privileges.
 const (
-	kafkaSuite  = "kafka"
-	volumeSuite = "volume"
-	vanishSuite = "vanish"
+	kafkaSuite      = "kafka"
+	volumeSuite     = "volume"
+	vanishSuite     = "vanish"
+	neighboursSuite = "neighbours"
 )
 
 // steps returns the steps of the session's suite, in the order of the rows of each table.
@@ -49,6 +50,8 @@ func (s *session) steps() []step {
 		return s.volumeSteps()
 	case vanishSuite:
 		return []step{{"vanish", "leader", 3, s.vanish}}
+	case neighboursSuite:
+		return s.neighbourSteps()
 	}
 	return s.kafkaSteps()
 }

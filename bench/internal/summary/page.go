@@ -53,7 +53,11 @@ func (s *Summary) page() (page string, err error) {
 			}
 			delete(unused, name)
 			run := s.Tables[name].Run
-			return s.Tables[name].Markdown(Brokers) + fmt.Sprintf("\nMeasured by `%s` with commit %s on %s.\n", run.Command, run.Commit, run.Date)
+			text := s.Tables[name].Markdown(Brokers)
+			if name == NeighboursTable {
+				text += neighbourGoals(s.Tables[name], missCauses)
+			}
+			return text + fmt.Sprintf("\nMeasured by `%s` with commit %s on %s.\n", run.Command, run.Commit, run.Date)
 		}
 	})
 	for name := range unused {

@@ -1,0 +1,137 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/bench"
+	"github.com/millrace/millrace/bench/internal/summary"
+)
+
+// neighbourPeriod is the time between two bursts of a neighbour. A burst takes a fraction of it, so
+// the machine has idle time.
+const neighbourPeriod = time.Second
+
+// neighbour is a client that shares the broker with the measured one.
+type neighbour struct {
+	name, label string
+	burst       func(*tenants) error
+}
+
+// neighbours has the rows of the table. page.txt describes their loads.
+var neighbours = []neighbour{
+	{summary.Alone, "alone", func(*tenants) error { return nil }},
+	{"catchup", "a group catches up", (*tenants).catchUp},
+	{"large", "large records", (*tenants).writeLargeRecord},
+	{"describe", "a tool describes everything", (*tenants).describeEverything},
+	{"exporter", "a lag exporter", (*tenants).exportLag},
+	{"churn", "topics come and go", (*tenants).replaceTopics},
+}
+
+func (s *session) neighbourSteps() (steps []step) {
+	for _, n := range neighbours {
+		steps = append(steps, step{summary.NeighboursTable, n.name, 1, func(ctx context.Context) (summary.Table, error) { return s.measureBeside(ctx, n) }})
+	}
+	return steps
+}
+
+// bystander returns the measured client. Its runs last a whole number of periods, so each has the
+// same number of bursts.
+func (s *session) bystander(c *cluster, periods int) load {
+	return load{spec: s.scaled(bench.Spec{Rate: 1000, Partitions: 1, Topic: c.tenants.bystanderTopic, Duration: time.Duration(periods) * neighbourPeriod})}
+}
+
+// measureBeside measures the latency of the bystander beside one neighbour.
+func (s *session) measureBeside(ctx context.Context, n neighbour) (summary.Table, error) {
+	for _, c := range s.brokers {
+		if err := s.warmBeside(ctx, c, n); err != nil {
+			return summary.Table{}, err
+		}
+	}
+	var overruns [2]int
+	maximum := latency("maximum", func(d *bench.Distribution) float64 { return d.Max })
+	table, err := s.measure(ctx, n.label, fewPairs, []figure{p99.quoted(summary.NeighbourID(n.name)), maximum}, func(kind int) (*bench.Result, error) {
+		c := s.brokers[kind]
+		r, late, err := c.runBeside(ctx, s.bystander(c, 4), n)
+		overruns[kind] += late
+		return r, err
+	})
+	for kind, count := range overruns {
+		if count > 0 {
+			table.Notes = append(table.Notes, fmt.Sprintf("In the rows %q, %d bursts took %s more than a second, which reduced its load.", n.label, count, s.names()[kind]))
+		}
+	}
+	return table, err
+}
+
+// warmBeside prepares a broker for the runs beside a neighbour. A new broker first gets the data of
+// all neighbours, and serves them all at once.
+func (s *session) warmBeside(ctx context.Context, c *cluster, n neighbour) (err error) {
+	beside, periods := []neighbour{n}, 3
+	if c.tenants == nil {
+		if c.tenants, err = s.addTenants(ctx, c); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		beside = neighbours
+		if c.isKafka() {
+			periods = 45
+		}
+	} else if !c.isKafka() {
+		return nil
+	}
+	r, _, err := c.runBeside(ctx, s.bystander(c, periods), beside...)
+	if err == nil && c.isKafka() {
+		share, _ := r.Compiling()
+		log.Printf("  warm-up: Kafka's compiler used %.1f %% of its CPU time", 100*share)
+	}
+	return err
+}
+
+// runBeside runs a workload while some neighbours send their bursts. overruns is the number of
+// bursts that took longer than their period.
+func (c *cluster) runBeside(ctx context.Context, l load, beside ...neighbour) (r *bench.Result, overruns int, err error) {
+	done := make(chan struct{})
+	late := make([]int, len(beside))
+	errs := make([]error, len(beside))
+	var running sync.WaitGroup
+	for i, n := range beside {
+		running.Go(func() {
+			if late[i], errs[i] = n.repeat(c.tenants, done); errs[i] != nil {
+				errs[i] = fmt.Errorf("%s: the neighbour %s: %w", c.name, n.name, errs[i])
+			}
+		})
+	}
+	r, err = c.run(ctx, l, bench.Setup{Append: true})
+	close(done)
+	running.Wait()
+	for _, count := range late {
+		overruns += count
+	}
+	return r, overruns, errors.Join(append(errs, err)...)
+}
+
+// repeat sends a burst in each period until done is closed.
+func (n neighbour) repeat(t *tenants, done <-chan struct{}) (overruns int, err error) {
+	periods := time.NewTicker(neighbourPeriod)
+	defer periods.Stop()
+	for {
+		began := time.Now()
+		if err := n.burst(t); err != nil {
+			return overruns, err
+		}
+		if time.Since(began) > neighbourPeriod {
+			overruns++
+		}
+		select {
+		case <-done:
+			return overruns, nil
+		case <-periods.C:
+		}
+	}
+}
