@@ -20,6 +20,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,7 +33,7 @@ import (
 
 var (
 	large    = flag.Bool("large", false, "build the node in its full size, and judge the times")
-	profiles = flag.String("profiles", "", "store a CPU profile of the first seconds of each case in this directory")
+	profiles = flag.String("profiles", "", "store CPU profiles of each case in this directory")
 )
 
 // turnLimit is the limit for the p99.9 of the CPU time of the turns in a case.
@@ -119,10 +121,12 @@ func measure(t *testing.T, n *node, bystanders []*bystander, c auditCase, rounds
 	}
 	n.awaitQuiet()
 	res := result{name: c.name, bystanders: bystanders, waits: make([][]time.Duration, len(bystanders))}
-	if *profiles != "" {
-		defer startProfile(t, n, filepath.Join(*profiles, c.name+".pprof"))()
-	}
 	before := n.scrapeTurns(t)
+	stopProfiles := func() {}
+	if *profiles != "" {
+		stopProfiles = startProfiles(t, n, filepath.Join(*profiles, c.name))
+	}
+	defer stopProfiles()
 	cpuBefore := n.cpu()
 	n.sent.Clear()
 	for _, load := range loads {
@@ -136,6 +140,7 @@ func measure(t *testing.T, n *node, bystanders []*bystander, c auditCase, rounds
 		}
 	}
 	res.cpu = (n.cpu() - cpuBefore) / time.Duration(rounds)
+	stopProfiles()
 	res.turns = n.scrapeTurns(t).since(before)
 	for key := range n.versions {
 		if _, sent := n.sent.Load(key); !sent && kmsg.NameForKey(key) == c.api() {
@@ -145,20 +150,26 @@ func measure(t *testing.T, n *node, bystanders []*bystander, c auditCase, rounds
 	return res
 }
 
-// startProfile starts a CPU profile of the node. The returned func waits until it is stored.
-func startProfile(t *testing.T, n *node, path string) (await func()) {
-	done := make(chan error)
-	go func() {
-		profile, err := brokertest.Page(n.Admin, "/debug/pprof/profile?seconds=3", wait.Limit)
-		if err == nil {
-			err = os.WriteFile(path, []byte(profile), 0o644)
+// startProfiles stores CPU profiles of the node in numbered files until stop is called. The node
+// needs the length of a profile in advance, so each covers one second.
+func startProfiles(t *testing.T, n *node, stem string) (stop func()) {
+	var stopped atomic.Bool
+	var running sync.WaitGroup
+	running.Go(func() {
+		for i := 0; i == 0 || !stopped.Load(); i++ {
+			profile, err := brokertest.Page(n.Admin, "/debug/pprof/profile?seconds=1", wait.Limit)
+			if err == nil {
+				err = os.WriteFile(fmt.Sprintf("%s.%d.pprof", stem, i), []byte(profile), 0o644)
+			}
+			if err != nil {
+				t.Error(err)
+				return
+			}
 		}
-		done <- err
-	}()
+	})
 	return func() {
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
+		stopped.Store(true)
+		running.Wait()
 	}
 }
 

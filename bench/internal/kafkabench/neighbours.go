@@ -64,7 +64,8 @@ func (s *session) measureBeside(ctx context.Context, n neighbour) (summary.Table
 	})
 	for kind, count := range overruns {
 		if count > 0 {
-			table.Notes = append(table.Notes, fmt.Sprintf("In the rows %q, %d bursts took %s more than a second, which reduced its load.", n.label, count, s.names()[kind]))
+			note := fmt.Sprintf("In the rows %q, %d bursts took %s more than a second, which reduced its load.", n.label, count, s.names()[kind])
+			table.Notes = append(table.Notes, note)
 		}
 	}
 	return table, err

@@ -48,8 +48,9 @@ type tenants struct {
 func (s *session) addTenants(ctx context.Context, c *cluster) (*tenants, error) {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerBatchMaxBytes(16<<10), kgo.UnknownTopicRetries(-1), kgo.RequestRetries(1000), kgo.RetryTimeout(startLimit), kgo.MetadataMinAge(250*time.Millisecond))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.addresses...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(16<<10),
+		kgo.UnknownTopicRetries(-1), kgo.RequestRetries(1000), kgo.RetryTimeout(startLimit), kgo.MetadataMinAge(250*time.Millisecond))
 	if err != nil {
 		return nil, err
 	}

@@ -38,7 +38,8 @@ func neighbourGoals(t *Table, causes map[string]string) string {
 		return ""
 	}
 	const millrace = 1
-	rows := [][]string{{"neighbour", "Millrace's p99 above alone", fmt.Sprintf("at most %d ms", goalAddedMs), "ratio to Kafka's p99", fmt.Sprint("at most ", goalRatio)}}
+	rows := [][]string{{"neighbour", "Millrace's p99 above alone", fmt.Sprintf("at most %d ms", goalAddedMs),
+		"ratio to Kafka's p99", fmt.Sprint("at most ", goalRatio)}}
 	verdicts := map[bool]string{true: "met", false: "**missed**"}
 	var misses string
 	for i, r := range t.Rows {
