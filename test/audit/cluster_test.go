@@ -41,7 +41,8 @@ var clusterCases = []auditCase{
 			point := &metrics.NumberDataPoint{Value: &metrics.NumberDataPoint_AsDouble{AsDouble: 1}}
 			return &metrics.Metric{Name: name, Data: &metrics.Metric_Gauge{Gauge: &metrics.Gauge{DataPoints: []*metrics.NumberDataPoint{point}}}}
 		})
-		push, err := proto.Marshal(&metrics.MetricsData{ResourceMetrics: []*metrics.ResourceMetrics{{ScopeMetrics: []*metrics.ScopeMetrics{{Metrics: gauges}}}}})
+		scopes := []*metrics.ScopeMetrics{{Metrics: gauges}}
+		push, err := proto.Marshal(&metrics.MetricsData{ResourceMetrics: []*metrics.ResourceMetrics{{ScopeMetrics: scopes}}})
 		if err != nil {
 			r.t.Fatal(err)
 		}

@@ -111,12 +111,14 @@ func memberID(member int) string { return fmt.Sprintf("member%015dA", member) }
 // lasts longer than the audit.
 func joinRequest(group string, member int, topics []topic) *kmsg.JoinGroupRequest {
 	subscription := kmsg.ConsumerMemberMetadata{Topics: namesOf(topics)}
-	return &kmsg.JoinGroupRequest{Group: group, InstanceID: kmsg.StringPtr(memberID(member)), SessionTimeoutMillis: 1_800_000, RebalanceTimeoutMillis: timeoutMs,
+	return &kmsg.JoinGroupRequest{Group: group, InstanceID: kmsg.StringPtr(memberID(member)),
+		SessionTimeoutMillis: 1_800_000, RebalanceTimeoutMillis: timeoutMs,
 		ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}}}
 }
 
 func syncRequest(group string, joined *kmsg.JoinGroupResponse) *kmsg.SyncGroupRequest {
-	return &kmsg.SyncGroupRequest{Group: group, Generation: joined.Generation, MemberID: joined.MemberID, ProtocolType: joined.ProtocolType, Protocol: joined.Protocol}
+	return &kmsg.SyncGroupRequest{Group: group, Generation: joined.Generation, MemberID: joined.MemberID,
+		ProtocolType: joined.ProtocolType, Protocol: joined.Protocol}
 }
 
 // classicGroup is a large group with the protocol of JoinGroup and SyncGroup.
@@ -158,7 +160,8 @@ func (g *classicGroup) sync() {
 		member := g.joined[i]
 		request := syncRequest(g.r.name, member)
 		for _, other := range member.Members { // only the leader has this list
-			request.GroupAssignment = append(request.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: assignment})
+			request.GroupAssignment = append(request.GroupAssignment,
+				kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: assignment})
 		}
 		return request
 	})
@@ -190,7 +193,8 @@ func (r *round) streamsJoins() []kmsg.Request {
 	})
 	topology := &kmsg.StreamsGroupHeartbeatRequestTopology{}
 	for i, source := range namesOf(slices.Concat(r.wide, r.small[:size(100)])) {
-		topology.Subtopologies = append(topology.Subtopologies, kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{source}})
+		topology.Subtopologies = append(topology.Subtopologies,
+			kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{SubtopologyID: fmt.Sprint(i), SourceTopics: []string{source}})
 	}
 	none := []kmsg.TaskIDs{}
 	return times(members, func(i int) kmsg.Request {

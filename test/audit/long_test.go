@@ -26,7 +26,8 @@ var longCases = []auditCase{
 	{"link-source", func(r *round) func() {
 		target := startOtherCluster(r.t)
 		return func() {
-			r.tool().Must(0, fmt.Sprintf("link create audit --no-acls --topic %s --topic %s --from %s -b %s", r.backlog[0].name, r.producers[0].name, r.Kafka, target.Kafka))
+			r.tool().Must(0, fmt.Sprintf("link create audit --no-acls --topic %s --topic %s --from %s -b %s",
+				r.backlog[0].name, r.producers[0].name, r.Kafka, target.Kafka))
 			r.awaitCopy(r.backlog[0].name, r.Node, target)
 		}
 	}},

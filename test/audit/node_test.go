@@ -66,7 +66,8 @@ func startNode(t *testing.T) *node {
 		"node.id=1", "log.dirs="+t.TempDir()+","+t.TempDir(), "millrace.admin.listener=127.0.0.1:0",
 		fmt.Sprintf("listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s,CONTROLLER://%s", n.at.Clients[0], n.saslAddress, n.at.Controllers[0]),
 		"controller.quorum.bootstrap.servers="+n.at.Controllers[0], "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
-		fmt.Sprintf("listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%q;", user, password),
+		fmt.Sprintf("listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%q;",
+			user, password),
 		"group.initial.rebalance.delay.ms=0")
 	// With two event loops, each has bystanders on any machine.
 	n.Env = append(os.Environ(), "GOMAXPROCS=2")

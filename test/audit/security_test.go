@@ -85,9 +85,11 @@ func (r *round) setQuotas() kmsg.Request {
 
 func (r *round) addUsers() kmsg.Request {
 	const scramSHA256 = 1
-	return &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: each(numbered(r.name, size(1000)), func(name string) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
-		return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: name, Mechanism: scramSHA256, Iterations: 4096, Salt: []byte(name), SaltedPassword: make([]byte, 32)}
-	})}
+	return &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: each(numbered(r.name, size(1000)),
+		func(name string) kmsg.AlterUserSCRAMCredentialsRequestUpsertion {
+			return kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: name, Mechanism: scramSHA256, Iterations: 4096,
+				Salt: []byte(name), SaltedPassword: make([]byte, 32)}
+		})}
 }
 
 // createTokens returns the HMACs of new delegation tokens.

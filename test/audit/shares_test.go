@@ -71,7 +71,8 @@ func (r *round) awaitShareCoordinator() {
 }
 
 func (r *round) alterShareOffsets() kmsg.Request {
-	return withTopics(&kmsg.AlterShareGroupOffsetsRequest{GroupID: r.name}, r.wide, kmsg.AlterShareGroupOffsetsRequestTopicPartition{StartOffset: wideRecords / 2})
+	return withTopics(&kmsg.AlterShareGroupOffsetsRequest{GroupID: r.name}, r.wide,
+		kmsg.AlterShareGroupOffsetsRequestTopicPartition{StartOffset: wideRecords / 2})
 }
 
 // startShareGroup creates a share group that has records to read in each partition.
@@ -83,7 +84,8 @@ func (r *round) startShareGroup() {
 // acquire opens a share session, and returns the request that accepts its records and closes it.
 func (r *round) acquire() kmsg.Request {
 	member := memberID(0)
-	request := &kmsg.ShareFetchRequest{GroupID: &r.name, MemberID: &member, MaxWaitMillis: timeoutMs, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: 10_000, BatchSize: 500}
+	request := &kmsg.ShareFetchRequest{GroupID: &r.name, MemberID: &member, MaxWaitMillis: timeoutMs,
+		MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: 10_000, BatchSize: 500}
 	response := ask[*kmsg.ShareFetchResponse](r.conn, withTopics(request, r.wide, nil))
 	accepted := kmsg.ShareAcknowledgeRequestTopic{TopicID: r.wide[0].id}
 	for _, t := range response.Topics {

@@ -82,7 +82,8 @@ var topicCases = []auditCase{
 	}},
 	{"ElectLeaders", func(r *round) func() {
 		r.expect(wire.ElectionNotNeeded)
-		return r.sends(&kmsg.ElectLeadersRequest{TimeoutMillis: timeoutMs}, withTopics(&kmsg.ElectLeadersRequest{TimeoutMillis: timeoutMs}, r.small[:size(3000)], nil))
+		return r.sends(&kmsg.ElectLeadersRequest{TimeoutMillis: timeoutMs},
+			withTopics(&kmsg.ElectLeadersRequest{TimeoutMillis: timeoutMs}, r.small[:size(3000)], nil))
 	}},
 	// The case "follower" has a reassignment that copies records.
 	{"AlterPartitionAssignments", func(r *round) func() { return r.sends(reassign(r.small[:size(1000)], 1)) }},
