@@ -39,29 +39,36 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 		c.reply.Abort(errIsolated)
 		return
 	}
+	// Some producers and consumers ask for all topics. Their records must not wait for administration
+	// behind this response.
+	long := clientLarge
+	if req.Topics == nil && !(c.onLoop() && c.client.carriesRecords()) {
+		long = adminLarge
+	}
 	if c.onLoop() && n.isLongMetadata(c, req) {
 		c.holdConnection()
 	}
-	if missing := n.missingTopics(c, req); len(missing) > 0 {
-		n.broker.member.Client.CreateTopics(missing, func(codes map[string]wire.Code) { n.respondMetadata(c, req, codes) })
-	} else if n.broker.member.Client.FailoverPending() {
-		n.broker.member.Client.AfterFailover(func() { n.respondMetadata(c, req, nil) })
-	} else {
-		n.respondMetadata(c, req, nil)
+	respond := func(codes map[string]wire.Code) { // on any goroutine
+		if n.isLongMetadata(c, req) {
+			c.resume(long, func() { n.respondMetadata(c, req, codes) })
+		} else {
+			n.respondMetadata(c, req, codes)
+		}
+	}
+	switch missing := n.missingTopics(c, req); {
+	case len(missing) > 0:
+		n.broker.member.Client.CreateTopics(missing, respond)
+	case n.broker.member.Client.FailoverPending():
+		n.broker.member.Client.AfterFailover(func() { respond(nil) })
+	default:
+		respond(nil)
 	}
 }
 
-// respondMetadata sends the response. Any goroutine may call it, because a worker builds a long one.
-// codes has the errors of topics that could not be created.
-func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
-	switch {
-	case !n.isLongMetadata(c, req):
-		n.buildMetadata(c, req, codes)
-	case req.Topics == nil:
-		c.resume(adminLarge, func() { n.buildMetadata(c, req, codes) })
-	default:
-		c.resume(clientLarge, func() { n.buildMetadata(c, req, codes) })
-	}
+// carriesRecords reports whether the client has produced or fetched over the connection.
+func (cl *client) carriesRecords() bool {
+	u := cl.traced.use
+	return u != nil && u.bytesIn+u.bytesOut > 0
 }
 
 // The work for a Metadata response is counted in partitions. shortMetadata takes about a millisecond.
@@ -155,8 +162,9 @@ func (n *Node) missingTopics(c *call, req *wire.MetadataRequest) []string {
 	return slices.Compact(names)
 }
 
-// buildMetadata builds and sends the response.
-func (n *Node) buildMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
+// respondMetadata builds and sends the response. codes has the errors of topics that could not be
+// created.
+func (n *Node) respondMetadata(c *call, req *wire.MetadataRequest, codes map[string]wire.Code) {
 	b := metadataBuilder{node: n, call: c, conn: c.conn, version: c.header.Version, image: n.image(), operations: req.IncludeTopicAuthorizedOperations}
 	b.resp.Default()
 	topics, partitions := countMetadata(b.image, req)

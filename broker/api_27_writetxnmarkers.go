@@ -27,9 +27,28 @@ func (n *Node) handleWriteTxnMarkers(c *call) {
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 		return
 	}
-	n.broker.markers.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) {
-		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
-	})
+	write := func() {
+		n.broker.markers.endTxns(req, func(resp *wire.WriteTxnMarkersResponse) { c.respondWith(resp) })
+	}
+	if c.onLoop() && countMarkers(req) > fewMarkers {
+		c.holdConnection()
+		c.resume(clientLarge, write)
+		return
+	}
+	write()
+}
+
+// fewMarkers is the number of markers that an event loop appends for one request. Each takes only
+// four bytes of the body.
+const fewMarkers = 100
+
+func countMarkers(req *wire.WriteTxnMarkersRequest) (count int) {
+	for i := range req.Markers {
+		for j := range req.Markers[i].Topics {
+			count += len(req.Markers[i].Topics[j].PartitionIndexes)
+		}
+	}
+	return count
 }
 
 // refusedMarkers returns the same error for every partition of a request.

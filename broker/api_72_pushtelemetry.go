@@ -34,8 +34,8 @@ func (n *Node) handlePushTelemetry(c *call) {
 	c.keep()
 	_ = req.Decode(c.header.Version, c.body) // the frame may have moved; it was decoded before
 	metrics := req.Metrics
-	c.holdConnection()
-	c.resume(adminLarge, func() { c.respondToPush(push.Decode(metrics)) })
+	// The connection may also have records, whose responses cannot leave before this one.
+	c.resume(clientLarge, func() { c.respondToPush(push.Decode(metrics)) })
 }
 
 func (c *call) respondToPush(code wire.Code) {

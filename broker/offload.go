@@ -52,7 +52,7 @@ var (
 	// byBody is for a request of a producer or consumer whose work grows only with its body.
 	byBody = cost{loopBody: smallBody, lane: clientLarge, overlaps: true}
 	// byBodyAndResponse is byBody for a small request that may have a long response. The handler
-	// estimates the response, and resumes on a worker if it is long.
+	// estimates the response, and resumes on a worker if it is long. The connection then waits for it.
 	byBodyAndResponse = cost{loopBody: smallBody, lane: clientLarge}
 	// byKeys is byBody for FindCoordinator. Only tools ask for hundreds of keys at once.
 	byKeys = cost{loopBody: smallFindBody}

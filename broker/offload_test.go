@@ -141,24 +141,33 @@ func TestProducersAndConsumersDoNotWaitForAdministration(t *testing.T) {
 }
 
 // The partitions count, so one topic can make a response long.
-func TestAWorkerBuildsLongResponsesToSmallRequests(t *testing.T) {
+func TestAWorkerTakesASmallRequestThatMeansMuchWork(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	id := createTopic(t, n, "wide", shortMetadata+1000)
 	createTopic(t, n, "narrow", 1)
 	all := firstPartitions(shortMetadata + 1000)
 	wantCode(t, ask[*kmsg.OffsetCommitResponse](coordinated(t, n), commitRequest(8, "g", "wide", all...)).Topics[0].Partitions[0].ErrorCode, wire.None)
+	markers := kmsg.NewPtrWriteTxnMarkersRequest()
+	markers.Version = 1
+	markers.Markers = []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "unknown", Partitions: all}}}}
 	for name, test := range map[string]struct {
 		request kmsg.Request
 		pool    *work.Pool
+		fetches bool
 	}{
-		"all topics":  {kmsg.NewPtrMetadataRequest(), &n.workers.Admin},
-		"one topic":   {metadataRequest(12, true, "wide"), &n.workers.Check.Large},
-		"all offsets": {fetchOffsets(7, "g", "", id), &n.workers.Admin},
+		"all topics for a tool":     {kmsg.NewPtrMetadataRequest(), &n.workers.Admin, false},
+		"all topics for a consumer": {kmsg.NewPtrMetadataRequest(), &n.workers.Check.Large, true},
+		"one topic":                 {metadataRequest(12, true, "wide"), &n.workers.Check.Large, false},
+		"all offsets":               {fetchOffsets(7, "g", "", id), &n.workers.Admin, false},
+		"many markers":              {markers, &n.workers.Check.Large, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			release := occupy(t, test.pool)
 			c := dial(t, n)
+			if test.fetches {
+				c.fetch(fetchRequest(12, "unknown", id, 0, 0))
+			}
+			release := occupy(t, test.pool)
 			const requests = 10
 			c.write(bytes.Repeat(c.frame(test.request), requests))
 			queued := func() int { return test.pool.Load().Queued + n.workers.AdminLarge.Waiting() }
@@ -171,7 +180,7 @@ func TestAWorkerBuildsLongResponsesToSmallRequests(t *testing.T) {
 			}
 			release()
 			for range requests {
-				if response, err := c.readFrame(patience); err != nil || len(response) < 20*len(all) {
+				if response, err := c.readFrame(patience); err != nil || len(response) < 6*len(all) {
 					t.Fatalf("a response of %d bytes: %v", len(response), err)
 				}
 			}

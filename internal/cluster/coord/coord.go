@@ -53,9 +53,6 @@ type Options struct {
 	Log   *slog.Logger
 	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
 	MayExpire func() bool
-	// Admin runs the end of a request for many groups or transactional ids, whose response may be
-	// long. It must not block. nil: the shard that responds last runs it.
-	Admin func(job func())
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their
 	// requests. 0: 5,000.
@@ -78,9 +75,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Wall == nil {
 		o.Wall = o.Now
-	}
-	if o.Admin == nil {
-		o.Admin = func(job func()) { job() }
 	}
 	o.CommitMs = cmp.Or(o.CommitMs, 5_000)
 	o.LoadBytes = cmp.Or(o.LoadBytes, 1<<20)

@@ -64,7 +64,8 @@ func (s *shard) runSteps() {
 
 // SubmitEach lets the shards of several groups or transactional ids in an image decide. Each shard
 // gets one stepped task, with a step for each of its ids. i is an index in ids. done is called when
-// all shards have responded, with one error code for each id.
+// all shards have responded, with one error code for each id. Like Task.Respond, it must leave long
+// work to another goroutine.
 func (c *coordinator[S]) SubmitEach(im *meta.Image, ids []string, bytes int, decide func(s *S, now int64, i int), done func(codes []wire.Code)) {
 	codes := make([]wire.Code, len(ids))
 	topic := im.TopicByName(c.topic)
@@ -92,13 +93,8 @@ func (c *coordinator[S]) SubmitEach(im *meta.Image, ids []string, bytes int, dec
 			for _, i := range places {
 				codes[i] = code
 			}
-			switch {
-			case left.Add(-1) > 0:
-			case len(ids) == 1:
+			if left.Add(-1) == 0 {
 				done(codes)
-			default:
-				// The response may be long, so it is not encoded on a shard's goroutine.
-				c.o.Admin(func() { done(codes) })
 			}
 		}))
 	}
