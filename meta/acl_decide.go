@@ -191,10 +191,14 @@ func (e *edit) changeACL(r ACLRecord, offset int64) error {
 		return fmt.Errorf("the acl %s exists", &r.ACL)
 	}
 	if r.Remove {
-		e.acls = withoutKey(e.acls, r.ACL)
-		e.linkedACLs = withoutKey(e.linkedACLs, r.ACL)
+		deleteKey(e.chunks, &e.acls, r.ACL)
+		deleteKey(e.chunks, &e.linkedACLs, r.ACL)
+		deleteKey(e.chunks, &e.grants, grant{r.ACL})
 	} else {
-		e.acls = withKey(e.acls, r.ACL, struct{}{})
+		putKey(e.chunks, &e.acls, r.ACL, struct{}{})
+		if r.ACL.Permission == Allow {
+			putKey(e.chunks, &e.grants, grant{r.ACL}, struct{}{})
+		}
 	}
 	e.accessBytes += accessSize(r)
 	return nil

@@ -164,6 +164,36 @@ func (im *Image) EachACLFrom(first *ACL, f func(*ACL) bool) {
 	}
 }
 
+// grant is an ACL that allows, in an order in which those of one principal for one operation on one
+// type of resources are adjacent.
+type grant struct{ acl ACL }
+
+func (g *grant) compare(other *grant) int {
+	a, b := &g.acl, &other.acl
+	if c := cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Operation, b.Operation)); c != 0 {
+		return c
+	}
+	if c := strings.Compare(a.Principal, b.Principal); c != 0 {
+		return c
+	}
+	return a.compare(b)
+}
+
+// EachAllowingACL calls f for every ACL that allows exactly this operation to exactly this principal
+// on resources of a type, until f returns false. It reads no other ACLs.
+func (im *Image) EachAllowingACL(on ACLResource, principal string, op ACLOperation, f func(*ACL) bool) {
+	chunks := im.grants.chunks
+	chunk, at, _ := positionOf(im.grants, grant{ACL{Resource: on, Principal: principal, Operation: op}})
+	for ; chunk < len(chunks); chunk, at = chunk+1, 0 {
+		for ; at < len(chunks[chunk]); at++ {
+			a := &chunks[chunk][at].key.acl
+			if a.Resource != on || a.Operation != op || a.Principal != principal || !f(a) {
+				return
+			}
+		}
+	}
+}
+
 // ACLCount returns the number of ACLs.
 func (im *Image) ACLCount() int { return im.acls.count }
 

@@ -19,14 +19,14 @@ func (im *Image) Apply(rs []Record, index int64) (*Image, error) {
 	if index <= im.index {
 		return nil, fmt.Errorf("meta: records at offset %d follow an image at offset %d", index, im.index)
 	}
-	e := edit{Image: *im}
+	e := newEdit(im)
 	for i, r := range rs {
 		if err := e.apply(r, index+int64(i), rs[i+1:]); err != nil {
 			return nil, fmt.Errorf("meta: record at offset %d: %w", index+int64(i), err)
 		}
 	}
 	e.Image.index = max(im.index, index+int64(len(rs))-1)
-	return &e.Image, nil
+	return e.result(), nil
 }
 
 // edit is an image while records are applied to it. It begins as a shallow copy, and its fields are
@@ -39,7 +39,17 @@ type edit struct {
 	own map[wire.UUID]*Topic
 	// ownSettings holds the resources whose settings this edit has copied.
 	ownSettings map[Resource]bool
-	pool        listPool
+	// chunks holds the parts of the large sorted maps that this edit has copied.
+	chunks owned
+	pool   listPool
+}
+
+func newEdit(im *Image) *edit { return &edit{Image: *im, chunks: owned{}} }
+
+// result returns the edited image. It is a copy, so that it does not keep the maps of the edit alive.
+func (e *edit) result() *Image {
+	im := e.Image
+	return &im
 }
 
 // apply applies r, which lies at the given offset. rest holds the records that follow it.
@@ -188,7 +198,7 @@ func (e *edit) createTopic(r TopicRecord, rest []Record) error {
 		return fmt.Errorf("a topic with id %s exists", r.ID)
 	}
 	if key, ok := collisionKey(r.Name); ok {
-		e.collisionKeys = withKey(e.collisionKeys, key, r.Name)
+		putKey(e.chunks, &e.collisionKeys, key, r.Name)
 	}
 	// The partitions follow their topic and its settings. Allocate room for all of them at once.
 	partitions := 0
@@ -215,8 +225,8 @@ func (e *edit) claim(t *Topic) *Topic {
 // adopt puts a new topic or a new copy into the image, and marks it as owned by this edit.
 func (e *edit) adopt(t *Topic) *Topic {
 	e.claim(t)
-	e.topics = withKey(e.topics, t.Name, t)
-	e.ids = withKey(e.ids, t.ID, t)
+	putKey(e.chunks, &e.topics, t.Name, t)
+	putKey(e.chunks, &e.ids, t.ID, t)
 	return t
 }
 
@@ -307,12 +317,12 @@ func (e *edit) removeTopic(r RemoveTopicRecord) error {
 	if t == nil {
 		return fmt.Errorf("no topic has id %s", r.ID)
 	}
-	e.topics = withoutKey(e.topics, t.Name)
-	e.ids = withoutKey(e.ids, t.ID)
+	deleteKey(e.chunks, &e.topics, t.Name)
+	deleteKey(e.chunks, &e.ids, t.ID)
 	delete(e.own, t.ID)
 	delete(e.ownSettings, Resource{TopicResource, t.Name})
 	if key, ok := collisionKey(t.Name); ok {
-		e.collisionKeys = withoutKey(e.collisionKeys, key)
+		deleteKey(e.chunks, &e.collisionKeys, key)
 	}
 	e.retireCopy(t)
 	e.partitions -= len(t.Partitions)
@@ -326,10 +336,10 @@ func (e *edit) removeTopic(r RemoveTopicRecord) error {
 func (e *edit) setConfig(r ConfigRecord) error {
 	if r.Resource.Type != TopicResource {
 		if m := e.withSetting(e.Config(r.Resource), r); len(m) == 0 {
-			e.settings = withoutKey(e.settings, r.Resource)
+			deleteKey(e.chunks, &e.settings, r.Resource)
 			delete(e.ownSettings, r.Resource)
 		} else {
-			e.settings = withKey(e.settings, r.Resource, m)
+			putKey(e.chunks, &e.settings, r.Resource, m)
 		}
 		return nil
 	}

@@ -235,7 +235,7 @@ func (e *edit) removeClusterLink(name string) error {
 	}
 	e.links = withoutKey(e.links, name)
 	for _, a := range e.LinkedACLs(name) {
-		e.linkedACLs = withoutKey(e.linkedACLs, a)
+		deleteKey(e.chunks, &e.linkedACLs, a)
 	}
 	for _, t := range e.LinkedTopics(name) {
 		if err := e.setTopicCopy(TopicCopyRecord{t.ID, TopicCopy{OwnFrom: t.Copy.OwnFrom, State: t.Copy.State}}); err != nil {
@@ -261,7 +261,7 @@ func (e *edit) linkACL(r LinkedACLRecord) error {
 	if !hasKey(e.links, r.Link) || !hasKey(e.acls, r.ACL) {
 		return fmt.Errorf("link %q or the ACL %s does not exist", r.Link, &r.ACL)
 	}
-	e.linkedACLs = withKey(e.linkedACLs, r.ACL, r.Link)
+	putKey(e.chunks, &e.linkedACLs, r.ACL, r.Link)
 	return nil
 }
 

@@ -38,6 +38,7 @@ type Image struct {
 	collisionKeys  sorted[string, string]    // topic names by their collisionKey
 	settings       sorted[Resource, map[string]string]
 	acls           sorted[ACL, struct{}]
+	grants         sorted[grant, struct{}] // the ACLs of the field acls that allow, by principal
 	quotas         sorted[QuotaEntity, map[string]float64]
 	nextProducerID int64
 	// durableSince is the offset of the last DurableRecord. All topics that are durable now have

@@ -292,9 +292,9 @@ func (e *edit) changeQuota(r QuotaRecord, offset int64) error {
 		e.accessBytes += accessSize(r)
 	}
 	if len(is) == 0 {
-		e.quotas = withoutKey(e.quotas, r.Entity)
+		deleteKey(e.chunks, &e.quotas, r.Entity)
 	} else {
-		e.quotas = withKey(e.quotas, r.Entity, is)
+		putKey(e.chunks, &e.quotas, r.Entity, is)
 	}
 	return nil
 }

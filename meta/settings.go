@@ -1,6 +1,9 @@
 package meta
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Topic settings that the controller itself uses.
 const (
@@ -27,7 +30,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	}
 	before, after := rules.topics(im), rules.topics(next)
 	durable := false
-	im.EachTopic(func(t *Topic) bool {
+	for _, t := range affectedTopics(im, settings) {
 		is := after(next.TopicByID(t.ID))
 		durable = durable || (is.Fsync && !before(t).Fsync)
 		for i := range t.Partitions {
@@ -38,12 +41,28 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 				rs = append(rs, r)
 			}
 		}
-		return true
-	})
+	}
 	if durable {
 		rs = append(rs, DurableRecord{})
 	}
 	return rs
+}
+
+// affectedTopics returns the topics whose rules the settings may change, ordered by name.
+func affectedTopics(im *Image, settings []Record) (topics []*Topic) {
+	for _, r := range settings {
+		c, ok := r.(ConfigRecord)
+		switch {
+		case ok && c.Resource.Type == BrokerResource:
+			return slices.Collect(im.EachTopic)
+		case ok && c.Resource.Type == TopicResource:
+			if t := im.TopicByName(c.Resource.Name); t != nil {
+				topics = append(topics, t)
+			}
+		}
+	}
+	slices.SortFunc(topics, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+	return slices.Compact(topics)
 }
 
 func changesMinISROrDurability(r Record) bool {

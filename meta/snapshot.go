@@ -153,14 +153,14 @@ func DecodeSnapshot(b []byte) (*Image, error) {
 	if len(d.b) > 0 {
 		return nil, fmt.Errorf("meta: %d unexpected bytes after the records of a snapshot", len(d.b))
 	}
-	e := edit{Image: *Empty()}
+	e := newEdit(Empty())
 	for i, r := range records {
 		if err := e.apply(r, index, records[i+1:]); err != nil {
 			return nil, fmt.Errorf("meta: snapshot: %w", err)
 		}
 	}
 	e.Image.index, e.Image.snapshotEnd = index, index+1
-	return &e.Image, nil
+	return e.result(), nil
 }
 
 // maxPreallocated limits the memory that the record count in the header reserves before the records

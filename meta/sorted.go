@@ -22,7 +22,7 @@ type sorted[K key, V any] struct {
 }
 
 type key interface {
-	string | int32 | wire.UUID | Resource | ACL | QuotaEntity | remoteKey
+	string | int32 | wire.UUID | Resource | ACL | grant | QuotaEntity | remoteKey
 }
 
 type entry[K key, V any] struct {
@@ -51,6 +51,9 @@ func compare[K key](a, b K) int {
 		return strings.Compare(a.Name, b.Name)
 	case ACL:
 		b := any(b).(ACL)
+		return a.compare(&b)
+	case grant:
+		b := any(b).(grant)
 		return a.compare(&b)
 	case QuotaEntity:
 		b := any(b).(QuotaEntity)
@@ -86,46 +89,86 @@ func hasKey[K key, V any](s sorted[K, V], k K) bool {
 	return found
 }
 
+// owned has the chunks and the lists of chunks that one edit has copied, by the address of their first
+// element. No image refers to them yet, so further changes need no copy. Without that, a decision
+// about 10,000 topics would copy the list of chunks 10,000 times. A nil map owns nothing.
+type owned map[any]struct{}
+
+// claim records that nothing else refers to the elements of a slice.
+func claim[E any](o owned, list []E) []E {
+	if o != nil && len(list) > 0 {
+		o[&list[0]] = struct{}{}
+	}
+	return list
+}
+
+// writable returns a slice with the same elements that may be changed in place, and that has room
+// for so many more.
+func writable[E any](o owned, list []E, more int) []E {
+	if _, mine := o[&list[0]]; !mine {
+		return claim(o, append(make([]E, 0, len(list)+more), list...))
+	}
+	if len(list)+more <= cap(list) {
+		return list
+	}
+	delete(o, &list[0])
+	return claim(o, slices.Grow(list, more))
+}
+
 // withKey returns a map in which k has the value v.
 func withKey[K key, V any](s sorted[K, V], k K, v V) sorted[K, V] {
+	putKey(nil, &s, k, v)
+	return s
+}
+
+// withoutKey returns a map without k.
+func withoutKey[K key, V any](s sorted[K, V], k K) sorted[K, V] {
+	deleteKey(nil, &s, k)
+	return s
+}
+
+// putKey gives k the value v. It copies the parts of the map that it changes, unless o has them.
+func putKey[K key, V any](o owned, s *sorted[K, V], k K, v V) {
 	if len(s.chunks) == 0 {
-		return sorted[K, V]{chunks: [][]entry[K, V]{{{k, v}}}, count: 1}
+		*s = sorted[K, V]{chunks: [][]entry[K, V]{{{k, v}}}, count: 1}
+		return
 	}
-	chunk, at, found := positionOf(s, k)
+	chunk, at, found := positionOf(*s, k)
 	old := s.chunks[chunk]
 	if found {
-		changed := slices.Clone(old)
-		changed[at].value = v
-		return withChunks(s, chunk, s.count, changed)
+		s.chunks = writable(o, s.chunks, 0)
+		s.chunks[chunk] = writable(o, old, 0)
+		s.chunks[chunk][at].value = v
+		return
+	}
+	s.count++
+	if len(old) < maxChunk {
+		s.chunks = writable(o, s.chunks, 0)
+		s.chunks[chunk] = slices.Insert(writable(o, old, 1), at, entry[K, V]{k, v})
+		return
 	}
 	grown := slices.Concat(old[:at], []entry[K, V]{{k, v}}, old[at:])
-	if len(grown) <= maxChunk {
-		return withChunks(s, chunk, s.count+1, grown)
-	}
 	// Keys often arrive in ascending order. Then the full chunk stays full and a new one begins.
 	cut := len(grown) / 2
 	if chunk == len(s.chunks)-1 && at == len(old) {
 		cut = len(grown) - 1
 	}
-	return withChunks(s, chunk, s.count+1, slices.Clone(grown[:cut]), slices.Clone(grown[cut:]))
+	s.chunks = slices.Replace(writable(o, s.chunks, 1), chunk, chunk+1, claim(o, slices.Clone(grown[:cut])), claim(o, slices.Clone(grown[cut:])))
 }
 
-// withChunks returns a map of count entries in which some chunks, or none, take the place of one.
-func withChunks[K key, V any](s sorted[K, V], chunk, count int, by ...[]entry[K, V]) sorted[K, V] {
-	return sorted[K, V]{chunks: slices.Concat(s.chunks[:chunk], by, s.chunks[chunk+1:]), count: count}
-}
-
-// withoutKey returns a map without k.
-func withoutKey[K key, V any](s sorted[K, V], k K) sorted[K, V] {
-	chunk, at, found := positionOf(s, k)
+// deleteKey removes k if the map has it. It copies like putKey.
+func deleteKey[K key, V any](o owned, s *sorted[K, V], k K) {
+	chunk, at, found := positionOf(*s, k)
 	if !found {
-		return s
+		return
 	}
-	old := s.chunks[chunk]
-	if len(old) == 1 {
-		return withChunks(s, chunk, s.count-1)
+	s.count--
+	s.chunks = writable(o, s.chunks, 0)
+	if old := s.chunks[chunk]; len(old) > 1 {
+		s.chunks[chunk] = slices.Delete(writable(o, old, 0), at, at+1)
+	} else {
+		s.chunks = slices.Delete(s.chunks, chunk, chunk+1)
 	}
-	return withChunks(s, chunk, s.count-1, slices.Concat(old[:at], old[at+1:]))
 }
 
 // mapValues returns a map in which every value v is replaced by f(v).
