@@ -74,7 +74,8 @@ func (a *Authorizer) Allowed(im *meta.Image, who *Caller, op meta.ACLOperation, 
 }
 
 // AllowedOnAny reports whether the caller may do the operation on any resource of a type. The
-// resource need not exist.
+// resource need not exist. It reads the ACLs that allow the operation to the caller, up to the first one
+// that is not denied, and none of other principals.
 func (a *Authorizer) AllowedOnAny(im *meta.Image, who *Caller, op meta.ACLOperation, on meta.ACLResource) bool {
 	// Kafka asks for this name first. It decides for super users, for the default, and for clients
 	// with a right on all names.
@@ -87,12 +88,8 @@ func (a *Authorizer) AllowedOnAny(im *meta.Image, who *Caller, op meta.ACLOperat
 		return false
 	}
 	found := false
-	im.EachACLFrom(&meta.ACL{Resource: on}, func(r *meta.ACL) bool {
-		if r.Resource != on {
-			return false
-		}
-		if r.Permission != meta.Allow || (r.Operation != op && r.Operation != meta.OpAll) ||
-			(r.Principal != who.Principal && r.Principal != Everyone) || !hostCovers(r.Host, who.Host) {
+	try := func(r *meta.ACL) bool {
+		if !hostCovers(r.Host, who.Host) {
 			return true
 		}
 		s := search{im: im, who: who, op: op}
@@ -104,8 +101,16 @@ func (a *Authorizer) AllowedOnAny(im *meta.Image, who *Caller, op meta.ACLOperat
 		}
 		found = s.deny == nil
 		return !found
-	})
-	return found
+	}
+	for _, principal := range [...]string{who.Principal, Everyone} {
+		for _, has := range [...]meta.ACLOperation{op, meta.OpAll} {
+			im.EachAllowingACL(on, principal, has, try)
+			if found {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // search collects the ACLs that concern one request. It ends with the first ACL that denies the
