@@ -89,7 +89,7 @@ func (h *controllerHalf) proposeWith(c *call, run proposals, r responder) {
 	var inLog atomic.Bool // the last proposal has had records
 	propose := func(decide func(*meta.Image, int64) ([]meta.Record, error), done func(*meta.Image, error)) {
 		inLog.Store(false)
-		h.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) {
+		h.quorum.ProposeAdministration(func(im *meta.Image, now int64) ([]meta.Record, error) {
 			records, err := decide(im, now)
 			inLog.Store(err == nil && len(records) > 0)
 			return records, err

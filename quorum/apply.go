@@ -3,6 +3,8 @@ package quorum
 import (
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -13,8 +15,35 @@ import (
 // hashPoint is the image after an entry at which the voters compare their hashes.
 type hashPoint struct {
 	index uint64
-	image *meta.Image
+	// hash returns the hash of the image. The first call computes it, which takes tens of ms for a large
+	// cluster, and other calls wait for that.
+	hash func() uint64
+	// computing is true while that first call runs in the background.
+	computing *atomic.Bool
 }
+
+func newHashPoint(index uint64, im *meta.Image) hashPoint {
+	return hashPoint{index, sync.OnceValue(im.Hash), new(atomic.Bool)}
+}
+
+func (p hashPoint) isComputing() bool { return p.computing != nil && p.computing.Load() }
+
+// beginHash computes the hash of the hash point in the background, so that decisions need not wait
+// for it.
+func (v *voter) beginHash() {
+	if v.runBackground == nil {
+		return
+	}
+	p := v.hashPoint
+	p.computing.Store(true)
+	v.runBackground(func() {
+		p.hash()
+		p.computing.Store(false)
+	})
+}
+
+// canStateHash reports whether the leader has a hash that it has not written yet.
+func (v *voter) canStateHash() bool { return v.hashDue && !v.hashPoint.isComputing() }
 
 // hashEvery is the number of entries between two hashes that the leader writes to the log.
 const hashEvery = 1024
@@ -81,8 +110,10 @@ func (v *voter) apply(e *raftpb.Entry) error {
 	}
 	v.since.bytes += int64(bytes)
 	v.since.records += int64(records)
-	if v.applied%hashEvery == 0 && !v.sole {
-		v.hashPoint = hashPoint{v.applied, v.image}
+	// A point is skipped while the last hash is computed, so that such jobs do not pile up.
+	if v.applied%hashEvery == 0 && !v.sole && !v.hashPoint.isComputing() {
+		v.hashPoint = newHashPoint(v.applied, v.image)
+		v.beginHash()
 		v.hashDue = v.leads
 	}
 	return nil
@@ -95,7 +126,7 @@ func (v *voter) compare(value []byte) error {
 	if err != nil || v.hashPoint.index != uint64(index) {
 		return err // this voter started after that entry and has no such image
 	}
-	if mine := v.hashPoint.image.Hash(); mine != hash {
+	if mine := v.hashPoint.hash(); mine != hash {
 		return fmt.Errorf("the image after entry %d has the hash %016x here and %016x on the leader: voters that applied the same log differ",
 			index, mine, hash)
 	}

@@ -95,6 +95,7 @@ func (v *voter) install(rd *raft.Ready) error {
 	v.since.bytes = 0
 	v.since.records = 0
 	v.hashPoint = hashPoint{}
+	v.hashDue = false
 	v.publish(old)
 	return nil
 }

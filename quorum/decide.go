@@ -27,6 +27,8 @@ const (
 type proposal struct {
 	decide func(im *meta.Image, now int64) ([]meta.Record, error)
 	done   func(im *meta.Image, err error)
+	// administrative is true for a proposal that others may pass.
+	administrative bool
 }
 
 // NotLeaderError is the error of a proposal on a voter that is not the leader.
@@ -56,7 +58,7 @@ type role struct {
 	termStart uint64 // index of the entry with which this leader's term begins
 	last      uint64 // index of its last entry
 
-	inbox []proposal // proposals without a decision
+	inbox inbox // proposals without a decision
 	// takesLeft is the number of times that runDueWork may still take new proposals. The limit
 	// gives messages, timers and snapshots their turn.
 	takesLeft int
@@ -120,13 +122,13 @@ func (v *voter) changeRole(rd *raft.Ready) {
 func (v *voter) decide() bool {
 	if v.takesLeft > 0 {
 		v.takesLeft--
-		v.inbox = append(v.inbox, v.takeProposals()...)
+		v.inbox.add(v.takeProposals())
 	}
 	switch {
-	case !v.leads && !v.sole && len(v.inbox) > 0:
+	case !v.leads && !v.sole && !v.inbox.isEmpty():
 		v.refuse(&NotLeaderError{nodeID(v.leader)})
 		return true
-	case !v.leads || v.applied+1 < v.termStart || (len(v.inbox) == 0 && !v.hashDue):
+	case !v.leads || v.applied+1 < v.termStart || (v.inbox.isEmpty() && !v.hashDue):
 		return false // nothing to do, or entries of earlier terms are not applied yet
 	case v.handingOver():
 		return false // Raft accepts no entries during a handover
@@ -137,14 +139,18 @@ func (v *voter) decide() bool {
 	now := v.o.Now()
 	began := v.clock()
 	bytes := v.uncommitted
-	n, stated := 0, v.hashDue
+	n, stated := 0, v.canStateHash()
 	if stated {
 		v.stateHash()
 	}
-	for v.dead == nil && n < len(v.inbox) && v.uncommitted-bytes < maxGroupBytes && v.uncommitted < maxUncommitted {
-		p := v.inbox[n]
+	for v.dead == nil && v.uncommitted-bytes < maxGroupBytes && v.uncommitted < maxUncommitted {
+		p, ok := v.inbox.next()
+		if !ok {
+			break
+		}
 		n++
 		records, err := p.decide(v.tail, now)
+		v.inbox.charge(p, len(records))
 		if err == nil && len(records) > 0 {
 			if err = v.append(records, began); err == nil {
 				began = 0
@@ -152,7 +158,6 @@ func (v *voter) decide() bool {
 		}
 		v.waiting = append(v.waiting, waiting{v.last, p.done, err})
 	}
-	v.inbox = append(v.inbox[:0:0], v.inbox[n:]...)
 	v.respond() // respond to proposals without records
 	return n > 0 || stated
 }
@@ -222,7 +227,7 @@ func (v *voter) propose(e *raftpb.Entry) error {
 // stateHash appends the hash of the image at the hash point. On a full disk it is left out.
 func (v *voter) stateHash() {
 	v.hashDue = false
-	data, err := v.disk.encoder.hash(int64(v.hashPoint.index), v.hashPoint.image.Hash(), v.o.Wall())
+	data, err := v.disk.encoder.hash(int64(v.hashPoint.index), v.hashPoint.hash(), v.o.Wall())
 	if err == nil {
 		err = v.propose(&raftpb.Entry{Data: data})
 	}
@@ -284,9 +289,8 @@ func (v *voter) abandonDecisions() {
 
 // refuse fails all proposals without a decision.
 func (v *voter) refuse(err error) {
-	list := append(v.inbox, v.takeProposals()...)
-	v.inbox = nil
-	for _, p := range list {
+	v.inbox.add(v.takeProposals())
+	for _, p := range v.inbox.takeAll() {
 		p.done(v.image, err)
 	}
 }

@@ -10,7 +10,8 @@
 //
 // Each decision is one record batch of the log and one entry of Raft. The leader takes all
 // proposals that have queued while it was busy. It decides them in order, each on the image that
-// results from the previous one, and appends a batch for each. One fdatasync makes all of them
+// results from the previous one, and appends a batch for each. Only administration may have to wait
+// for a later round (inbox.go). One fdatasync makes all of them
 // durable, while the followers write them, too. Then the leader publishes the last image and
 // responds to the proposals. So an acknowledged or published decision is always committed. A
 // decision without a response may be lost.
@@ -176,6 +177,7 @@ type Quorum struct {
 	writeDone chan struct{}
 	// writesBegun and writesEnded count the writes that run in the background.
 	writesBegun, writesEnded atomic.Uint64
+	background               sync.WaitGroup // jobs of runBackground
 
 	mu struct {
 		sync.Mutex
@@ -209,7 +211,7 @@ func Open(o Options) (*Quorum, error) {
 	}
 	v, err := openOrRefetch(&q.options, environment{
 		await: func(l *engine.Log) { l.Await(nil) }, send: o.send(), takeProposals: q.takeProposals, clock: q.clock, identify: fileIdentity,
-		runWrite: q.runWrite, awaitWrite: q.awaitWrite,
+		runWrite: q.runWrite, awaitWrite: q.awaitWrite, runBackground: q.runBackground,
 	})
 	if err != nil {
 		return nil, err
@@ -244,14 +246,25 @@ func (q *Quorum) Founders() []meta.Node { return q.initialVoters }
 // it and nothing changes. If this node is not the leader, done receives a *NotLeaderError. After
 // Close, done runs at once on the caller's goroutine with ErrClosed.
 func (q *Quorum) Propose(decide func(im *meta.Image, now int64) ([]meta.Record, error), done func(im *meta.Image, err error)) {
+	q.queue(proposal{decide: decide, done: done})
+}
+
+// ProposeAdministration is Propose for a decision that may be large and is not urgent, such as the
+// creation of topics. Later proposals of Propose may be decided before it. The proposals of this
+// method keep their order among each other.
+func (q *Quorum) ProposeAdministration(decide func(im *meta.Image, now int64) ([]meta.Record, error), done func(im *meta.Image, err error)) {
+	q.queue(proposal{decide: decide, done: done, administrative: true})
+}
+
+func (q *Quorum) queue(p proposal) {
 	q.mu.Lock()
 	closed := q.mu.closed
 	if !closed {
-		q.mu.inbox = append(q.mu.inbox, proposal{decide: decide, done: done})
+		q.mu.inbox = append(q.mu.inbox, p)
 	}
 	q.mu.Unlock()
 	if closed {
-		done(q.Image(), ErrClosed)
+		p.done(q.Image(), ErrClosed)
 		return
 	}
 	q.signal()
@@ -349,6 +362,7 @@ func (q *Quorum) takeProposals() []proposal {
 
 func (q *Quorum) run() {
 	defer close(q.stopped)
+	defer q.background.Wait()
 	stack.Grow()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -417,6 +431,10 @@ func (q *Quorum) round() (closed bool) {
 		}
 		q.resigned = nil
 	}
+	if v.needsAnotherRound() {
+		q.signal()
+		closed = closed && !v.sole // a single voter completes its proposals first
+	}
 	if closed {
 		v.failAll(ErrClosed)
 		_ = v.drain() // nothing was promised about the writes that fail
@@ -432,6 +450,14 @@ func (q *Quorum) round() (closed bool) {
 		go func() { done <- v.disk.writeSnapshot(s) }()
 	}
 	return false
+}
+
+// runBackground implements environment.runBackground.
+func (q *Quorum) runBackground(job func()) {
+	q.background.Go(func() {
+		job()
+		q.signal()
+	})
 }
 
 // writePatience is the time for which a voter waits for a write before it continues with a backlog.

@@ -157,7 +157,7 @@ func (v *voter) replay(committed uint64) error {
 				if err := apply(); err != nil {
 					return err
 				}
-				v.hashPoint = hashPoint{v.applied, v.image}
+				v.hashPoint = newHashPoint(v.applied, v.image)
 			}
 		}
 		if err := apply(); err != nil {

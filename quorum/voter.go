@@ -78,6 +78,9 @@ type environment struct {
 	// awaitWrite. nil: the voter runs the job itself.
 	runWrite   func(job func()) (ended bool)
 	awaitWrite func()
+	// runBackground runs a computation on another goroutine, and then has runDueWork called. nil: the
+	// voter computes the result when it needs it.
+	runBackground func(job func())
 }
 
 // openVoter opens a voter with the state in its log directory.
@@ -115,6 +118,7 @@ func openVoter(o *Options, env environment) (*voter, error) {
 func (v *voter) runDueWork() {
 	defer v.recoverRaftPanic()
 	v.takesLeft = 2
+	v.inbox.budget = v.freshBudget()
 	for v.dead == nil {
 		if v.disk.backlog.isTooLarge() {
 			_ = v.drain() // the following lines handle a full disk and a stopped voter
@@ -136,7 +140,7 @@ func (v *voter) runDueWork() {
 			}
 		case v.decide():
 		case v.handOverIfSick():
-		case v.sole && !v.leads && len(v.inbox) > 0:
+		case v.sole && !v.leads && !v.inbox.isEmpty():
 			v.campaign()
 		default:
 			if v.now-v.startedAt >= firstCommitDelay {

@@ -273,13 +273,32 @@ func TestADifferentImageIsFatal(t *testing.T) {
 		t.Fatal(err)
 	}
 	entry := &raftpb.Entry{Index: new(n.v.applied + 1), Term: new(n.v.term), Data: data}
-	n.v.hashPoint = hashPoint{n.v.applied, n.v.image}
+	n.v.hashPoint = newHashPoint(n.v.applied, n.v.image)
 	if err := n.v.apply(entry); err != nil {
 		t.Errorf("the same image: %v", err)
 	}
-	n.v.hashPoint = hashPoint{n.v.applied - 1, im}
+	n.v.hashPoint = newHashPoint(n.v.applied-1, im)
 	if err := n.v.apply(entry); err == nil || !strings.Contains(err.Error(), "differ") {
 		t.Errorf("another image: %v", err)
+	}
+}
+
+func TestDecisionsDoNotWaitForTheHash(t *testing.T) {
+	s := calm(t, 3)
+	v := s.leader().v
+	var compute func()
+	v.runBackground = func(job func()) { compute = job }
+	v.hashPoint = newHashPoint(v.applied, v.image)
+	v.hashDue = true
+	v.beginHash()
+	s.decided()
+	if !v.hashDue {
+		t.Fatal("the leader has computed the hash itself")
+	}
+	compute()
+	s.decided()
+	if v.hashDue {
+		t.Error("the leader has not written the hash")
 	}
 }
 

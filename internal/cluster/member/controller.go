@@ -122,7 +122,8 @@ func (c *Controller) decideRequest(a *controllerRequest, done func(*controllerRe
 	case a.Demote != nil:
 		once(func(im *meta.Image, _ int64) ([]meta.Record, error) { return a.Demote.Decide(im, c.Rules()) }, decided)
 	case a.Release != nil:
-		c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return forward.Release(im, a.Release), nil }, decided)
+		// The release must not pass a queued repetition of its request, which would then be decided again.
+		c.quorum.ProposeAdministration(func(im *meta.Image, _ int64) ([]meta.Record, error) { return forward.Release(im, a.Release), nil }, decided)
 	case a.Admit != nil:
 		c.decideAdmission(a, decided)
 	case a.FirstUsers != nil:

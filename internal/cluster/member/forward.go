@@ -201,7 +201,7 @@ func (c *Controller) forgetRequests() {
 	if len(c.image().Forwarded()) == 0 || c.expiring.Swap(true) {
 		return
 	}
-	c.quorum.Propose(func(im *meta.Image, now int64) ([]meta.Record, error) { return c.expiry.Due(im, now), nil },
+	c.quorum.ProposeAdministration(func(im *meta.Image, now int64) ([]meta.Record, error) { return c.expiry.Due(im, now), nil },
 		func(*meta.Image, error) { c.expiring.Store(false) }) // the next call checks the result
 }
 
