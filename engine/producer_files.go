@@ -146,12 +146,13 @@ func (f *producerFiles) isDueLocked(first int64) bool {
 	return f.producersNew < first || (f.producersNew != math.MaxInt64 && f.unsaved >= int64(max(threshold.Count(noteBytes), 8*f.snapshotSize)))
 }
 
-// captureLocked copies the producers at the end of the log, to write them to a file.
+// captureLocked copies the producers at the end of the log, to write them to a file. They
+// are sorted when the file is written, so that appends need not wait for that.
 func (f *producerFiles) captureLocked(ps *logstate.Producers, end int64) []logstate.Producer {
 	f.capturedAt = end
 	f.sinceCapture = math.MaxInt64
 	f.unsaved = 0
-	return ps.Sorted()
+	return ps.Copy()
 }
 
 // save writes our producers file for an offset. The caller holds slot.mu.
@@ -164,7 +165,7 @@ func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int
 	}
 	size := 0
 	if len(list) > 0 {
-		b := logstate.AppendProducers(nil, offset, list)
+		b := logstate.AppendProducers(nil, offset, logstate.SortByID(list))
 		size = len(b)
 		if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, producersSuffix)), b, sync); err != nil {
 			f.mu.Lock()
@@ -203,7 +204,8 @@ func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, ba
 	if f.isProvisional || (len(list) == 0 && len(f.snapshots) == 0) {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
-	if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix)), logstate.AppendSnapshot(nil, list), sync); err != nil {
+	content := logstate.AppendSnapshot(nil, logstate.SortByID(list))
+	if err := replaceFile(f.files.dir.fs, f.files.path(offsetName(offset, snapshotSuffix)), content, sync); err != nil {
 		return err
 	}
 	f.snapshots = insertOffset(f.snapshots, offset)

@@ -37,8 +37,11 @@ func (l *Log) LastStable(highWatermark int64) int64 {
 
 // Producers returns the producers that the log remembers, ordered by ID.
 func (l *Log) Producers() (list []Producer, err error) {
-	err = l.withOpened(func(o *opened) { list = exportProducers(o.producers.Sorted()) })
-	return list, err
+	var all []logstate.Producer
+	if err := l.withOpened(func(o *opened) { all = o.producers.Copy() }); err != nil {
+		return nil, err
+	}
+	return exportProducers(logstate.SortByID(all)), nil
 }
 
 // HasLateTransaction reports whether the oldest open transaction got its last record more than

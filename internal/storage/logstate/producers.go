@@ -257,11 +257,20 @@ func (ps *Producers) Clear() {
 }
 
 // Sorted returns a copy of all producers, ordered by ID.
-func (ps *Producers) Sorted() []Producer {
+func (ps *Producers) Sorted() []Producer { return SortByID(ps.Copy()) }
+
+// Copy returns a copy of all producers, in no order. The sort takes much longer than the copy, so a
+// caller that holds the lock of a log sorts later.
+func (ps *Producers) Copy() []Producer {
 	list := make([]Producer, 0, len(ps.byID))
 	for _, p := range ps.byID {
 		list = append(list, *p)
 	}
+	return list
+}
+
+// SortByID sorts a list in place, and returns it.
+func SortByID(list []Producer) []Producer {
 	slices.SortFunc(list, func(a, b Producer) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
