@@ -97,7 +97,7 @@ func (h *brokerHalf) onImage(old, new *meta.Image) {
 	h.shares.leader.LeadersChanging(old, new)
 	h.apply(old, new)
 	h.applied.Store(new)
-	h.shares.leader.LeadersChanged()
+	h.shares.leader.LeadersChanged(old, new)
 	h.mover.Apply(new)
 	h.applyBucket(old, new)
 	h.schemas.coordinator.Changed()

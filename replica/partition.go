@@ -494,6 +494,14 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	}
 }
 
+// keepState replaces the state of a partition that has not changed by its copy in a newer image. The
+// old state would keep the partitions of the whole topic in memory.
+func (p *Partition) keepState(m *meta.Partition) {
+	p.mu.Lock()
+	p.mu.state = m
+	p.mu.Unlock()
+}
+
 // changeRoleLocked makes the partition lead or follow as the image says, and ends the role of an
 // earlier leader epoch. After unlock the caller removes left from its receiver and adds entered to
 // its own.

@@ -105,6 +105,7 @@ type Table struct {
 
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
+	unlisted   int                 // elements of replicated that pruneReplicated will remove; guarded by mu
 	replicated []*Partition        // partitions with more than one replica, oldest first; guarded by mu
 
 	compared []*Partition // partitions that may have a meta.Comparison; guarded by mu
@@ -217,21 +218,21 @@ func (t *Table) Apply(old, new *meta.Image) {
 		t.keepFilesOfMissingReplicas(new)
 	}
 	// Removals first: a topic may have been deleted and created again under its name.
-	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
-		if is == nil {
-			t.remove(was)
-		}
-	})
+	t.removeTopics(old, new)
 	if b := new.Broker(t.o.NodeID); !t.registered && b != nil && b.Incarnation == t.o.Incarnation {
 		t.registered, old = true, nil // without an old image, every partition takes its role now
 	}
 	edit := edits{}
 	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
+		if new.SkipsRecordsAfter(old) {
+			was = nil // equal epochs may belong to another history
+		}
 		if is != nil {
-			t.change(&edit, is, new)
+			t.change(&edit, was, is, new)
 		}
 	})
 	edit.publish(t)
+	t.pruneReplicated()
 	meta.EachRemoteChange(old, new, func(l *meta.RemoteList) {
 		if tp := t.TopicByID(l.TopicID); tp != nil {
 			if p, _ := tp.Partition(l.Partition); p != nil {
@@ -252,14 +253,16 @@ func (t *Table) keepFilesOfMissingReplicas(im *meta.Image) {
 	})
 }
 
-// edits collects new topics, so that an image with thousands of them copies each shard once.
+// edits collects new or deleted topics, so that an image with thousands of them copies each shard
+// once. A nil value removes its key.
 type edits struct {
 	names [shards]map[string]*Topic
 	ids   [shards]map[wire.UUID]*Topic
 	any   bool
 }
 
-func (e *edits) add(tp *Topic) {
+// set gives the name and the ID of tp a value: tp itself, or nil.
+func (e *edits) set(tp, value *Topic) {
 	i, j := shardOfName(tp.Name), shardOfID(tp.ID)
 	if e.names[i] == nil {
 		e.names[i] = map[string]*Topic{}
@@ -267,8 +270,8 @@ func (e *edits) add(tp *Topic) {
 	if e.ids[j] == nil {
 		e.ids[j] = map[wire.UUID]*Topic{}
 	}
-	e.names[i][tp.Name] = tp
-	e.ids[j][tp.ID] = tp
+	e.names[i][tp.Name] = value
+	e.ids[j][tp.ID] = value
 	e.any = true
 }
 
@@ -286,31 +289,26 @@ func (e *edits) publish(t *Table) {
 	}
 }
 
-func merged[K comparable, V any](old *map[K]V, add map[K]V) *map[K]V {
-	if old == nil {
-		return &add
+func merged[K comparable](old *map[K]*Topic, changes map[K]*Topic) *map[K]*Topic {
+	var was map[K]*Topic
+	if old != nil {
+		was = *old
 	}
-	m := make(map[K]V, len(*old)+len(add))
-	maps.Copy(m, *old)
-	maps.Copy(m, add)
-	return &m
-}
-
-func without[K comparable, V any](old *map[K]V, drop K) *map[K]V {
-	if old == nil {
-		return nil
-	}
-	m := make(map[K]V, len(*old))
-	for k, v := range *old {
-		if k != drop {
-			m[k] = v
+	m := make(map[K]*Topic, len(was)+len(changes))
+	maps.Copy(m, was)
+	for k, tp := range changes {
+		if tp == nil {
+			delete(m, k)
+		} else {
+			m[k] = tp
 		}
 	}
 	return &m
 }
 
-// change creates a topic or updates it.
-func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
+// change creates a topic or updates it. was is the topic as the table has it, or nil if all its
+// partitions have to be visited.
+func (t *Table) change(e *edits, was, is *meta.Topic, im *meta.Image) {
 	tp := t.TopicByID(is.ID)
 	created := tp == nil
 	if created {
@@ -318,7 +316,9 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 		tp.partitions.Store(&[]*Partition{})
 	}
 	tp.copied.Store(is.Copy)
-	t.configure(tp, is.Config)
+	if t.configure(tp, is.Config) || !t.registered || (was != nil && was.Copy != is.Copy) {
+		was = nil
+	}
 	logConfig := tp.logConfig()
 
 	published := *tp.partitions.Load()
@@ -326,6 +326,10 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 	copy(have, published)
 	for i := range is.Partitions {
 		m := &is.Partitions[i]
+		if have[i] != nil && was != nil && was.Partitions[i].PartitionEpoch == m.PartitionEpoch {
+			have[i].keepState(m)
+			continue
+		}
 		if !slices.Contains(m.Replicas, t.o.NodeID) {
 			if have[i] != nil {
 				t.removeReassigned(have[i], m, im)
@@ -360,7 +364,7 @@ func (t *Table) change(e *edits, is *meta.Topic, im *meta.Image) {
 	}
 	tp.partitions.Store(&have)
 	if created {
-		e.add(tp)
+		e.set(tp, tp)
 	}
 }
 
@@ -463,23 +467,28 @@ func (t *Table) Reconfigure(im *meta.Image) {
 	})
 }
 
-// remove takes a deleted topic out of the table, fails the requests that wait for it, and has its
-// logs removed.
-func (t *Table) remove(was *meta.Topic) {
-	tp := t.TopicByID(was.ID)
-	if tp == nil {
-		return
-	}
-	i, j := shardOfName(tp.Name), shardOfID(tp.ID)
-	if m := t.byName[i].Load(); m != nil && (*m)[tp.Name] == tp {
-		t.byName[i].Store(without(m, tp.Name))
-	}
-	t.byID[j].Store(without(t.byID[j].Load(), tp.ID))
-	for _, p := range *tp.partitions.Load() {
-		if p != nil {
-			p.remove()
-			t.unlist(p)
-			t.removeLog(p)
+// removeTopics takes the deleted topics out of the table, fails the requests that wait for them, and
+// has their logs removed.
+func (t *Table) removeTopics(old, new *meta.Image) {
+	var edit edits
+	var deleted []*Topic
+	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
+		if is != nil {
+			return
+		}
+		if tp := t.TopicByID(was.ID); tp != nil {
+			edit.set(tp, nil)
+			deleted = append(deleted, tp)
+		}
+	})
+	edit.publish(t)
+	for _, tp := range deleted {
+		for _, p := range *tp.partitions.Load() {
+			if p != nil {
+				p.remove()
+				t.unlist(p)
+				t.removeLog(p)
+			}
 		}
 	}
 }
@@ -518,9 +527,18 @@ func (t *Table) drop(p *Partition) {
 
 func (t *Table) unlist(p *Partition) {
 	if p.listed {
-		t.replicated = slices.DeleteFunc(t.replicated, func(x *Partition) bool { return x == p })
+		p.listed = false
+		t.unlisted++
 	}
 	t.gone.add(p)
+}
+
+// pruneReplicated removes the unlisted partitions from replicated, in one pass for the whole image.
+func (t *Table) pruneReplicated() {
+	if t.unlisted > 0 {
+		t.replicated = slices.DeleteFunc(t.replicated, func(p *Partition) bool { return !p.listed })
+		t.unlisted = 0
+	}
 }
 
 // logConfig returns the settings for the logs of the topic. A read-only copy has no retention of its

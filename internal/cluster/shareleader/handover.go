@@ -66,10 +66,27 @@ func (l *Leader) LeadersChanging(old, new *meta.Image) {
 
 // LeadersChanged must be called when the partitions of this broker have a new image. It hands over
 // the share partitions whose leader epoch has ended.
-func (l *Leader) LeadersChanged() {
+func (l *Leader) LeadersChanged(old, new *meta.Image) {
+	if !changesLeaders(old, new) {
+		return // the search holds a lock that the requests of share consumers need
+	}
 	for _, p := range l.partitionsWhere(func(p *partition) bool { return (!p.leads() && !p.log.Removed()) || p.nextLeaderEpoch() >= 0 }) {
 		p.giveUp()
 	}
+}
+
+// changesLeaders reports whether the leader epoch of some partition ends between two images.
+func changesLeaders(old, new *meta.Image) bool {
+	changes := new.SkipsRecordsAfter(old)
+	meta.EachTopicChange(old, new, func(was, is *meta.Topic) {
+		if was == nil || is == nil {
+			return
+		}
+		for i := range min(len(was.Partitions), len(is.Partitions)) {
+			changes = changes || was.Partitions[i].LeaderEpoch != is.Partitions[i].LeaderEpoch
+		}
+	})
+	return changes
 }
 
 // HandOver gives all share partitions up, because the broker is about to stop. It returns when their
