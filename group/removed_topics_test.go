@@ -75,7 +75,9 @@ func TestClientsDoNotSeeThatDeletionsAreAppliedLater(t *testing.T) {
 		}
 	}
 	for i := range int64(20_000) {
-		groupID, topic, id := fmt.Sprint("g", r.IntN(200)), fmt.Sprint("t", r.IntN(4)), wire.UUID{byte(r.IntN(3))}
+		groupID := fmt.Sprint("g", r.IntN(200))
+		topic := fmt.Sprint("t", r.IntN(4))
+		id := wire.UUID{byte(r.IntN(3))}
 		switch n := r.IntN(100); {
 		case n < 60:
 			commitOne(s, groupID, topic, id, i)

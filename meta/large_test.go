@@ -74,7 +74,8 @@ func TestAnEditInPlaceLeavesEarlierMapsAlone(t *testing.T) {
 	for round := range 60 {
 		o := owned{}
 		for i := range r.IntN(1000) {
-			if k := r.Int32N(500); r.IntN(5) < round%6 {
+			k := r.Int32N(500)
+			if r.IntN(5) < round%6 {
 				deleteKey(o, &s, k)
 				model = withoutKey(model, k)
 			} else {
