@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/invariant"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
@@ -137,6 +138,29 @@ func TestProducersAndConsumersDoNotWaitForAdministration(t *testing.T) {
 	wantCode(t, committed[len(many)-1].ErrorCode, wire.UnknownTopicOrPartition)
 	if got := ask[*kmsg.OffsetFetchResponse](c, fetchOffsets(7, "g", "t", id, many...)).Topics[0].Partitions; len(got) != len(many) || got[1].Offset != 7 {
 		t.Errorf("%d offsets, the second is %d", len(got), got[1].Offset)
+	}
+}
+
+// A handler on a worker cannot use what the connection remembers of its client.
+func TestLargeRequestsOfConsumersHaveTheirClientAndItsRights(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, withAuthorizer...)
+	createTopic(t, n, "t", 1)
+	mayJoin := right{op: meta.OpRead, on: meta.ACLGroup, name: "*"}.acl()
+	permit(t, n, mayJoin)
+	c := coordinated(t, n)
+	commit := commitRequest(8, "g", "t", firstPartitions(10_000)...)
+	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode, wire.TopicAuthorizationFailed)
+	permit(t, n, mayJoin, right{op: meta.OpRead, on: meta.ACLTopic, name: "*"}.acl())
+	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, commit).Topics[0].Partitions[0].ErrorCode, wire.None)
+
+	var topics []string
+	for i := range smallBody / 100 {
+		topics = append(topics, fmt.Sprintf("%0100d", i))
+	}
+	wantCode(t, ask[*kmsg.ConsumerGroupHeartbeatResponse](c, consumerJoin("wide", "m", topics...)).ErrorCode, wire.None)
+	if m := describeConsumers(c, "wide").Members[0]; m.ClientID != c.id || m.ClientHost != "/127.0.0.1" {
+		t.Errorf("the member has the client %q at %q", m.ClientID, m.ClientHost)
 	}
 }
 
@@ -314,6 +338,9 @@ func TestTheWaitForAWorkerIsTheCauseOfASlowRequest(t *testing.T) {
 
 // The garbage collector makes the event loops help when a worker allocates much.
 func TestLongResponsesAllocateLittle(t *testing.T) {
+	if invariant.Enabled {
+		t.Skip("slices.Grow allocates twice with the race detector")
+	}
 	n := startNode(t)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version = 4
