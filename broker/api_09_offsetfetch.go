@@ -71,6 +71,8 @@ func (n *Node) handleOffsetFetch(c *call) {
 	s.lane = clientLarge
 	if all || many { // a tool is asking, and the response may be much longer than the request
 		s.lane = adminLarge
+	}
+	if all || len(s.req.Groups) > 1 { // a later commit could pass the steps for the further groups
 		c.holdConnection()
 	}
 	if many {

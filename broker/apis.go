@@ -108,7 +108,7 @@ func init() {
 		{key: 40, cost: adminCommit, level: meta.GroupLevel, decided: true, control: decoded((*controllerHalf).handleExpireDelegationToken),
 			before: (*Node).refuseTokenRequest},
 		{key: 41, level: meta.GroupLevel, handle: decoded((*Node).handleDescribeDelegationToken)},
-		{key: 42, cost: adminCommit, handle: decoded((*Node).handleDeleteGroups)},
+		{key: 42, cost: adminByNames, handle: decoded((*Node).handleDeleteGroups)},
 		{key: 43, cost: adminCommit, decided: true, control: decoded((*controllerHalf).handleElectLeaders)},
 		{key: 44, cost: adminCommit, decided: true, control: decoded((*controllerHalf).handleIncrementalAlterConfigs),
 			before: (*Node).checkSettingsFirst, local: (*call).changesOnlyLoggers, amend: (*call).withOwnLoggers},

@@ -20,6 +20,9 @@ const (
 
 // NewSteppedTask returns a task that calls step until it returns false. The shard decides other
 // tasks between two calls. After an error code the task may have run any number of steps.
+//
+// Those other tasks include later ones of the same client. So the handler of a request holds the
+// connection until the response.
 func NewSteppedTask[S any](bytes int, step func(s *S, now int64) (more bool), respond func(code wire.Code)) *Task[S] {
 	t := &Task[S]{Bytes: bytes, Respond: respond}
 	t.stepped = true

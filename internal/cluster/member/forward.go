@@ -216,7 +216,12 @@ func (a *controllerRequest) mayUndoOthers() bool {
 // proposeOnce returns the way to propose a request of another node. b is the response that the
 // decision fills. A repeated request gets the same one.
 func (c *Controller) proposeOnce(a *controllerRequest, b *controllerResponse) forward.Propose {
-	once := forward.Once(c.quorum.Propose, a.Request, func(err error) []byte {
+	propose := c.quorum.Propose
+	if a.Create != nil || a.Streams != nil || a.Link != nil {
+		// These may be large, and an automatic creation must not pass the client's earlier CreateTopics.
+		propose = c.quorum.ProposeAdministration
+	}
+	once := forward.Once(propose, a.Request, func(err error) []byte {
 		response := b
 		if err != nil {
 			response = refusedResponse(err)
