@@ -293,7 +293,8 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 	}
 	if o.Quick && b.Codec() == Gzip {
 		c.in.maxRaw = min(c.in.maxRaw, cheapRaw)
-		if c.win = c.in.next(); c.in.err == errRawTooLarge {
+		c.win = c.in.next()
+		if c.in.err == errRawTooLarge {
 			return ErrSlow
 		}
 	}
