@@ -75,7 +75,7 @@ func (cl *client) carriesRecords() bool {
 const (
 	shortMetadata     = 5000
 	workForTopic      = 2
-	workForPermission = 8
+	workForPermission = 16
 )
 
 // isLongMetadata reports whether the response is too much work for an event loop.

@@ -99,12 +99,27 @@ func (s *offsetFetch) submit() {
 			s.size.Add(int64(fetchedSize(s.got[i])))
 		}
 	}, func(codes []wire.Code) {
-		if s.size.Load() > smallResponse {
+		if s.isLong() {
 			c.resume(s.lane, func() { s.respond(codes) })
 		} else {
 			s.respond(codes)
 		}
 	})
+}
+
+// isLong reports whether the response is too much work for a shard.
+func (s *offsetFetch) isLong() bool {
+	const fewChecks = 300 // about a millisecond with many ACLs
+	if s.size.Load() > smallResponse {
+		return true
+	}
+	checks := 0
+	for i, got := range s.got {
+		if got != nil && s.asks[i].All && s.c.hasAuthorizer() {
+			checks += len(got.Topics)
+		}
+	}
+	return checks > fewChecks
 }
 
 // fetchedSize returns the approximate size of a group's offsets in a response, in bytes.

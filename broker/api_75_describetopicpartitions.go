@@ -62,7 +62,7 @@ func (d *topicsPage) describe(req *wire.DescribeTopicPartitionsRequest) {
 	}
 	if len(req.Topics) == 0 {
 		d.metadata.image.EachTopic(func(t *meta.Topic) bool {
-			return !d.metadata.call.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name) || more(t.Name, t)
+			return t.Name < from || !d.metadata.call.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name) || more(t.Name, t)
 		})
 		return
 	}
