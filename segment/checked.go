@@ -12,7 +12,8 @@ import (
 
 // SliceChecked is Slice, but its whole batches are verified unless they were just written. The slice
 // ends before a damaged batch. The error is a *CorruptError if the first batch is damaged, or if
-// damage may hide a batch before it. With nil epochs nothing is verified.
+// damage may hide a batch before it. With nil epochs nothing is verified. With block=false the
+// error is ErrCold if there is more to verify than an event loop should do at once.
 //
 // No record is kept of verified bytes, because the kernel may evict and read a page at any time.
 func (s *Segment) SliceChecked(offset, bound int64, maxBytes int, minOne, block bool, epochs batchcheck.Epochs) (vfs.Slice, error) {
@@ -221,6 +222,9 @@ func (c *checker) warm(from, to int64) error {
 
 // sum verifies the checksum of the batch between two positions.
 func (c *checker) sum(from, to int64) error {
+	if !c.block && to-from > maxVerifiedAtOnce {
+		return ErrCold
+	}
 	if err := c.warm(from, to); err != nil {
 		return err
 	}

@@ -18,8 +18,8 @@ var (
 	ErrFull = errors.New("segment: full")
 	// ErrTooLarge means that the batch is larger than a segment may be.
 	ErrTooLarge = errors.New("segment: batch larger than a segment")
-	// ErrCold means that the result needs pages that are not in the page cache. Call again with
-	// block=true, but not on an event loop.
+	// ErrCold means that the result needs pages that are not in the page cache, or the checksums of
+	// more bytes than an event loop should verify. Call again with block=true, but not on an event loop.
 	ErrCold = errors.New("segment: cold")
 	// ErrClosed means that the segment was closed or deleted, or sealed before an Append.
 	ErrClosed = errors.New("segment: closed")

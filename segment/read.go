@@ -21,6 +21,10 @@ const (
 	// indexTrust is the number of look-ups for which an index counts as cached after a successful
 	// check.
 	indexTrust = 32
+
+	// maxVerifiedAtOnce is the size up to which a read without block verifies checksums. That takes
+	// about 0.3 ms, and covers the default sizes of a batch and of a partition in a fetch.
+	maxVerifiedAtOnce = 5 << 18
 )
 
 // acquire returns the open files, retained. With block=true it opens them if necessary.
@@ -76,6 +80,11 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 		return vfs.Slice{}, s.damage(err)
 	}
 	slice := vfs.Slice{Pin: f.pin, Position: start, Length: int(end - start), Asked: x.warm >= end}
+	verifies := epochs != nil && (x.followsGap || !s.isFresh(f, start, end, size))
+	if verifies && !block && slice.Length > maxVerifiedAtOnce {
+		slice.Release()
+		return vfs.Slice{}, ErrCold
+	}
 	waited := false
 	if hot := s.trustedFrom(f, size); start < hot && x.warm < min(end, hot) {
 		cold := slice
@@ -92,7 +101,7 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 			}
 		}
 	}
-	if epochs != nil && (x.followsGap || !s.isFresh(f, start, end, size)) {
+	if verifies {
 		if slice.Length, err = s.goodLength(f, slice, offset, size, block, epochs); err != nil {
 			slice.Release()
 			return vfs.Slice{}, err

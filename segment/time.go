@@ -90,7 +90,7 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 		// Every record has the timestamp of the batch.
 		return Found{b.BaseOffset(), b.MaxTimestamp(), b.LeaderEpoch()}, true, nil
 	}
-	if !r.block && b.Codec() != record.None {
+	if !r.block && (b.Codec() != record.None || size > maxVerifiedAtOnce) {
 		return Found{}, false, ErrCold
 	}
 	epoch := b.LeaderEpoch()
