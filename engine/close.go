@@ -112,7 +112,8 @@ func (l *Log) takeOpen(next phase) *opened {
 	o := l.mu.o
 	l.mu.o = nil
 	if o != nil {
-		l.begun = o.roller.begun
+		l.begun = o.roller.copyBegun()
+		l.mu.closedEpochs = &closedEpochs{Epochs: o.epochs.Clone(), verified: true}
 		l.files.low.Store(false) // Tick checks the volume again when the log is open
 		// LastStable computes this lazily, and cannot do so without the open log. Otherwise readers of
 		// committed records would wait for a transaction that has ended.

@@ -46,11 +46,12 @@ type Log struct {
 
 	// The following fields are guarded by work.
 
-	foreign    bool  // the partition directory on disk belongs to another topic, according to the table
-	ours       bool  // the partition directory on disk belongs to this topic, according to the table
-	wasOpen    bool  // the log has been open since its directory was opened
-	catchingUp bool  // see SetCatchingUp; mu guards it, not work; here it fills padding
-	begun      begun // the first append to the active segment, kept while the files are closed
+	foreign    bool // the partition directory on disk belongs to another topic, according to the table
+	ours       bool // the partition directory on disk belongs to this topic, according to the table
+	wasOpen    bool // the log has been open since its directory was opened
+	catchingUp bool // see SetCatchingUp; mu guards it, not work; here it fills padding
+	// begun is the first append to the active segment, kept while the files are closed. nil: unknown.
+	begun *begun
 	// previous is an older log with the same name. Its partition directory must be removed before
 	// this log gets one.
 	previous *Log
@@ -262,6 +263,8 @@ func (l *Log) request(a job) error {
 		l.files.dir.o.Go(l.offsetGapsJob)
 	case jobCompare:
 		l.files.dir.o.Go(l.compareJob)
+	case jobReadEpochs:
+		l.files.dir.o.Go(l.readEpochsJob)
 	}
 	return ErrWait
 }

@@ -25,6 +25,8 @@ type logState struct {
 	waiters []func()
 	o       *opened // nil unless the phase is phaseOpen
 	txns    *txnState
+	// closedEpochs counts only in phaseClosed. nil: the log has not been open, nor read its checkpoint.
+	closedEpochs *closedEpochs
 }
 
 func (s *logState) keepsFiles() bool {
@@ -48,7 +50,7 @@ func (p phase) String() string {
 }
 
 // job is a set of background jobs.
-type job uint8
+type job uint16
 
 const (
 	jobOpen job = 1 << iota
@@ -59,9 +61,10 @@ const (
 	jobIdle
 	jobOffsetGaps
 	jobCompare
+	jobReadEpochs
 
 	// awaitedJobs are the jobs for which a call returns ErrWait.
-	awaitedJobs = jobOpen | jobRoll | jobTxns | jobOffsetGaps | jobCompare
+	awaitedJobs = jobOpen | jobRoll | jobTxns | jobOffsetGaps | jobCompare | jobReadEpochs
 )
 
 // current returns the open log, or nil. The result stays current while the caller holds Log.work.

@@ -162,6 +162,11 @@ type roller struct {
 // begun tells when a segment got its first batch.
 type begun struct{ base, at int64 } // at is in ms; 0: unknown, or no batch yet
 
+func (r *roller) copyBegun() *begun {
+	b := r.begun
+	return &b
+}
+
 // beginLocked sets the state for an empty active segment.
 func (r *roller) beginLocked(base int64) {
 	r.firstTimestamp = -1
@@ -200,7 +205,7 @@ func (r *roller) mustRoll(s *segment.Segment, b record.Batch, base, now int64, c
 // first batch, or the time when that batch was appended if it has no timestamp. After a restart
 // that time is unknown, and the time of the last append is used instead. known is r.begun from
 // before the files were closed. The caller holds work.
-func (r *roller) findAge(s *segment.Segment, known begun) (err error) {
+func (r *roller) findAge(s *segment.Segment, known *begun) (err error) {
 	if r.firstTimestamp, err = s.FirstTimestamp(); err != nil {
 		return err
 	}
@@ -208,8 +213,8 @@ func (r *roller) findAge(s *segment.Segment, known begun) (err error) {
 	if r.firstTimestamp >= 0 || s.Size() == 0 {
 		return nil
 	}
-	if known.base == s.Base() && known.at > 0 {
-		r.begun = known
+	if known != nil && known.base == s.Base() && known.at > 0 {
+		r.begun = *known
 		return nil
 	}
 	written, err := s.Written()

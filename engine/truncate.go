@@ -219,7 +219,7 @@ func (l *Log) truncate(o *opened, offset, mark int64) error {
 	if err == nil {
 		n.distrustLostRanges()
 		n.checkEpochsOfHoles()
-		l.begun = o.roller.begun
+		l.begun = o.roller.copyBegun()
 		err = n.roller.findAge(n.list.active(), l.begun)
 	}
 	if err != nil {
