@@ -21,6 +21,9 @@ func (p *Partition) noteAcknowledgedLocked(c *config.TopicConfig) {
 		end = p.Log().LogEnd()
 	}
 	p.acknowledged.Store(end)
+	if end > p.highWatermark.Load() {
+		p.tellWatchersLocked()
+	}
 }
 
 // isAloneLocked reports whether this broker leads, and commits records without another replica.

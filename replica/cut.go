@@ -75,7 +75,7 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark, "logEnd", logEnd)
 		return -1, nil
 	case to < highWatermark && h.Code == wire.OffsetOutOfRange && h.BaseOffset >= highWatermark:
-		p.highWatermark.Store(to)
+		p.storeHighWatermarkLocked(to)
 		p.Log().NoteHighWatermark(to)
 	case to < highWatermark && !p.missedUncleanElection(p.mu.state, latest) && !f.lossAccepted:
 		f.state = halted
@@ -86,7 +86,7 @@ func (f *following) agreementLocked(h *peer.Header) (int64, error) {
 	case to < highWatermark:
 		p.table.o.Log.Warn("an unclean election removes acknowledged records", "topic", p.Topic.Name, "partition", p.Index,
 			"leaderEpoch", f.leaderEpoch, "agreement", to, "highWatermark", highWatermark)
-		p.highWatermark.Store(to)
+		p.storeHighWatermarkLocked(to)
 		p.Log().NoteHighWatermark(to)
 	}
 	return to, nil
@@ -167,7 +167,7 @@ func (p *Partition) resetTo(offset int64) error {
 func (p *Partition) noteReset(offset int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.highWatermark.Store(offset)
+	p.storeHighWatermarkLocked(offset)
 	p.Log().NoteHighWatermark(offset)
 }
 
@@ -200,7 +200,7 @@ func (p *Partition) replaceDamaged(self int32) (counted bool) {
 		err := p.Log().Renew()
 		if err == nil {
 			p.mu.Lock()
-			p.highWatermark.Store(0)
+			p.storeHighWatermarkLocked(0)
 			p.opened.Store(false)
 			p.mu.Unlock()
 		}
@@ -254,6 +254,7 @@ func (p *Partition) logChanged(f *following, err error) {
 		f.state = waiting
 	}
 	p.enterEpochLocked()
+	p.tellWatchersLocked()
 	p.wakeReadersLocked(&wake) // the high watermark may have moved
 	flush, done := p.reevaluateLocked(&wake)
 	now := p.mu.following

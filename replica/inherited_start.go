@@ -50,6 +50,7 @@ func (p *Partition) compareStart(follower int32, at *peer.Position) error {
 	if !p.doubtsStart(l, local) || !at.HasLogStart {
 		return nil
 	}
+	defer p.noteLogStart(p.LogStart())
 	if start := max(at.LogStart, l.End()); start < local && at.LogEnd >= local {
 		if err := engine.SettleInheritedStart(p.Log(), start); err != nil || p.Log().LogStart() < local {
 			return err

@@ -63,6 +63,9 @@ func (p *Partition) CountFetch(bytes int, failed bool) {
 	}
 }
 
+// CountEmptyFetches counts fetches of a session that have had no need to read the partition.
+func (p *Partition) CountEmptyFetches(n int64) { p.metrics.fetches.Add(n) }
+
 // countAppendLocked counts one batch.
 func (p *Partition) countAppendLocked(bytes, records int64) {
 	m := &p.metrics

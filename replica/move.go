@@ -15,6 +15,7 @@ func (p *Partition) ReplaceLog(handOver func() *engine.Log) {
 	p.mu.Lock()
 	log := handOver()
 	p.log.Store(log)
+	p.tellWatchersLocked()
 	p.flushBatch.Store(p.table.o.Flush.batchOf(log.Dir()))
 	flush, done := p.reevaluateLocked(&wake) // the move has made all records durable
 	p.mu.Unlock()
@@ -27,6 +28,7 @@ func (p *Partition) ReplaceLog(handOver func() *engine.Log) {
 // onCurrentLog calls change, which works on the log without a lock of the partition. It repeats the
 // call if a move to another directory has closed the log meanwhile.
 func (p *Partition) onCurrentLog(change func() error) error {
+	defer p.noteLogStart(p.LogStart())
 	for {
 		log := p.Log()
 		if err := change(); !errors.Is(err, engine.ErrClosed) || p.Log() == log {

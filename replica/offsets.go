@@ -136,7 +136,8 @@ func (p *Partition) localEpochEnd(epoch, own int32) (found int32, end int64, err
 	case epoch == own:
 		return own, p.Log().LogEnd(), nil
 	}
-	latest, err := p.Log().LatestEpoch()
+	epochs := engine.EpochsOf(p.Log())
+	latest, err := epochs.Latest()
 	switch {
 	case err != nil:
 		return -1, -1, err
@@ -145,7 +146,7 @@ func (p *Partition) localEpochEnd(epoch, own int32) (found int32, end int64, err
 	case epoch > latest: // nothing written in this leader's epoch yet
 		epoch = latest
 	}
-	return p.Log().EpochEnd(epoch)
+	return epochs.End(epoch)
 }
 
 // Aborted appends to dst the aborted transactions that overlap offsets [from, to).
@@ -172,6 +173,7 @@ func (p *Partition) Retain(now int64) (deleted int, err error) {
 	if err := p.Open(); err != nil {
 		return 0, err
 	}
+	defer p.noteLogStart(p.LogStart())
 	if l := p.RemoteList(); l != nil || p.Topic.Config().Tiered {
 		return p.retainTiered(l, now)
 	}

@@ -89,7 +89,8 @@ type Partition struct {
 		epochStartSet bool
 		cutting       bool // the log is being cut or emptied: nothing may be appended
 
-		opensForReport bool // logEnd waits for the log
+		opensForReport    bool // logEnd waits for the log
+		hasWatchersToTell bool // reads may have a watcher that has not been told of a change
 	}
 	wasInSync bool        // the replica has been in the ISR since the start; guarded by Table.mu
 	listed    bool        // the partition is in Table.replicated; guarded by Table.mu
@@ -317,7 +318,7 @@ func (p *Partition) openLocked() (flush bool, err error) {
 	if err := p.checkListLocked(); err != nil {
 		return false, err
 	}
-	p.highWatermark.Store(min(max(p.Log().HighWatermark(), p.Log().LogStart(), p.highWatermark.Load()), p.Log().LogEnd()))
+	p.storeHighWatermarkLocked(min(max(p.Log().HighWatermark(), p.Log().LogStart(), p.highWatermark.Load()), p.Log().LogEnd()))
 	p.opened.Store(true)
 	p.enterEpochLocked()
 	return p.unflushedLocked(p.Topic.Config()), nil
@@ -368,7 +369,7 @@ func (p *Partition) setHighWatermarkLocked(to int64) bool {
 		return false
 	}
 	invariant.Check(to <= p.Log().LogEnd(), "high watermark %d above log end %d", to, p.Log().LogEnd())
-	p.highWatermark.Store(to)
+	p.storeHighWatermarkLocked(to)
 	p.mu.awaitedSince = 0
 	p.Log().NoteHighWatermark(to)
 	return true
@@ -449,6 +450,8 @@ func (p *Partition) become(self int32, m *meta.Partition, im *meta.Image, r *Rec
 	if p.role.Load() != role {
 		p.wakeAllLocked(&wake)
 		p.table.unready.take(p, &wake)
+	} else if p.mu.hasWatchersToTell && !(slices.Equal(was.Replicas, m.Replicas) && slices.Equal(was.ISR, m.ISR)) {
+		p.tellWatchersLocked()
 	}
 	handedOver := p.applyHandoverLocked(was, &wake)
 	left, entered := p.changeRoleLocked(self, m, im, r, changed, &wake)

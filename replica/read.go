@@ -183,39 +183,36 @@ func (p *Partition) Leave(w *ReadWaiter) {
 // fetches that have enough.
 func (p *Partition) wakeReadersLocked(wake *woken) {
 	highWatermark := p.highWatermark.Load()
-	lastStable := p.Log().LastStable(highWatermark)
-	// The range measured last: most fetches wait at the same offset.
-	var (
-		from  int64 = -1
-		to    int64 = -1
-		bytes int64 = 0
-	)
+	uncommitted := readable{to: highWatermark, from: -1}
+	committed := readable{to: p.Log().LastStable(highWatermark), from: -1}
 	for w := p.mu.reads.First(); w != nil; {
 		next := w.link.Next()
-		bound := highWatermark
+		r := &uncommitted
 		if w.Committed {
-			bound = lastStable
+			r = &committed
 		}
-		if bound > w.seen {
-			need := w.Parked.need.Load()
-			if need > 1 {
-				if w.seen != from || bound != to {
-					from = w.seen
-					to = bound
-					bytes = p.bytesBetween(w.seen, bound)
-				}
-				need = w.Parked.need.Add(-bytes)
-				w.seen = bound
-			} else {
-				need = 0
-			}
-			if need <= 0 {
+		if r.to > w.seen {
+			parked := w.toWake()
+			if parked == nil || parked.need.Load() <= 1 || parked.need.Add(-r.bytesFrom(p, w.seen)) <= 0 {
 				p.mu.reads.Remove(&w.link)
-				wake.add(w.Parked)
+				wake.add(parked)
 			}
+			w.seen = r.to
 		}
 		w = next
 	}
+}
+
+// readable is the end of the records of one isolation level. It keeps the range that was measured
+// last, because most fetches wait at the same offset.
+type readable struct{ from, to, bytes int64 }
+
+func (r *readable) bytesFrom(p *Partition, offset int64) int64 {
+	if offset != r.from {
+		r.from = offset
+		r.bytes = p.bytesBetween(offset, r.to)
+	}
+	return r.bytes
 }
 
 // enough is the result of bytesBetween when the size is not cheap to find. The fetch wakes and
@@ -238,9 +235,10 @@ func (p *Partition) bytesBetween(from, to int64) int64 {
 }
 
 func (p *Partition) wakeAllLocked(wake *woken) {
+	p.tellWatchersLocked()
 	p.wakeDownloadWaitersLocked(wake)
 	for w := p.mu.reads.First(); w != nil; w = p.mu.reads.First() {
 		p.mu.reads.Remove(&w.link)
-		wake.add(w.Parked)
+		wake.add(w.toWake())
 	}
 }

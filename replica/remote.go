@@ -78,6 +78,7 @@ func (p *Partition) setRemoteList(l *meta.RemoteList) {
 	if l == nil || l == old {
 		return
 	}
+	defer p.noteLogStart(p.LogStart())
 	if old == nil {
 		p.remote.Store(new(remoteState))
 	}
@@ -291,7 +292,7 @@ func (p *Partition) epochAt(offset int64, own int32) (int32, error) {
 	if offset >= p.Log().LogEnd() {
 		return own, nil
 	}
-	return p.Log().EpochAt(offset)
+	return engine.EpochsOf(p.Log()).At(offset)
 }
 
 // withRemoteEpochs completes the result of epochEnd from the local log.

@@ -256,6 +256,7 @@ func (r *repair) giveUpRange(need batchcheck.Range) {
 	case !r.p.leads() || others == 0 || r.lacking < others:
 	case r.deleting == others && need.From <= r.log.LogStart():
 		// The retention of all other replicas has deleted the first records.
+		defer r.p.noteLogStart(r.p.LogStart())
 		if err := r.log.DeleteBefore(min(r.deletedTo, need.To, r.log.HighWatermark())); err != nil {
 			r.report(need, err)
 		}

@@ -155,6 +155,9 @@ type Parked struct {
 
 	need  atomic.Int64 // bytes still missing
 	armed atomic.Bool
+
+	collected atomic.Bool // a value of type woken has it in its chain
+	next      *Parked     // the next one in that chain
 }
 
 // Arm prepares p for a wait. Wake is called when need more bytes have become readable on all its
@@ -179,29 +182,36 @@ type ReadWaiter struct {
 	Parked    *Parked
 	Committed bool // count the bytes below the last stable offset, not the high watermark
 
-	seen int64 // the bytes below this offset are counted
-	link list.Link[ReadWaiter]
+	seen    int64   // the bytes below this offset are counted
+	watcher Watcher // set by Watch; Parked is not used then
+	link    list.Link[ReadWaiter]
+}
+
+// toWake returns the fetch that waits, or nil if the waiter is a watcher without one.
+func (w *ReadWaiter) toWake() *Parked {
+	if w.watcher != nil {
+		return w.watcher.Parked()
+	}
+	return w.Parked
 }
 
 // woken collects the calls to make after unlock: fetches and streams to wake, and a change of the
 // ISR to ask for. Usually its arrays on the stack are enough.
 type woken struct {
-	few     [8]*Parked
-	n       int
-	more    []*Parked
+	parked  *Parked // the first of a chain
 	streams [4]func()
 	calls   int
 	others  []func()
 	change  *ISRChange
 }
 
+// add collects a fetch, which may be nil. It allocates nothing, however many fetches an append wakes.
+// A fetch that is in a chain already is woken from there.
 func (w *woken) add(p *Parked) {
-	if w.n < len(w.few) {
-		w.few[w.n] = p
-		w.n++
-		return
+	if p != nil && p.collected.CompareAndSwap(false, true) {
+		p.next = w.parked
+		w.parked = p
 	}
-	w.more = append(w.more, p)
 }
 
 func (w *woken) call(stir func()) {
@@ -214,10 +224,11 @@ func (w *woken) call(stir func()) {
 }
 
 func (w *woken) fire() {
-	for _, p := range w.few[:w.n] {
-		p.fire()
-	}
-	for _, p := range w.more {
+	for w.parked != nil {
+		p := w.parked
+		w.parked = p.next
+		p.next = nil
+		p.collected.Store(false)
 		p.fire()
 	}
 	for _, stir := range w.streams[:w.calls] {

@@ -175,6 +175,7 @@ func (w *world) consume() {
 	if err != nil {
 		return
 	}
+	n.watchReplica(p)
 	b := make([]byte, r.Slice.Length)
 	if _, err := r.Slice.ReadAt(b, 0); err != nil && err != io.EOF {
 		b = nil

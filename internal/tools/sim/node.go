@@ -51,6 +51,7 @@ type node struct {
 	dir       *engine.Dir
 	table     *replica.Table
 	watch     *demotion.Watch // nil without demotions
+	watcher   *watcher        // nil while no consumer is at the end of its replica
 	writes    vfs.ManualQueue // the submitted writes to the journal
 	jobs      []func()        // background work, run in any order
 	receivers []*replica.Receiver

@@ -419,6 +419,7 @@ func (w *world) step() {
 func (w *world) after() {
 	for _, n := range w.nodes {
 		n.breakDown()
+		n.checkWatcher()
 	}
 	w.check.all()
 	if w.tiering != nil {
