@@ -22,9 +22,11 @@ func (r *Request) begin() {
 		return
 	}
 	r.held = true
-	r.visit()
-	r.held = false
-	flush.Wait(r.l.timers, r.l.o.Now(), func() { r.Conn.Post(r.step) })
+	r.visit(func() {
+		r.held = false
+		r.arrived()
+		flush.Wait(r.l.timers, r.l.o.Now(), func() { r.Conn.Post(r.step) })
+	})
 }
 
 // hasBacklog reports whether so many offsets are visible behind the next available record.

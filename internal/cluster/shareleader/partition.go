@@ -49,7 +49,7 @@ func newPartition(l *Leader, key share.Key, log *replica.Partition, leaderEpoch 
 	p := &partition{l: l, key: key, log: log, leaderEpoch: leaderEpoch, settings: settings, verifiedAt: l.o.Now()}
 	p.timer.Fire = p.timerFired
 	p.parked.Wake = p.logChanged
-	p.waiter.Parked, p.warmAt = &p.parked, -1
+	p.waiter.Parked = &p.parked
 	p.chargeLocked(partitionBytes + len(key.Group))
 	return p
 }
@@ -137,6 +137,7 @@ func (p *partition) dropLocked(err error) {
 	p.chargeLocked(0)
 	p.l.timers.Cancel(&p.timer)
 	p.stopListeningLocked()
+	p.dropWarmedLocked()
 	for part := p.queue.Pop(); part != nil; part = p.queue.Pop() {
 		p.later.add(part.r.wake)
 	}

@@ -16,12 +16,18 @@ type reader struct {
 	waiter    replica.ReadWaiter
 	listening bool // the waiter is at the log, or its wake-up is on the way
 
-	busy    bool  // the log is being opened, a worker reads pages into memory, or a part is downloaded
-	warmAt  int64 // offset of the pages that a worker has read last; -1: none
-	warmed  int   // size of the pages at warmAt
-	warmErr error // the error of that worker, for the next fetch
+	busy bool // the log is being opened, a worker reads pages into memory, or a part is downloaded
+	// warmed is the last read of a worker, for the next fetch, or nil. The event loop then verifies no
+	// checksum again.
+	warmed *warmRead
 
 	recordBytes int64 // average size of a record in the last delivery
+}
+
+type warmRead struct {
+	options replica.ReadOptions
+	got     replica.ReadResult
+	err     error
 }
 
 // extent has the offsets from which a fetch may read up to the first that it may not read.
@@ -216,12 +222,12 @@ func (p *partition) acquireLocked(now int64, part *Part) {
 // readLocked reads a slice whose pages are in memory. If it returns false, the partition is busy or
 // the part has an error.
 func (p *partition) readLocked(o *replica.ReadOptions, got *replica.ReadResult, part *Part) bool {
-	err := p.warmErr
-	if o.Block = o.Offset == p.warmAt; o.Block { // the pages are in memory, whatever a check would say
-		o.MaxBytes = min(o.MaxBytes, p.warmed)
-	}
-	p.warmAt, p.warmErr = -1, nil
-	if err == nil {
+	var err error
+	if w := p.warmed; w != nil && w.serves(o, part.r.Fetch.MaxBytes) {
+		*got, err = w.got, w.err
+		p.warmed = nil
+	} else {
+		p.dropWarmedLocked()
 		err = p.log.Read(o, got)
 	}
 	if errors.Is(err, segment.ErrCold) {
@@ -249,19 +255,30 @@ func (p *partition) readFailedLocked(err error, part *Part) {
 	}
 }
 
-// warm brings the pages of a read into memory. It runs on a worker.
-func (p *partition) warm(o replica.ReadOptions) {
-	var got replica.ReadResult
-	o.Block = true
-	err := p.log.Read(&o, &got)
-	got.Slice.Release()
-	if errors.Is(err, replica.ErrRemote) {
-		err = nil // the next read waits for the download
+// serves reports whether the read can stand for one with other options, in a fetch of at most maxBytes.
+func (w *warmRead) serves(o *replica.ReadOptions, maxBytes int) bool {
+	n := w.got.Slice.Length
+	isOneBatch := n > w.options.MaxBytes
+	return w.options.Offset == o.Offset && w.options.Committed == o.Committed && (n <= maxBytes || isOneBatch)
+}
+
+func (p *partition) dropWarmedLocked() {
+	if p.warmed != nil {
+		p.warmed.got.Slice.Release()
+		p.warmed = nil
 	}
+}
+
+// warm does a read that needs the disk, or has many bytes to verify. It runs on a worker.
+func (p *partition) warm(o replica.ReadOptions) {
+	w := &warmRead{options: o}
+	o.Block = true
+	w.err = p.log.Read(&o, &w.got)
 	p.mu.Lock()
 	p.busy = false
-	p.warmAt = o.Offset
-	p.warmed = o.MaxBytes
-	p.warmErr = err
+	p.warmed = w
+	if p.err != nil || errors.Is(w.err, replica.ErrRemote) { // the next read waits for the download
+		p.dropWarmedLocked()
+	}
 	p.unlock()
 }

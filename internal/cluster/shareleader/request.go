@@ -1,7 +1,6 @@
 package shareleader
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/list"
@@ -24,7 +23,7 @@ type Request struct {
 	Renew         bool   // the acknowledgements may renew locks
 	Fetch         *Fetch // nil for ShareAcknowledge
 
-	// MayRead reports whether the client may read a topic. It is called during Serve.
+	// MayRead reports whether the client may read a topic. It is called on the event loop.
 	MayRead func(*replica.Topic) bool
 	// Done gets the error of the whole request, or the partitions of the response. It owns their
 	// slices. It is called once, on any goroutine, and must not block.
@@ -32,6 +31,7 @@ type Request struct {
 
 	l       *Leader
 	session *session
+	serial  uint64
 	parts   []Part
 	records int64 // records acquired so far
 	bytes   int
@@ -39,6 +39,9 @@ type Request struct {
 	// lastAttempt means that the response has the last attempt of a record, and gets no other record.
 	lastAttempt bool
 	withheld    *Part // the first partition whose last attempt came after other records, or nil
+
+	// arriving means that the acknowledgements are not applied yet. A pause then holds the connection.
+	arriving, holdsConn bool
 
 	state     atomic.Int32
 	expired   atomic.Bool // the client's max wait is over
@@ -97,189 +100,6 @@ const (
 	woken
 )
 
-// maxRefusalWait limits the delay of SHARE_SESSION_LIMIT_REACHED, in ms.
-const maxRefusalWait = 10_000
-
-// Serve handles a request. It must be called on the event loop of the connection.
-func (l *Leader) Serve(r *Request) {
-	r.l = l
-	var later calls
-	l.mu.Lock()
-	code := r.openLocked(&later)
-	l.mu.Unlock()
-	if code == wire.None && r.Epoch == share.CloseEpoch {
-		r.visit() // the acknowledgements come before the release
-	}
-	later.run()
-	switch code {
-	case wire.None:
-		r.begin()
-	case wire.ShareSessionLimitReached: // the client asks again at once
-		l.after(min(r.Fetch.MaxWaitMs, maxRefusalWait), func() { r.Done(code, nil) })
-	default:
-		r.Done(code, nil)
-	}
-}
-
-func (r *Request) hasAcks() bool {
-	for i := range r.Named {
-		if len(r.Named[i].Acks) > 0 {
-			return true
-		}
-	}
-	return false
-}
-
-// openLocked finds the session, applies the changes in the request to it, and lists the partitions.
-func (r *Request) openLocked(later *calls) (code wire.Code) {
-	l := r.l
-	f := r.Fetch
-	acks := r.Fetch == nil || r.hasAcks()
-	switch {
-	case f == nil || r.Epoch != share.OpenEpoch:
-		r.session, code = l.sessions.Continue(r.Group, r.Member, r.Epoch)
-	case acks:
-		code = wire.InvalidRequest
-	default:
-		r.session, code = l.sessions.Open(r.Group, r.Member, r.Conn.ID())
-	}
-	if code != wire.None {
-		return code
-	}
-	l.serial++
-	s := r.session
-	l.endFetchLocked(s, later)
-	if f != nil && r.Epoch != share.CloseEpoch {
-		if !r.updateSessionLocked(later) {
-			l.closeLocked(s, later)
-			return wire.ShareSessionLimitReached
-		}
-		if f.MaxRecords > 0 && f.MaxBytes > 0 {
-			r.listFetchedLocked(later)
-		}
-	}
-	if acks {
-		r.listAcknowledgedLocked()
-	}
-	if r.Epoch == share.CloseEpoch {
-		l.closeLocked(s, later)
-	}
-	return wire.None
-}
-
-// updateSessionLocked adds and removes partitions. It returns false if there is no room for them.
-func (r *Request) updateSessionLocked(later *calls) bool {
-	s := r.session
-	for i := range r.Named {
-		if !s.Add(r.Named[i].TopicPartition) {
-			return false
-		}
-	}
-	for _, key := range r.Fetch.Forgotten {
-		s.Forget(key)
-	}
-	s.Prune(func(sp *sessionPart) bool {
-		if p := sp.Data.p; p != nil && p.holds(s.Member) {
-			return false
-		}
-		r.l.detachLocked(sp, later)
-		return true
-	})
-	return true
-}
-
-// listFetchedLocked lists the partitions of the session. Each request begins with another one, so
-// that the limits of the requests starve none of them. A last attempt needs a response of its own,
-// so its partition goes first once it was passed over.
-func (r *Request) listFetchedLocked(later *calls) {
-	l := r.l
-	all := r.session.Parts()
-	s := &r.session.Data
-	first := -1
-	if s.withheld != nil {
-		first, s.withheld = slices.Index(all, s.withheld), nil
-	}
-	if first < 0 {
-		first, s.turn = s.turn, (s.turn+1)%max(len(all), 1)
-	}
-	r.parts = make([]Part, 0, len(all))
-	for i := range all {
-		sp := all[(first+i)%len(all)]
-		if !sp.Fetched {
-			continue
-		}
-		sp.Data.serial, sp.Data.index = l.serial, len(r.parts)
-		part, leaderEpoch := r.add(sp.TopicPartition)
-		part.Fetched = true
-		if part.Err != nil {
-			continue
-		}
-		if part.p = l.attachLocked(r, sp, part.Log, leaderEpoch, later); part.p == nil {
-			part.Err = wire.UnknownServerError
-		}
-	}
-	r.session.Data.waiting = r
-}
-
-// listAcknowledgedLocked adds the acknowledgements to the partitions.
-func (r *Request) listAcknowledgedLocked() {
-	others := r.hasAcks() // as in Kafka, a partition without acknowledgements is reported only beside others
-	for i := range r.Named {
-		named := &r.Named[i]
-		var part *Part
-		if sp := r.session.Part(named.TopicPartition); sp != nil && sp.Data.serial == r.l.serial && !r.parts[sp.Data.index].Acknowledged {
-			part = &r.parts[sp.Data.index]
-		} else if part, _ = r.add(named.TopicPartition); part.Err == nil {
-			part.p = r.l.partitions[share.Key{Group: r.Group, TopicPartition: named.TopicPartition}]
-		}
-		switch part.Acknowledged = true; {
-		case part.Known != nil && !share.ValidAcks(named.Acks, r.Renew):
-			part.AckErr = wire.InvalidRequest
-		case part.Err != nil:
-			part.AckErr = part.Err
-		case len(named.Acks) == 0:
-			part.Acknowledged = others
-		case part.p == nil:
-			part.AckErr = errNotLoaded
-		default:
-			part.acks = named.Acks
-		}
-		if !part.Fetched {
-			part.Err = nil
-		}
-	}
-}
-
-// errNotLoaded is Kafka's response to acknowledgements for a partition that nobody has fetched
-// here.
-var errNotLoaded = &share.Error{Code: wire.UnknownTopicOrPartition, Message: wire.UnknownTopicOrPartition.Message()}
-
-// add adds a partition and looks it up. The result is valid until the next call.
-func (r *Request) add(key share.TopicPartition) (part *Part, leaderEpoch int32) {
-	r.parts = append(r.parts, Part{TopicPartition: key, Known: r.l.o.Table.TopicByID(key.Topic), r: r})
-	part = &r.parts[len(r.parts)-1]
-	if part.Known == nil {
-		part.Err = wire.UnknownTopicID
-		return part, 0
-	}
-	log, exists := part.Known.Partition(key.Index)
-	leads := false
-	if log != nil {
-		leaderEpoch, leads = log.Leads()
-	}
-	switch {
-	case !r.MayRead(part.Known):
-		part.Err = wire.TopicAuthorizationFailed
-	case !exists:
-		part.Err = wire.UnknownTopicOrPartition
-	case !leads:
-		part.Err = wire.NotLeaderOrFollower
-	default:
-		part.Log = log
-	}
-	return part, leaderEpoch
-}
-
 // wake makes the request visit its partitions again. Any goroutine may call it at any time.
 func (r *Request) wake() {
 	if r.state.Swap(woken) == parked {
@@ -294,7 +114,11 @@ func (r *Request) step() {
 		r.cancelled.Store(true)
 	}
 	waits := r.mayWait()
-	r.visit()
+	r.visit(func() { r.endStep(waits) })
+}
+
+func (r *Request) endStep(waits bool) {
+	r.arrived()
 	if !waits || r.records > 0 || r.mustRespond() {
 		r.finish()
 		return
@@ -331,38 +155,42 @@ func (r *Request) mustRespond() bool {
 	return !healthy
 }
 
-// visit applies the acknowledgements and acquires records.
-func (r *Request) visit() {
-	now, waits := r.l.o.Now(), r.mayWait()
-	enough := !waits || r.Fetch.MinBytes <= 1 || r.hasMinBytes(now)
-	for i := range r.parts {
-		part := &r.parts[i]
-		wants := !r.held && part.Fetched && part.Err == nil && !r.lastAttempt && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
-		if !wants && part.acks == nil {
-			continue
-		}
-		p := part.p
-		p.lock(now, r.Settings)
-		if part.acks != nil {
-			p.acknowledgeLocked(now, part)
-		}
-		// A session is cancelled before its records are released, so none is acquired afterwards.
-		if wants && !r.cancelled.Load() {
-			p.fetchLocked(now, part, enough, waits)
-		}
-		p.unlock()
+// visit applies the acknowledgements and acquires records. Then it calls done.
+func (r *Request) visit(done func()) {
+	waits, missing := r.mayWait(), 0
+	if waits && r.Fetch.MinBytes > 1 {
+		missing = r.Fetch.MinBytes
 	}
-}
-
-// hasMinBytes reports whether the partitions have as many bytes as the client wants at least.
-func (r *Request) hasMinBytes(now int64) bool {
-	missing := r.Fetch.MinBytes
-	for i := 0; i < len(r.parts) && missing > 0; i++ {
-		if part := &r.parts[i]; part.Fetched && part.Err == nil {
+	visitAll := func() {
+		r.inTurns(len(r.parts), 1, func(i, _ int) { r.visitPart(&r.parts[i], missing <= 0, waits) }, done)
+	}
+	if missing == 0 {
+		visitAll()
+		return
+	}
+	r.inTurns(len(r.parts), 1, func(i, _ int) {
+		if part := &r.parts[i]; missing > 0 && part.Fetched && part.Err == nil {
 			missing -= part.p.readable(part, missing)
 		}
+	}, visitAll)
+}
+
+// visitPart visits one partition. enough means that all partitions together have MinBytes.
+func (r *Request) visitPart(part *Part, enough, waits bool) {
+	wants := !r.held && part.Fetched && part.Err == nil && !r.lastAttempt && r.records < r.Fetch.MaxRecords && r.bytes < r.Fetch.MaxBytes
+	if !wants && part.acks == nil {
+		return
 	}
-	return missing <= 0
+	p, now := part.p, r.l.o.Now()
+	p.lock(now, r.Settings)
+	if part.acks != nil {
+		p.acknowledgeLocked(now, part)
+	}
+	// A session is cancelled before its records are released, so none is acquired afterwards.
+	if wants && !r.cancelled.Load() {
+		p.fetchLocked(now, part, enough, waits)
+	}
+	p.unlock()
 }
 
 // finish leaves the queues. The response follows when its changes are durable.
@@ -374,22 +202,23 @@ func (r *Request) finish() {
 	}
 	if r.Fetch != nil {
 		r.Fetch.Charge(r.bytes)
-		l.mu.Lock()
-		if r.session.Data.waiting == r {
-			r.session.Data.waiting = nil
-		}
-		if r.withheld != nil {
-			r.session.Data.withheld = r.session.Part(r.withheld.TopicPartition)
-		}
-		l.mu.Unlock()
 	}
+	l.mu.Lock()
+	if r.session.Data.waiting == r {
+		r.session.Data.waiting = nil
+	}
+	if r.withheld != nil {
+		r.session.Data.withheld = r.session.Part(r.withheld.TopicPartition)
+	}
+	l.mu.Unlock()
 	r.unwritten.Store(1)
-	for i := range r.parts {
-		if part := &r.parts[i]; part.queued || part.version > 0 {
-			part.p.leave(part)
+	r.inTurns(len(r.parts), partsPerLock, func(from, to int) {
+		for i := from; i < to; i++ {
+			if part := &r.parts[i]; part.queued || part.version > 0 {
+				part.p.leave(part)
+			}
 		}
-	}
-	r.written()
+	}, r.written)
 }
 
 // written counts a partition whose changes are durable or lost.

@@ -93,7 +93,7 @@ type (
 )
 
 type sessionData struct {
-	waiting *Request // the last fetch, while it may acquire records
+	waiting *Request // the last request, while it may change the session or acquire records
 	turn    int      // rises with the fetches, and selects the partition with which one begins
 	// withheld is the partition whose last attempt did not fit into the last response, or nil. The
 	// next fetch begins there.
@@ -122,8 +122,15 @@ func (l *Leader) ConnectionClosed(connection uint64) {
 		l.closeLocked(s, &later)
 	}
 	l.mu.Unlock()
-	later.run()
+	if len(later) > maxCallsOnLoop {
+		l.o.Cold(later.run)
+	} else {
+		later.run()
+	}
 }
+
+// maxCallsOnLoop is the number of calls that an event loop makes for a connection that has closed.
+const maxCallsOnLoop = 1024
 
 // closeLocked ends a session. The calls release its records.
 func (l *Leader) closeLocked(s *session, later *calls) {
