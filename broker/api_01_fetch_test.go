@@ -556,26 +556,45 @@ func TestLateTimerDoesNotEndAnotherFetch(t *testing.T) {
 	wantValues(t, onlyPartition(t, resp), "b")
 }
 
-// The number of partitions on which parked fetches wait is limited. Beyond it, fetches get their
-// response at once.
+// The number of partitions on which parked fetches wait is limited. Beyond it, a fetch waits for its
+// timer alone, so that the client does not spin. Large fetches cannot take the room of small ones.
 func TestTooManyParkedPartitions(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	id := createTopic(t, n, "t", 1)
-	c := dial(t, n)
-	fill(c, "t", 0, "a")
-	req := fetchRequest(12, "t", id, 0, 1)
-	req.MaxWaitMillis = 60_000
-	dial(t, n).send(req)
+	id := createTopic(t, n, "t", smallFetchParts+1)
+	c, reader := dial(t, n), dial(t, n)
+	n.broker.parkedParts.Add(maxParkedParts)
+	correlation := reader.send(patient(fetchRequest(12, "t", id, 0, 0)))
+	wait.For(t, "the small fetch to park", func() bool { return n.broker.parkedParts.Load() == maxParkedParts+1 })
 	waitParked(t, n, 1)
-	if got := n.broker.parkedParts.Load(); got != 1 {
+
+	large := patient(sessionFetch(0, -1, wholeTopic("t", smallFetchParts+1)))
+	dial(t, n).send(large)
+	waitParked(t, n, 2)
+	if got := n.broker.parkedParts.Load() - maxParkedParts; got != 1 {
 		t.Errorf("%d partitions are waited on", got)
 	}
-	n.broker.parkedParts.Add(maxParkedParts - 1)
-	wantValues(t, c.fetch(req)) // at once
-	n.broker.parkedParts.Add(1 - maxParkedParts)
-	fill(c, "t", 0, "b")
-	wait.For(t, "the parked fetch to end", func() bool { return n.broker.parkedParts.Load() == 0 })
+	large.MaxWaitMillis = 120
+	begin := time.Now()
+	if got := codesOf(ask[*kmsg.FetchResponse](c, large)); len(got) != smallFetchParts+1 || time.Since(begin) < 115*time.Millisecond {
+		t.Errorf("%d partitions after %v", len(got), time.Since(begin))
+	}
+
+	fill(c, "t", 0, "a")
+	resp := kmsg.NewPtrFetchResponse()
+	reader.receive(resp, 12, correlation)
+	wantValues(t, onlyPartition(t, resp), "a")
+	large.MaxWaitMillis, large.MinBytes = 3_600_000, 1<<20 // records are not held back
+	wantValues(t, ask[*kmsg.FetchResponse](c, large).Topics[0].Partitions[0], "a")
+}
+
+// wholeTopic names the first partitions of a topic, each at offset 0.
+func wholeTopic(name string, partitions int) kmsg.FetchRequestTopic {
+	rt := topicWith(name)
+	for i := range int32(partitions) {
+		rt.Partitions = append(rt.Partitions, fetchPartition(i, 0))
+	}
+	return rt
 }
 
 // A parked fetch ends with its connection and releases everything.

@@ -13,26 +13,23 @@ import (
 )
 
 // ListOffsets, versions 1-11: look-ups by time and by every special timestamp. A worker continues
-// the request if it needs a log that is not open, or pages that are not in memory. The request
-// first waits for the flush of records that were acknowledged before it (package barrier).
+// the request if it needs a log that is not open, or pages that are not in memory. Only a look-up by
+// time opens an idle log. The request first waits for the flush of records that were acknowledged
+// before it (package barrier).
 //
 // A look-up by time in a tiered topic may need objects of the bucket. The request is repeated while
 // they are downloaded, and such a partition gets REQUEST_TIMED_OUT at the end of its time.
 
 func (n *Node) handleListOffsets(c *call) {
-	s := &listOffsets{n: n, c: c}
-	if err := s.req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
-	s.begin()
+	s := &listOffsets{n: n, c: c, isOwnClient: strings.HasPrefix(c.header.ClientID, copying.OwnClientPrefix)}
+	c.decodeBySize(func() error { return s.req.Decode(c.header.Version, c.body) }, s.begin)
 }
 
 // begin runs on the event loop.
 func (s *listOffsets) begin() {
 	count := 0
 	for i := range s.req.Topics {
-		count += len(s.req.Topics[i].Partitions)
+		count += max(len(s.req.Topics[i].Partitions), 1)
 	}
 	if count > lookOnLoop {
 		s.n.workers.Cold.Go(func() { s.find(true) })
@@ -50,6 +47,13 @@ type listOffsets struct {
 	c    *call
 	req  wire.ListOffsetsRequest
 	resp wire.ListOffsetsResponse
+	// isOwnClient means that a link or a backup has sent the request.
+	isOwnClient bool
+	// The current pass continues at req.Topics[topic].Partitions[part]. asked counts how often the
+	// request names each partition, and downloads means that a partition waits for the bucket.
+	topic, part int
+	asked       map[partKey]int
+	downloads   bool
 	// barrier has the partitions of the current pass whose high watermark is about to move.
 	barrier *barrier.Barrier
 	waited  bool // the request has waited for a barrier
@@ -65,71 +69,106 @@ type listOffsets struct {
 // response.
 const refusedTwice = -1
 
-// find sends the response, unless it would have to wait and block is not set.
+// find begins a pass over the partitions. It runs on a worker if block is set.
 func (s *listOffsets) find(block bool) {
 	s.resp.Default()
 	s.barrier = new(barrier.Barrier)
-	asked, downloads := map[partKey]int{}, false
+	s.topic, s.part = 0, 0
+	s.asked, s.downloads = map[partKey]int{}, false
 	for i := range s.req.Topics {
 		t := &s.req.Topics[i]
 		for j := range t.Partitions {
-			asked[partKey{name: t.Name, index: t.Partitions[j].Index}]++
+			s.asked[partKey{name: t.Name, index: t.Partitions[j].Index}]++
 		}
 	}
-	for i := range s.req.Topics {
-		t := &s.req.Topics[i]
-		rt := s.resp.AddTopic()
-		rt.Name = t.Name
-		if !s.c.allowed(meta.OpDescribe, meta.ACLTopic, t.Name) {
-			for j := range t.Partitions {
-				rp := rt.AddPartition()
-				rp.Index, rp.ErrorCode = t.Partitions[j].Index, wire.TopicAuthorizationFailed
-				rp.Offset = notFound.Offset
-				rp.Timestamp = notFound.Timestamp
-				rp.LeaderEpoch = notFound.LeaderEpoch
-			}
-			continue
+	s.continuePass(block)
+}
+
+// continuePass looks partitions up until the turn of the event loop is over. A look-up by time
+// verifies and searches a batch, so the number of partitions does not tell the cost.
+func (s *listOffsets) continuePass(block bool) {
+	for s.topic < len(s.req.Topics) {
+		t := &s.req.Topics[s.topic]
+		if s.part == 0 {
+			s.addTopic(t)
 		}
-		for j := range t.Partitions {
-			p := &t.Partitions[j]
-			key := partKey{name: t.Name, index: p.Index}
-			if asked[key] == refusedTwice {
-				continue
-			}
-			rp := rt.AddPartition()
-			rp.Index = p.Index
-			if asked[key] > 1 {
-				rp.ErrorCode = wire.InvalidRequest
-				asked[key] = refusedTwice
-				continue
-			}
-			at, known := s.located[key]
-			var err error
-			if !known {
-				at, err = s.one(t.Name, p, block)
-			}
-			if isRemote(err) {
-				downloads, err = true, wire.RequestTimedOut
-			}
-			if err != nil && (isCold(err) || isWait(err)) && !block {
-				s.n.workers.Cold.Go(func() { s.find(true) })
-				return
-			}
-			rp.Offset = at.Offset
-			rp.Timestamp = at.Timestamp
-			rp.LeaderEpoch = at.LeaderEpoch
-			rp.ErrorCode = readCodeOf(err)
-			if rp.ErrorCode == wire.OffsetNotAvailable && s.c.header.Version < 5 {
-				rp.ErrorCode = wire.LeaderNotAvailable // older clients do not know the code
-			}
+		if s.part < len(t.Partitions) && !s.addPartition(t.Name, &t.Partitions[s.part], block) {
+			s.n.workers.Cold.Go(func() { s.find(true) })
+			return
+		}
+		if s.part++; s.part >= len(t.Partitions) {
+			s.topic, s.part = s.topic+1, 0
+		}
+		if !block && s.topic < len(s.req.Topics) && s.c.conn.TurnIsOver() {
+			s.c.conn.Later(func() { s.continuePass(false) })
+			return
 		}
 	}
+	s.endPass()
+}
+
+// addTopic adds a topic to the response. If the client may not describe it, addTopic also adds all
+// its partitions, and moves the pass behind them.
+func (s *listOffsets) addTopic(t *wire.ListOffsetsRequestTopic) {
+	rt := s.resp.AddTopic()
+	rt.Name = t.Name
+	if s.c.allowed(meta.OpDescribe, meta.ACLTopic, t.Name) {
+		return
+	}
+	for j := range t.Partitions {
+		rp := rt.AddPartition()
+		rp.Index, rp.ErrorCode = t.Partitions[j].Index, wire.TopicAuthorizationFailed
+		rp.Offset = notFound.Offset
+		rp.Timestamp = notFound.Timestamp
+		rp.LeaderEpoch = notFound.LeaderEpoch
+	}
+	s.part = len(t.Partitions)
+}
+
+// addPartition adds a partition to the last topic of the response. It returns false if it would have
+// to wait and block is not set.
+func (s *listOffsets) addPartition(topic string, p *wire.ListOffsetsRequestPartition, block bool) bool {
+	key := partKey{name: topic, index: p.Index}
+	times := s.asked[key]
+	if times == refusedTwice {
+		return true
+	}
+	rp := s.resp.Topics[len(s.resp.Topics)-1].AddPartition()
+	rp.Index = p.Index
+	if times > 1 {
+		rp.ErrorCode = wire.InvalidRequest
+		s.asked[key] = refusedTwice
+		return true
+	}
+	at, known := s.located[key]
+	var err error
+	if !known {
+		at, err = s.one(topic, p, block)
+	}
+	if isRemote(err) {
+		s.downloads, err = true, wire.RequestTimedOut
+	}
+	if err != nil && (isCold(err) || isWait(err)) && !block {
+		return false
+	}
+	rp.Offset = at.Offset
+	rp.Timestamp = at.Timestamp
+	rp.LeaderEpoch = at.LeaderEpoch
+	rp.ErrorCode = readCodeOf(err)
+	if rp.ErrorCode == wire.OffsetNotAvailable && s.c.header.Version < 5 {
+		rp.ErrorCode = wire.LeaderNotAvailable // older clients do not know the code
+	}
+	return true
+}
+
+// endPass sends the response, unless the request has to wait for a flush or for the bucket.
+func (s *listOffsets) endPass() {
 	if s.barrier.Needed() {
 		s.waited = true
 		s.barrier.Wait(s.n.fetchTimers, s.n.now(), func() { s.c.conn.Post(s.begin) })
 		return
 	}
-	if downloads && s.repeatLater() {
+	if s.downloads && s.repeatLater() {
 		return
 	}
 	s.c.respond(func(dst []byte) []byte { return s.resp.Append(s.c.header.Version, dst) })
@@ -209,16 +248,23 @@ func (s *listOffsets) offsetIn(p *replica.Partition, rp *wire.ListOffsetsRequest
 	if node && err == nil && rp.Timestamp == replica.LatestTimestamp && s.req.IsolationLevel == 0 {
 		at.Offset = max(at.Offset, p.Acknowledged())
 	}
-	isOwnClient := strings.HasPrefix(s.c.header.ClientID, copying.OwnClientPrefix)
-	if isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
-		at.Timestamp = lossesTimestamp(p.Log(), at.Offset)
+	if s.isOwnClient && err == nil && rp.Timestamp == replica.EarliestTimestamp {
+		if at.Timestamp, err = lossesTimestamp(p, at.Offset); err != nil {
+			return notFound, err
+		}
 	}
 	return at, err
 }
 
-// lossesTimestamp tells links and backups of lost records, because they may have the last copy.
-// OffsetFor has opened the log, as engine.GivenUp requires, unless it is empty or tiered.
-func lossesTimestamp(log *engine.Log, start int64) int64 {
+// lossesTimestamp tells links and backups of lost records, because they may have the last copy. It
+// opens the log, as engine.GivenUp requires, unless that is empty or begins in the bucket.
+func lossesTimestamp(p *replica.Partition, start int64) (int64, error) {
+	log, list := p.Log(), p.RemoteList()
+	if start < log.LogEnd() && (list.Len() == 0 || start >= list.End()) {
+		if _, err := log.LatestEpoch(); err != nil {
+			return -1, err
+		}
+	}
 	losses := copying.Losses{MovedStart: engine.IsLostStart(log, start), Unaccepted: len(engine.Losses(log)) > 0, GivenUp: engine.GivenUp(log)}
-	return losses.Timestamp()
+	return losses.Timestamp(), nil
 }

@@ -10,16 +10,17 @@ import (
 
 func (n *Node) handleOffsetForLeaderEpoch(c *call) {
 	s := &epochEnds{n: n, c: c}
-	if err := s.req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
-	}
+	c.decodeBySize(func() error { return s.req.Decode(c.header.Version, c.body) }, s.begin)
+}
+
+// begin runs on the event loop.
+func (s *epochEnds) begin() {
 	count := 0
 	for i := range s.req.Topics {
-		count += len(s.req.Topics[i].Partitions)
+		count += max(len(s.req.Topics[i].Partitions), 1)
 	}
 	if count > lookOnLoop {
-		n.workers.Cold.Go(func() { s.find(true) })
+		s.n.workers.Cold.Go(func() { s.find(true) })
 		return
 	}
 	s.find(false)
@@ -32,11 +33,20 @@ type epochEnds struct {
 	resp wire.OffsetForLeaderEpochResponse
 }
 
-// find sends the response, unless it would have to wait for a log and wait is not set.
+// find sends the response. Without wait it runs on the event loop, and a worker begins again if a log
+// has to be opened.
 func (s *epochEnds) find(wait bool) {
 	s.resp.Default()
+	s.continueAt(0, wait)
+}
+
+func (s *epochEnds) continueAt(first int, wait bool) {
 	all := s.c.allowedSilently(meta.OpClusterAction, meta.ACLCluster, meta.ClusterName)
-	for i := range s.req.Topics {
+	for i := first; i < len(s.req.Topics); i++ {
+		if i > first && !wait && s.c.conn.TurnIsOver() { // with many ACLs, the rights of a topic take a while
+			s.c.conn.Later(func() { s.continueAt(i, false) })
+			return
+		}
 		t := &s.req.Topics[i]
 		rt := s.resp.AddTopic()
 		rt.Name = t.Name

@@ -47,11 +47,21 @@ func (c *call) mayShare(groupID wire.NullString, member string) error {
 	return nil
 }
 
+// shareFetch is a decoded request, with its partitions as package shareleader takes them.
+type shareFetch struct {
+	wire.ShareFetchRequest
+	named     []shareleader.Named
+	forgotten []share.TopicPartition
+}
+
 func (n *Node) handleShareFetch(c *call) {
-	req := new(wire.ShareFetchRequest)
+	req := new(shareFetch)
+	c.decodeBySize(func() error { return req.decode(c) }, func() { n.serveShareFetch(c, req) })
+}
+
+func (req *shareFetch) decode(c *call) error {
 	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
+		return err
 	}
 	count := 0
 	for i := range req.Topics {
@@ -61,9 +71,22 @@ func (n *Node) handleShareFetch(c *call) {
 		count += len(req.ForgottenTopics[i].Partitions)
 	}
 	if count > maxPartitions {
-		c.fail(errTooManyPartitions)
-		return
+		return errTooManyPartitions
 	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			req.named = append(req.named, namedPartition(t.TopicID, p.Index, p.AcknowledgementBatches))
+		}
+	}
+	for _, t := range req.ForgottenTopics {
+		for _, index := range t.Partitions {
+			req.forgotten = append(req.forgotten, share.TopicPartition{Topic: t.TopicID, Index: index})
+		}
+	}
+	return nil
+}
+
+func (n *Node) serveShareFetch(c *call, req *shareFetch) {
 	resp := new(wire.ShareFetchResponse)
 	err := c.mayShare(req.GroupID, req.MemberID.Value)
 	if err == nil && req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMs != 0) {
@@ -74,12 +97,7 @@ func (n *Node) handleShareFetch(c *call) {
 		return
 	}
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			r.Named = append(r.Named,
-				shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
-		}
-	}
+	r.Named = req.named
 	quota := c.fetchQuota()
 	f := &shareleader.Fetch{
 		MaxWaitMs: int64(req.MaxWaitMs), MaxRecords: int64(req.MaxRecords), BatchSize: int64(req.BatchSize), Exact: req.ShareAcquireMode == 1,
@@ -88,11 +106,7 @@ func (n *Node) handleShareFetch(c *call) {
 		f.MaxBytes = quotas.FetchLimit(quota, int(min(req.MaxBytes, n.broker.limits.fetchMaxBytes)))
 	}
 	f.MinBytes = min(int(req.MinBytes), f.MaxBytes)
-	for _, t := range req.ForgottenTopics {
-		for _, index := range t.Partitions {
-			f.Forgotten = append(f.Forgotten, share.TopicPartition{Topic: t.TopicID, Index: index})
-		}
-	}
+	f.Forgotten = req.forgotten
 	f.Charge = func(bytes int) {
 		if quota != nil {
 			c.throttled = c.mute(recorder.ConsumerByteRate, quota.Use(n.microsOn(c.conn), float64(bytes)))
@@ -103,7 +117,7 @@ func (n *Node) handleShareFetch(c *call) {
 		if code == wire.None {
 			resp.AcquisitionLockTimeoutMs = int32(r.Settings.LockMs)
 		}
-		c.respondShareFetch(resp, code, reportedParts(parts, r.Epoch == share.OpenEpoch))
+		c.encodeBySize(len(parts), func() { c.respondShareFetch(resp, code, reportedParts(parts, r.Epoch == share.OpenEpoch)) })
 	}
 	n.broker.shares.leader.Serve(r)
 }
@@ -121,13 +135,13 @@ type ackBatch = struct {
 	AcknowledgeTypes []int8
 }
 
-func acksOf[B ~ackBatch](batches []B) []share.Ack {
+func namedPartition[B ~ackBatch](topic wire.UUID, index int32, batches []B) shareleader.Named {
 	acks := make([]share.Ack, len(batches))
 	for i := range batches {
 		b := ackBatch(batches[i])
 		acks[i] = share.Ack{First: b.FirstOffset, Last: b.LastOffset, Types: b.AcknowledgeTypes}
 	}
-	return acks
+	return shareleader.Named{TopicPartition: share.TopicPartition{Topic: topic, Index: index}, Acks: acks}
 }
 
 // reportedParts returns the partitions of a response, sorted by topic. Without all it leaves out

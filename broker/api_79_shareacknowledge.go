@@ -2,44 +2,51 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/cluster/shareleader"
-	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
 )
 
 // ShareAcknowledge, versions 1-2: the acknowledgements of ShareFetch without a fetch. The request
 // needs a session, and may close it. The response waits until the acknowledgements are durable.
 
+// shareAcknowledge is a decoded request, with its partitions as package shareleader takes them.
+type shareAcknowledge struct {
+	wire.ShareAcknowledgeRequest
+	named []shareleader.Named
+}
+
 func (n *Node) handleShareAcknowledge(c *call) {
-	req := new(wire.ShareAcknowledgeRequest)
+	req := new(shareAcknowledge)
+	c.decodeBySize(func() error { return req.decode(c) }, func() { n.serveShareAcknowledge(c, req) })
+}
+
+func (req *shareAcknowledge) decode(c *call) error {
 	if err := req.Decode(c.header.Version, c.body); err != nil {
-		c.fail(err)
-		return
+		return err
 	}
-	count := 0
-	for i := range req.Topics {
-		count += len(req.Topics[i].Partitions)
+	for _, t := range req.Topics {
+		if len(req.named)+len(t.Partitions) > maxPartitions {
+			return errTooManyPartitions
+		}
+		for _, p := range t.Partitions {
+			req.named = append(req.named, namedPartition(t.TopicID, p.Index, p.AcknowledgementBatches))
+		}
 	}
-	if count > maxPartitions {
-		c.fail(errTooManyPartitions)
-		return
-	}
+	return nil
+}
+
+func (n *Node) serveShareAcknowledge(c *call, req *shareAcknowledge) {
 	resp := new(wire.ShareAcknowledgeResponse)
 	if err := c.mayShare(req.GroupID, req.MemberID.Value); err != nil {
 		c.respondShareAcknowledge(resp, codeOf(err), nil)
 		return
 	}
 	r := c.shareRequest(req.GroupID.Value, req.MemberID.Value, req.ShareSessionEpoch, req.IsRenewAck)
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			r.Named = append(r.Named,
-				shareleader.Named{TopicPartition: share.TopicPartition{Topic: t.TopicID, Index: p.Index}, Acks: acksOf(p.AcknowledgementBatches)})
-		}
-	}
+	r.Named = req.named
 	r.Done = func(code wire.Code, parts []shareleader.Part) {
 		if code == wire.None {
 			resp.AcquisitionLockTimeoutMs = int32(r.Settings.LockMs)
 		}
-		c.respondShareAcknowledge(resp, code, reportedParts(parts, false))
+		c.encodeBySize(len(parts), func() { c.respondShareAcknowledge(resp, code, reportedParts(parts, false)) })
 	}
 	n.broker.shares.leader.Serve(r)
 }

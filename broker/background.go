@@ -76,6 +76,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 		if alone {
 			h.registration.Look() // in a cluster the heartbeats do that
 		}
+		h.sessions.Tick(h.now())
 		h.listeners.Tick(time.Now())
 		h.clientListeners.Tick(time.Now())
 		h.metrics.telemetry.Tick()

@@ -116,7 +116,7 @@ func newBrokerHalf(n *common) *brokerHalf {
 	h.limits.rackAware = h.config.String("replica.selector.class") != ""
 	h.limits.txnPatience = h.config.Duration("add.partitions.to.txn.retry.backoff.ms")
 	h.limits.txnRetryFor = h.config.Duration("add.partitions.to.txn.retry.backoff.max.ms")
-	h.sessions = fetchsession.NewCache(h.config.Int("max.incremental.fetch.session.cache.slots"))
+	h.sessions = fetchsession.NewCache(h.config.Int("max.incremental.fetch.session.cache.slots"), h.workers.Admin.Go)
 	h.background.stop = make(chan struct{})
 	h.background.done = make(chan struct{})
 	h.background.now = make(chan chan struct{})

@@ -3,48 +3,169 @@ package broker
 import "github.com/millrace/millrace/replica"
 
 // A parked fetch waits on all its partitions until they have enough bytes together, or until its
-// max wait is over. There is no polling. The append or flush that makes enough bytes readable
-// resumes the fetch, and so does its timer. The event that disarms the fetch continues with it: new
-// data, the timer, or the end of the connection.
+// max wait is over. There is no polling. The fetch registers at the partitions that it has read, and
+// its session is registered at the quiet ones already.
+//
+// Each wait arms fetch.parked. The first event that disarms it calls wake once: the append or flush
+// that makes enough bytes readable, the timer, or the end of the connection or of the session.
 
-// maxParkedParts limits the partitions on which all parked fetches together wait. Beyond it, a
-// fetch returns the data that there is. A waiting partition takes ten times the memory of
-// its entry in the request, and netio's budget for frames does not include it.
-const maxParkedParts = 1 << 20
+const (
+	// maxParkedParts limits the partitions at which all parked fetches together are registered. Such a
+	// partition takes ten times the memory of its entry in the request, and netio's budget for frames
+	// does not include it. Beyond the limit a fetch without records waits only for its timer.
+	maxParkedParts = 1 << 20
+	// Fetches of up to smallFetchParts partitions have further room, which large ones cannot use up.
+	smallFetchParts     = 256
+	roomForSmallFetches = 1 << 18
+)
 
-// park waits for more bytes. It returns false if a partition has changed since the last pass, so
-// that the caller reads again. It runs on the event loop.
-func (s *fetch) park() bool {
-	need := int64(s.minBytes - s.bytes)
-	if s.awaitsBucket {
+func (s *fetch) hasRoomToPark() bool {
+	n, limit := int64(len(s.parts)), int64(maxParkedParts)
+	if n <= smallFetchParts {
+		limit += roomForSmallFetches
+	}
+	return n == 0 || s.n.parkedParts.Load()+n <= limit
+}
+
+// park begins the wait for more bytes.
+func (s *fetch) park() fetchStage {
+	need := int64(s.minBytes - s.pass.bytes)
+	if s.pass.awaitsBucket() {
 		need = 1 // with a local record the client's own wait applies again
 	}
-	s.release()
 	s.parked.Arm(need)
-	for i := range s.parts {
-		part := &s.parts[i]
+	if s.session != nil && !s.session.Park(s.epoch, &s.parked) {
+		return s.readAgain()
+	}
+	return s.fromStart((*fetch).register)
+}
+
+// register adds the fetch to its partitions.
+func (s *fetch) register() fetchStage {
+	for ; s.at < len(s.parts); s.at++ {
+		if s.turnIsOver() {
+			return s.later((*fetch).register)
+		}
+		part := s.parts[s.at]
 		if part.p == nil {
 			continue
 		}
-		part.Parked, part.Committed = &s.parked, s.committed
-		if part.p.Wait(&part.ReadWaiter, &part.got) {
-			continue
+		part.release()
+		part.Parked, part.Committed = &s.parked, s.reader.Committed
+		if part.waiting = part.p.Wait(&part.ReadWaiter, &part.got); !part.waiting {
+			return s.readAgain()
 		}
-		if !s.parked.Disarm() {
-			break // already resumed by new data
-		}
-		s.leave()
-		return false
 	}
-	s.parkFor(s.waitsUntil() - s.n.fetchTimers.Now())
-	return true
+	s.failedParks = 0
+	return s.sleep(s.waitsUntil() - s.n.fetchTimers.Now())
 }
 
-// parkFor adds a fetch that waits at its partitions to the client's list, and sets its timer.
-func (s *fetch) parkFor(ms int64) {
+// readAgain gives up a wait before it has begun, because a partition has changed since the pass.
+func (s *fetch) readAgain() fetchStage {
+	s.failedParks++
+	if s.parked.Disarm() {
+		return s.fromStart((*fetch).leave)
+	}
+	return s.sleep(replica.LongestWait) // the wake-up has come or is on its way
+}
+
+// sleep leaves an armed fetch alone until wake, for at most so many ms.
+func (s *fetch) sleep(ms int64) fetchStage {
+	if s.woken || (s.c.conn.Closed() && s.parked.Disarm()) {
+		s.woken = false
+		return s.fromStart((*fetch).leave)
+	}
 	s.c.client.parked.PushFront(s, &s.link)
 	s.n.parkedParts.Add(int64(len(s.parts)))
 	s.n.fetchTimers.Add(&s.timer, ms)
+	return nil
+}
+
+func (s *fetch) postWake() { s.c.conn.Post(s.wakeOnLoop) }
+
+// expire is called by the timer. The call may be late: new data may have woken the fetch, which may
+// be parked again with another deadline. In that case the fetch only reads again.
+func (s *fetch) expire() {
+	if s.parked.Disarm() {
+		s.postWake()
+	}
+}
+
+// wake ends a wait. It runs on the event loop, and may come between two turns of register.
+func (s *fetch) wake() {
+	if !s.link.Linked() {
+		s.woken = true
+		return
+	}
+	s.c.client.parked.Remove(&s.link)
+	s.n.parkedParts.Add(-int64(len(s.parts)))
+	s.n.fetchTimers.Cancel(&s.timer)
+	s.timedOut = s.n.fetchTimers.Now() >= s.waitsUntil()
+	s.run(s.fromStart((*fetch).leave))
+}
+
+// leave removes the fetch from its partitions.
+func (s *fetch) leave() fetchStage {
+	for ; s.at < len(s.parts); s.at++ {
+		if s.turnIsOver() {
+			return s.later((*fetch).leave)
+		}
+		if part := s.parts[s.at]; part.waiting {
+			part.p.Leave(&part.ReadWaiter)
+			part.waiting = false
+		}
+	}
+	if s.session != nil {
+		s.session.Unpark(&s.parked)
+	}
+	return (*fetch).beginPass
+}
+
+// dropParked ends the fetches of a connection that is closed. A fetch that is not parked ends before
+// its next pass or wait.
+func (cl *client) dropParked() {
+	for s := cl.parked.First(); s != nil; {
+		next := s.link.Next()
+		if s.parked.Disarm() {
+			s.wake()
+		}
+		s = next
+	}
+}
+
+// delay holds back the encoded response of a fetch that had no room to park, until its max wait is
+// over. Otherwise the client would ask again and again.
+func (s *fetch) delay() fetchStage {
+	if s.timedOut || s.n.stopping.Load() {
+		return (*fetch).send
+	}
+	s.parked.Arm(1)
+	return s.sleep(s.waitsUntil() - s.n.fetchTimers.Now())
+}
+
+// awaitLogs waits until the logs of the last pass are open.
+func (s *fetch) awaitLogs() fetchStage {
+	for ; s.at < len(s.parts); s.at++ {
+		if s.turnIsOver() {
+			return s.later((*fetch).awaitLogs)
+		}
+		part := s.parts[s.at]
+		part.release()
+		if part.p != nil && isWait(part.err) {
+			s.traceDiskWait(part.p)
+			s.unready.Add(1)
+			part.p.WhenReady(s.oneReady)
+		}
+	}
+	s.next = (*fetch).beginPass
+	s.countReady()
+	return nil
+}
+
+func (s *fetch) countReady() {
+	if s.unready.Add(-1) == 0 {
+		s.c.conn.Post(s.resumeOnLoop)
+	}
 }
 
 // extendForBucket lets a fetch without records wait for a download, also if its own wait is shorter.
@@ -57,7 +178,7 @@ func (s *fetch) extendForBucket() {
 
 // waitsUntil returns the end of the wait for records, on the clock of fetchTimers.
 func (s *fetch) waitsUntil() int64 {
-	if s.awaitsBucket {
+	if s.pass.awaitsBucket() {
 		return max(s.deadline, s.bucketUntil)
 	}
 	return s.deadline
@@ -77,76 +198,37 @@ func (s *fetch) checkDue(part *fetchPart, maxBytes int) {
 		return
 	}
 	n := part.got.Slice.Length
-	if cut := n >= maxBytes || n == 0; cut && part.want.Offset < part.got.Bound && s.bytes+n >= backlogBytes {
+	if cut := n >= maxBytes || n == 0; cut && part.want.Offset < part.got.Bound && s.pass.bytes+n >= backlogBytes {
 		return
 	}
-	s.early = true
+	s.pass.early = true
 }
 
 // awaitAcknowledged parks the fetch on one partition that lacks acknowledged records. The others
-// usually share its flush. It returns false if there is none to wait for any more, so that the caller
-// reads again. It runs on the event loop.
-func (s *fetch) awaitAcknowledged() bool {
-	s.release()
-	now := s.n.fetchTimers.Now()
+// usually share its flush. If there is none to wait for any more, the fetch reads again.
+func (s *fetch) awaitAcknowledged() fetchStage {
 	if s.earlyUntil == 0 {
-		s.earlyUntil = now + replica.LongestWait
+		s.earlyUntil = s.n.fetchTimers.Now() + replica.LongestWait
 	}
-	waits := now < s.earlyUntil && !s.n.stopping.Load()
 	s.parked.Arm(1)
-	for i := range s.parts {
-		part := &s.parts[i]
-		if waits && part.due > part.got.HighWatermark && part.err == nil {
+	return s.fromStart((*fetch).registerForAcknowledged)
+}
+
+func (s *fetch) registerForAcknowledged() fetchStage {
+	left := s.earlyUntil - s.n.fetchTimers.Now()
+	for ; s.at < len(s.parts); s.at++ {
+		if s.turnIsOver() {
+			return s.later((*fetch).registerForAcknowledged)
+		}
+		part := s.parts[s.at]
+		if left > 0 && part.due > part.got.HighWatermark && part.err == nil && !s.n.stopping.Load() {
 			part.Parked = &s.parked
 			if patience := part.p.WaitUntil(&part.ReadWaiter, part.due, s.n.nowOn(s.c.conn)); patience > 0 {
-				s.parkFor(min(patience, s.earlyUntil-now))
-				return true
+				part.waiting = true
+				return s.sleep(min(patience, left))
 			}
 		}
 		part.due = min(part.due, 0)
 	}
-	// A timer of an earlier wait may fire late. Then it has resumed the fetch.
-	return !s.parked.Disarm()
-}
-
-// unpark removes the fetch from its partitions, the timer and the client's list. It runs on the
-// event loop, after parked was disarmed.
-func (s *fetch) unpark() {
-	if !s.link.Linked() {
-		return
-	}
-	s.c.client.parked.Remove(&s.link)
-	s.n.parkedParts.Add(-int64(len(s.parts)))
-	s.n.fetchTimers.Cancel(&s.timer)
-	s.leave()
-}
-
-func (s *fetch) leave() {
-	for i := range s.parts {
-		if part := &s.parts[i]; part.p != nil {
-			part.p.Leave(&part.ReadWaiter)
-		}
-	}
-}
-
-// expire is called by the timer. The call may be late: new data may have resumed the fetch, which
-// may be parked again with another deadline. In that case the fetch only reads again.
-func (s *fetch) expire() {
-	if s.parked.Disarm() {
-		s.timedOut = s.n.fetchTimers.Now() >= s.waitsUntil()
-		s.post()
-	}
-}
-
-// dropParked ends the fetches of a connection that is closed. A fetch that is already resumed ends
-// in resume.
-func (cl *client) dropParked() {
-	for s := cl.parked.First(); s != nil; {
-		next := s.link.Next()
-		if s.parked.Disarm() {
-			s.unpark()
-			s.drop()
-		}
-		s = next
-	}
+	return s.readAgain()
 }

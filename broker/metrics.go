@@ -102,8 +102,7 @@ func (s *produce) count() {
 // the slices.
 func (s *fetch) count() {
 	m, first := s.n.metrics, wire.None
-	for i := range s.parts {
-		part := &s.parts[i]
+	for _, part := range s.parts {
 		failed := false
 		if part.err != nil {
 			code := s.codeOf(part.err)

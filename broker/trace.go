@@ -186,8 +186,8 @@ func (s *fetch) trace(first wire.Code) {
 	t := &s.c.reply.Trace
 	t.Partitions, t.Error = int32(len(s.parts)), int16(first)
 	var largest *fetchPart
-	for i := range s.parts {
-		if part := &s.parts[i]; part.p != nil && (largest == nil || part.got.Slice.Length > largest.got.Slice.Length) {
+	for _, part := range s.parts {
+		if part.p != nil && (largest == nil || part.got.Slice.Length > largest.got.Slice.Length) {
 			largest = part
 		}
 	}
@@ -196,14 +196,10 @@ func (s *fetch) trace(first wire.Code) {
 	}
 }
 
-// traceDiskWait begins the phase Read, which resume ends.
-func (s *fetch) traceDiskWait() {
-	s.readingSince = recorder.Now()
-	for i := range s.parts {
-		part := &s.parts[i]
-		if part.p != nil && (isWait(part.err) || isCold(part.err)) {
-			s.c.reply.Trace.Subject = part.p
-			return
-		}
+// traceDiskWait begins the phase Read, which resume ends. p is the first partition that waits.
+func (s *fetch) traceDiskWait(p *replica.Partition) {
+	if s.readingSince == 0 {
+		s.readingSince = recorder.Now()
+		s.c.reply.Trace.Subject = p
 	}
 }

@@ -482,12 +482,7 @@ func (l *loop) newReply(c *Conn) *Reply {
 // recycle releases everything that a Reply holds, and puts it on the free list.
 func (l *loop) recycle(r *Reply) {
 	r.releaseSlices()
-	if r.frame != nil {
-		l.putBuffer(r.frame)
-	}
-	if r.token {
-		l.server.budget.putToken()
-	}
+	r.ReleaseFrame()
 	buf, inserts := r.Buf[:0], r.inserts
 	if cap(buf) > keepReplyBuf || cap(buf) < sizeBytes {
 		buf = make([]byte, 0, 256)

@@ -95,6 +95,20 @@ func (r *Reply) Keep() {
 	}
 }
 
+// ReleaseFrame gives a kept Frame back to the budget before the response is finished. Loop only, after
+// Handler.Frame has returned.
+func (r *Reply) ReleaseFrame() {
+	l := r.conn.loop
+	if r.frame != nil {
+		l.putBuffer(r.frame)
+	}
+	if r.token {
+		l.server.budget.putToken()
+	}
+	r.Frame, r.frame = nil, nil
+	r.token = false
+}
+
 // Insert puts bytes of a file between Buf[:at] and Buf[at:]. Positions must ascend. The Reply owns
 // s from now on and releases it once.
 func (r *Reply) Insert(at int, s vfs.Slice) {

@@ -7,15 +7,22 @@
 //	any         -1      no session; the session with this ID ends
 //	any          0      start a new session; the session with this ID ends
 //	ID          > 0     continue the session
+//
+// A fetch reads only the partitions that its session lists, so it costs what has changed. listed.go
+// has the rules.
+//
+// The lock of a session is taken before that of a partition, and the lock of its changes after
+// that. The lock of the cache is never held together with the first two.
 package fetchsession
 
 import (
 	"math"
-	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -23,10 +30,6 @@ const (
 	NoSession    = 0
 	FinalEpoch   = -1
 	InitialEpoch = 0
-
-	// A session that has not been used for evictAfter ms can be replaced by any new one. A session
-	// that has existed for so long can be replaced by a larger one.
-	evictAfter = 120_000
 
 	// A session starts with at most MaxPartitions and grows to at most twice as many. All
 	// sessions together have at most MaxCachedPartitions. Topic names longer than MaxTopicName
@@ -43,30 +46,24 @@ func nextEpoch(epoch int32) int32 {
 	return epoch + 1
 }
 
-// Cache has all fetch sessions of a node.
-type Cache struct {
-	slots int
-
-	mu         sync.Mutex
-	byID       map[int32]*Session
-	partitions int // number of partitions in all sessions together
-}
-
-// Session is the state of one client's fetch session. Its lock may be taken while the cache's lock
-// is held, but not the other way round.
+// Session is the state of one client's fetch session.
 type Session struct {
 	id      int32
 	byID    bool // the client names topics by ID
-	created int64
-	// counted is the part of Cache.partitions that belongs to this session. The lock of the cache
-	// guards it.
-	counted int
+	slot    slot
+	changes changes
 
 	mu       sync.Mutex
+	ended    bool
 	epoch    int32 // epoch that the next fetch must have
-	lastUsed int64
+	fetches  int64 // number of incremental fetches until now
 	parts    map[Key]*Part
-	order    list.List[Part] // the parts in the order in which they are read
+	lastName string // the copy of a topic name that Put has made last
+	lastRank uint64
+	reader   Reader // the client for which the quiet partitions were read
+	// Each part is on one of these lists. quiet is in the order of Part.readAt.
+	listed, quiet list.List[Part]
+	listedCount   int
 }
 
 // Key identifies a partition as the client does, by topic name or by topic ID.
@@ -76,8 +73,8 @@ type Key struct {
 	Index int32
 }
 
-// Part is one partition of a session, with the client's position and the last reported
-// state.
+// Part is one partition of a session, with the client's position and the last reported state. The
+// lock of the session guards its exported fields.
 type Part struct {
 	Key
 	// TopicName is the name of a topic that is identified by ID. It is kept when the topic is
@@ -85,8 +82,18 @@ type Part struct {
 	TopicName string
 	Want      Want
 	Reported  Reported
-	link      list.Link[Part]
-	gone      bool
+	// Rank is the place of the partition in the order of reading. The lowest comes first.
+	Rank uint64
+	// Partition is the replica that the part watches or has watched last, or nil.
+	Partition *replica.Partition
+
+	session     *Session
+	link        list.Link[Part] // entry in Session.listed or Session.quiet
+	changedLink list.Link[Part] // entry in changes.parts
+	waiter      replica.ReadWaiter
+	readAt      int64       // ms: the read that has made the part quiet
+	readBy      int64       // Session.fetches at that read
+	isQuiet     atomic.Bool // written under the lock of the session
 }
 
 // Want has the fields of a fetch request for one partition.
@@ -101,73 +108,35 @@ type Want struct {
 // when it changes.
 type Reported struct{ HighWatermark, LogStart int64 }
 
-// NewCache returns a cache for at most so many sessions.
-func NewCache(slots int) *Cache {
-	return &Cache{slots: slots, byID: map[int32]*Session{}}
-}
+// ID returns the ID by which the client names the session.
+func (s *Session) ID() int32 { return s.id }
 
-// get returns the session with this ID, or nil.
-func (c *Cache) get(id int32) *Session {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.byID[id]
-}
-
-// Partitions returns the number of partitions in all sessions together.
-func (c *Cache) Partitions() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.partitions
-}
-
-// End removes a session.
-func (c *Cache) End(id int32) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.endLocked(id)
-}
-
-func (c *Cache) endLocked(id int32) {
-	if s := c.byID[id]; s != nil {
-		delete(c.byID, id)
-		c.partitions -= s.counted
-		s.counted = 0
-	}
-}
-
-// Continue applies the changes in a request to its session. Under the session's lock it then calls
-// reserve with the number of partitions, and add for each of them in the order of reading. A session
-// without partitions ends, and Continue returns nil.
-func (c *Cache) Continue(req *wire.FetchRequest, byID bool, now int64, reserve func(int), add func(Key, Want, *Part)) (*Session, wire.Code) {
-	s := c.get(req.SessionID)
-	switch {
-	case s == nil:
-		return nil, wire.FetchSessionIDNotFound
-	case HasLongNames(req):
-		return nil, wire.InvalidRequest
-	}
+// update applies a request. It returns by how many partitions the session has grown, and whether
+// it has none left.
+func (s *Session) update(req *wire.FetchRequest, byID bool) (growth int, empty bool, code wire.Code) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	before := len(s.parts)
-	code := s.updateLocked(req, byID)
-	after := len(s.parts)
-	if code == wire.None && after > 0 {
-		s.epoch, s.lastUsed = nextEpoch(s.epoch), now
-		reserve(after)
-		for sp := s.order.First(); sp != nil; sp = sp.link.Next() {
-			add(sp.Key, sp.Want, sp)
+	switch {
+	case s.ended:
+		return 0, false, wire.FetchSessionIDNotFound
+	case s.epoch != req.SessionEpoch:
+		return 0, false, wire.InvalidFetchSessionEpoch
+	case s.byID != byID:
+		return 0, false, wire.FetchSessionTopicIDError
+	case before+Requested(req) > 2*MaxPartitions:
+		return 0, false, wire.InvalidRequest
+	}
+	s.fetches++
+	for i := range req.ForgottenTopics {
+		t := &req.ForgottenTopics[i]
+		for _, index := range t.Partitions {
+			s.removeLocked(Key{t.Name, t.TopicID, index})
 		}
 	}
-	s.mu.Unlock() // before count, because the lock of the cache comes first
-	switch {
-	case !c.count(s, after-before):
-		return nil, wire.FetchSessionIDNotFound // the client starts again without a session
-	case code != wire.None:
-		return nil, code
-	case after == 0:
-		c.End(s.id)
-		return nil, wire.None
-	}
-	return s, wire.None
+	EachRequested(req, func(key Key, want Want) { s.Put(key, want) })
+	s.epoch = nextEpoch(s.epoch)
+	return len(s.parts) - before, len(s.parts) == 0, wire.None
 }
 
 // HasLongNames reports whether a request has a topic name that is too long to exist. Sessions do not
@@ -179,103 +148,6 @@ func HasLongNames(req *wire.FetchRequest) bool {
 		}
 	}
 	return false
-}
-
-// count updates the number of cached partitions after a session has grown or shrunk. If there are
-// too many, it removes the session and returns false.
-func (c *Cache) count(s *Session, change int) bool {
-	if change == 0 {
-		return true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byID[s.id] != s {
-		return true // the session has ended; the client learns that from its next fetch
-	}
-	c.partitions += change
-	s.counted += change
-	if change > 0 && c.partitions > MaxCachedPartitions {
-		c.endLocked(s.id)
-		return false
-	}
-	return true
-}
-
-// Add gives a new session an ID and stores it. It returns false if there is no room.
-func (c *Cache) Add(s *Session, now int64) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	size := len(s.parts)
-	if c.slots <= 0 || size > MaxPartitions || c.partitions+size > MaxCachedPartitions {
-		return false
-	}
-	if len(c.byID) >= c.slots && !c.evictLocked(size, now) {
-		return false
-	}
-	for s.id == NoSession || c.byID[s.id] != nil {
-		s.id = rand.Int32()
-	}
-	c.byID[s.id] = s
-	c.partitions += size
-	s.counted = size
-	return true
-}
-
-// evictLocked makes room for a new session of the given size. It removes the session that has been
-// unused for longest, if that is more than evictAfter. Otherwise it removes the smallest session
-// that is older than evictAfter and smaller than the new one.
-func (c *Cache) evictLocked(size int, now int64) bool {
-	var stale, small *Session
-	var staleUsed int64
-	smallSize := size
-	for _, s := range c.byID {
-		s.mu.Lock()
-		used, n := s.lastUsed, len(s.parts)
-		s.mu.Unlock()
-		if now-used > evictAfter && (stale == nil || used < staleUsed) {
-			stale, staleUsed = s, used
-		}
-		if now-s.created > evictAfter && n < smallSize {
-			small, smallSize = s, n
-		}
-	}
-	switch {
-	case stale != nil:
-		c.endLocked(stale.id)
-	case small != nil:
-		c.endLocked(small.id)
-	default:
-		return false
-	}
-	return true
-}
-
-// New returns an empty session for the partitions of a full fetch.
-func New(partitions int, byID bool, now int64) *Session {
-	return &Session{byID: byID, epoch: 1, created: now, lastUsed: now, parts: make(map[Key]*Part, partitions)}
-}
-
-// ID returns the ID that Cache.Add has given to the session.
-func (s *Session) ID() int32 { return s.id }
-
-// updateLocked adds and removes the partitions that a request names.
-func (s *Session) updateLocked(req *wire.FetchRequest, byID bool) wire.Code {
-	switch {
-	case s.epoch != req.SessionEpoch:
-		return wire.InvalidFetchSessionEpoch
-	case s.byID != byID:
-		return wire.FetchSessionTopicIDError
-	case len(s.parts)+Requested(req) > 2*MaxPartitions:
-		return wire.InvalidRequest
-	}
-	for i := range req.ForgottenTopics {
-		t := &req.ForgottenTopics[i]
-		for _, index := range t.Partitions {
-			s.remove(Key{t.Name, t.TopicID, index})
-		}
-	}
-	EachRequested(req, func(key Key, want Want) { s.Put(key, want) })
-	return wire.None
 }
 
 // Requested returns the number of partitions that a request names.
@@ -297,51 +169,78 @@ func EachRequested(req *wire.FetchRequest, f func(Key, Want)) {
 	}
 }
 
-// Respond calls build under the session's lock, for the response to the fetch with this epoch. It
-// returns an error code instead if a later fetch of the session has come meanwhile.
-func (s *Session) Respond(epoch int32, build func()) wire.Code {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.epoch != nextEpoch(epoch) {
+// checkLocked returns an error code unless the fetch with this epoch is the current one. A fetch
+// that has been replaced must leave the session alone.
+func (s *Session) checkLocked(epoch int32) wire.Code {
+	switch {
+	case s.ended:
+		return wire.FetchSessionIDNotFound
+	case s.epoch != nextEpoch(epoch):
 		return wire.InvalidFetchSessionEpoch
 	}
-	build()
 	return wire.None
 }
 
-// Put adds a partition, or changes the client's position in it. It copies the name, because the frame
-// is reused. Other packages call it only before Cache.Add.
+// Respond calls build under the session's lock, for the response to the fetch with this epoch. It
+// returns an error code instead if the session has ended, or has got a later fetch meanwhile.
+func (s *Session) Respond(epoch int32, build func()) wire.Code {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	code := s.checkLocked(epoch)
+	if code == wire.None {
+		build()
+	}
+	return code
+}
+
+// Put adds a partition or changes the client's position in it, and lists it. It copies the name,
+// because the frame is reused. Other packages call it only in the func of Cache.Start.
 func (s *Session) Put(key Key, want Want) *Part {
 	if sp := s.parts[key]; sp != nil {
 		sp.Want = want
+		s.listLocked(sp)
 		return sp
 	}
-	if last := s.order.Last(); last != nil && last.Name == key.Name {
-		key.Name = last.Name // partitions of a topic share one copy
-	} else {
-		key.Name = strings.Clone(key.Name)
+	if key.Name != s.lastName {
+		s.lastName = strings.Clone(key.Name)
 	}
-	sp := &Part{Key: key, Want: want, Reported: Reported{-1, -1}}
+	key.Name = s.lastName // partitions of a topic share one copy
+	sp := &Part{Key: key, Want: want, Reported: Reported{-1, -1}, session: s}
+	s.Rotate(sp)
 	s.parts[key] = sp
-	s.order.PushBack(sp, &sp.link)
+	s.listed.PushBack(sp, &sp.link)
+	s.listedCount++
 	return sp
 }
 
-func (s *Session) remove(key Key) {
+// Rotate moves a partition to the end of the order after it has had data. Otherwise one busy
+// partition could use up every response. Other packages call it only in the func of Respond.
+func (s *Session) Rotate(sp *Part) {
+	s.lastRank++
+	sp.Rank = s.lastRank
+}
+
+func (s *Session) removeLocked(key Key) {
 	sp := s.parts[key]
 	if sp == nil {
 		return
 	}
+	sp.stopWatching()
+	s.listLocked(sp)
+	s.listed.Remove(&sp.link)
+	s.listedCount--
 	delete(s.parts, key)
-	s.order.Remove(&sp.link)
-	sp.gone = true
 }
 
-// Rotate moves a partition to the end of the list after it has had data. Otherwise one busy
-// partition could use up every response. Only the func of Respond may call it.
-func (s *Session) Rotate(sp *Part) {
-	if !sp.gone && s.order.Last() != sp {
-		s.order.Remove(&sp.link)
-		s.order.PushBack(sp, &sp.link)
+// end removes the session from its partitions, after it has left the cache. Its parked fetch wakes
+// and gets an error, because no record would wake it any more.
+func (s *Session) end() {
+	s.mu.Lock()
+	s.ended = true
+	for _, sp := range s.parts {
+		sp.stopWatching()
+		s.listLocked(sp)
 	}
+	s.mu.Unlock()
+	s.changes.wakeParked()
 }

@@ -1,0 +1,188 @@
+package broker
+
+import (
+	"github.com/millrace/millrace/replica"
+	"github.com/millrace/millrace/wire"
+)
+
+// fetchPass has the results of one pass over the partitions of a fetch.
+type fetchPass struct {
+	bytes   int
+	kept    int // parts before fetch.at that have not become quiet; they are at the front
+	unready int // logs that are not open
+	missing int // partitions that do not exist
+	// urgent means that the response must not wait for more bytes, because the client has to react.
+	urgent bool
+	// early means that a partition lacks records that were acknowledged before the fetch arrived.
+	early     bool
+	downloads bool // a partition waits for a download
+}
+
+// awaitsBucket reports whether the pass has found no records, and a download will bring some.
+func (p *fetchPass) awaitsBucket() bool { return p.downloads && p.bytes == 0 }
+
+// read reads the partitions on the event loop. From the first one that needs the disk, or has too
+// many bytes to verify, a worker continues the pass.
+func (s *fetch) read() fetchStage {
+	for ; s.at < len(s.parts); s.at++ {
+		if s.turnIsOver() {
+			return s.later((*fetch).read)
+		}
+		part := s.parts[s.at]
+		if cold := s.readPart(part, false); cold {
+			s.traceDiskWait(part.p)
+			s.next = (*fetch).readBlocking
+			s.n.workers.Cold.Go(s.runOffLoop)
+			return nil
+		}
+	}
+	return (*fetch).decide
+}
+
+// readBlocking continues a pass on a worker, which may wait for the disk.
+func (s *fetch) readBlocking() fetchStage {
+	for ; s.at < len(s.parts); s.at++ {
+		s.readPart(s.parts[s.at], true)
+	}
+	return (*fetch).decide
+}
+
+// readPart reads one partition and adds it to the pass, unless it needs block. A partition that
+// becomes quiet leaves the fetch.
+func (s *fetch) readPart(part *fetchPart, block bool) (cold bool) {
+	switch {
+	case part.p != nil:
+		maxBytes := s.readReplica(part, block)
+		if !block && isCold(part.err) {
+			return true
+		}
+		if s.becomesQuiet(part) {
+			part.free()
+			return false
+		}
+		s.addToPass(part, maxBytes)
+	case isMissing(part.err):
+		s.pass.missing++
+	default:
+		s.pass.urgent = true
+	}
+	s.parts[s.pass.kept] = part
+	s.pass.kept++
+	return false
+}
+
+func isMissing(err error) bool {
+	return err == wire.UnknownTopicOrPartition || err == wire.UnknownTopicID
+}
+
+// readReplica sets the results of a part, and returns the limit of the read.
+func (s *fetch) readReplica(part *fetchPart, block bool) (maxBytes int) {
+	o := replica.ReadOptions{
+		Offset:           part.want.Offset,
+		LeaderEpoch:      part.want.LeaderEpoch,
+		LastFetchedEpoch: part.want.LastFetchedEpoch,
+		MaxBytes:         min(int(part.want.MaxBytes), max(s.maxBytes-s.pass.bytes, 0)),
+		MinOne:           s.pass.bytes == 0,
+		Committed:        s.reader.Committed,
+		Followers:        s.reader.Followers,
+		Block:            block,
+	}
+	part.nearer = -1
+	if s.reader.Rack != "" {
+		part.nearer = part.p.Preferred(s.reader.Rack, o.Offset)
+	}
+	if part.nearer >= 0 { // the client gets the address of the nearer replica and no records
+		o.MaxBytes = 0
+		o.MinOne = false
+		s.pass.urgent = true
+	}
+	part.release()
+	part.err = part.p.Read(&o, &part.got)
+	if part.p.Isolated() {
+		part.err = refuseAtLogEnd(o.Offset, &part.got, part.err)
+	}
+	part.aborted = part.aborted[:0]
+	if part.err == nil && o.Committed && part.got.Slice.Length > 0 {
+		if part.aborted, part.err = part.p.AbortedIn(part.aborted, o.Offset, &part.got); part.err != nil {
+			part.release() // a partition with an error has no records in the response
+		}
+	}
+	return o.MaxBytes
+}
+
+// becomesQuiet reports whether the session has stopped listing a partition that was just read.
+func (s *fetch) becomesQuiet(part *fetchPart) bool {
+	return part.session != nil && !part.hasNews() && part.want.Offset == part.got.HighWatermark &&
+		s.session.Quiet(s.epoch, part.session, part.p, &part.got, s.arrived)
+}
+
+// hasNews reports whether a response has the partition even if its watermarks are the same as before.
+func (part *fetchPart) hasNews() bool {
+	return part.err != nil || part.got.Slice.Length > 0 || part.got.DivergingEpoch >= 0 || part.nearer >= 0
+}
+
+// addToPass counts the result of a read whose limit was maxBytes.
+func (s *fetch) addToPass(part *fetchPart, maxBytes int) {
+	pass := &s.pass
+	switch {
+	case part.err == nil:
+	case isWait(part.err):
+		pass.unready++
+		return
+	case isRemote(part.err):
+		part.err = nil
+		pass.downloads = true
+		return
+	default:
+		part.err = part.p.Lost(part.err)
+		pass.urgent = true
+		return
+	}
+	if part.got.DivergingEpoch >= 0 {
+		pass.urgent = true
+	}
+	s.checkDue(part, maxBytes)
+	n := part.got.Slice.Length
+	pass.bytes += n
+	s.work += n / bytesLikeAPart
+	if n > 0 && pass.bytes < s.minBytes && (part.got.Remote || part.p.Log().SegmentEnd(part.want.Offset) < part.got.Bound) {
+		// The rest of the data lies in the next segment, which a slice cannot include.
+		pass.urgent = true
+	}
+}
+
+// maxFailedParks ends the attempts to park a fetch whose partitions grow faster than that takes.
+const maxFailedParks = 4
+
+// decide ends a pass with the response or with a wait.
+func (s *fetch) decide() fetchStage {
+	clear(s.parts[s.pass.kept:])
+	s.parts = s.parts[:s.pass.kept]
+	if s.pass.awaitsBucket() {
+		s.extendForBucket()
+	}
+	switch {
+	case s.pass.unready > 0:
+		s.unready.Store(1)
+		return s.fromStart((*fetch).awaitLogs)
+	case s.pass.early:
+		return (*fetch).awaitAcknowledged
+	case s.isComplete() || s.timedOut || s.n.stopping.Load() || s.failedParks >= maxFailedParks:
+		return (*fetch).respond
+	case !s.hasRoomToPark():
+		s.delayed = s.pass.bytes == 0
+		return (*fetch).respond
+	}
+	return (*fetch).park
+}
+
+// isComplete reports whether the response need not wait for more bytes.
+func (s *fetch) isComplete() bool {
+	if s.pass.urgent || s.pass.awaitsBucket() {
+		return s.pass.urgent
+	}
+	// A client whose topic was deleted continues to fetch it, without a pause between its fetches.
+	// So this error alone does not end the wait for the other partitions. After every other error
+	// the client has to react, for example to find the leader or an offset.
+	return !s.mayWait || s.pass.bytes >= s.minBytes || s.pass.missing == s.partitions
+}
