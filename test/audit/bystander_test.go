@@ -22,7 +22,7 @@ const (
 )
 
 // probeInterval is the time between two probes of a bystander.
-const probeInterval = 3 * time.Millisecond
+const probeInterval = 4 * time.Millisecond
 
 // offsetsPartitions is the default of offsets.topic.num.partitions.
 const offsetsPartitions = 50

@@ -158,7 +158,8 @@ func (n *node) cpu() time.Duration {
 	return time.Duration(now.Nano())
 }
 
-// awaitQuiet waits until the node uses less than half a core, for at most five seconds.
+// awaitQuiet waits until no thread of the node works continuously, for at most five seconds. The
+// bystanders alone take up to half a core.
 func (n *node) awaitQuiet() {
 	if !*large {
 		return
@@ -169,7 +170,7 @@ func (n *node) awaitQuiet() {
 	for range 5 * time.Second / window {
 		before := n.cpu()
 		<-windows.C
-		if n.cpu()-before < window/2 {
+		if n.cpu()-before < window*3/4 {
 			return
 		}
 	}

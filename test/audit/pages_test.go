@@ -8,46 +8,66 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"strings"
+	"sync"
 
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 var pageCases = []auditCase{
-	{"metrics", pages("/metrics")},
-	{"metrics-detail", pages("/metrics/detail")},
-	{"console-overview", pages("/console/api/overview")},
-	{"console-topics", pages("/console/api/topics", "/console/api/topic?topic="+prefix+"wide")},
-	{"console-groups", pages("/console/api/groups?sort=lag")},
-	{"console-lists", pages("/console/api/access", "/console/api/transactions", "/console/api/clients", "/console/api/latency")},
+	{"metrics", pages(1, "/metrics")},
+	{"metrics-detail", pages(1, "/metrics/detail")},
+	{"console-overview", pages(1, "/console/api/overview")},
+	{"console-topics", pages(1, "/console/api/topics", "/console/api/topic?topic="+prefix+"wide")},
+	{"console-groups", pages(1, "/console/api/groups?sort=lag")},
+	{"console-one-group", pages(1, "/console/api/group?group="+prefix+"group.00001")},
+	{"console-users", pages(4, "/console/api/groups", "/metrics")},
+	{"console-lists", pages(1, "/console/api/access", "/console/api/transactions", "/console/api/clients", "/console/api/latency")},
 	{"health", func(r *round) func() {
 		return func() { r.tool().Run("", "cluster", "health", "-b", r.Kafka) } // its verdict depends on the machine
 	}},
 }
 
-// pages returns a case that reads pages of the admin listener, as a user of the console.
-func pages(paths ...string) func(*round) func() {
+// pages returns a case in which some users of the console each read pages of the admin listener.
+func pages(users int, paths ...string) func(*round) func() {
 	return func(r *round) func() {
-		cookies, err := cookiejar.New(nil)
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		browser := &http.Client{Jar: cookies, Timeout: wait.Limit}
-		read := func(response *http.Response, err error) {
-			if err != nil {
-				r.t.Fatal(err)
-			}
-			defer response.Body.Close()
-			body, err := io.ReadAll(response.Body)
-			if err != nil || response.StatusCode != http.StatusOK {
-				r.t.Fatalf("%s: %s, %v: %.500s", response.Request.URL, response.Status, err, body)
-			}
-		}
-		login := fmt.Sprintf(`{"user":%q,"password":%q}`, user, password)
-		read(browser.Post("http://"+r.Admin+"/console/api/login", "application/json", strings.NewReader(login)))
+		browsers := times(users, func(int) *http.Client { return r.logInToConsole() })
 		return func() {
-			for _, path := range paths {
-				read(browser.Get("http://" + r.Admin + path))
+			var running sync.WaitGroup
+			for _, browser := range browsers {
+				running.Go(func() {
+					for _, path := range paths {
+						if err := readPage(browser.Get("http://" + r.Admin + path)); err != nil {
+							r.t.Error(err)
+						}
+					}
+				})
 			}
+			running.Wait()
 		}
 	}
+}
+
+func (r *round) logInToConsole() *http.Client {
+	cookies, err := cookiejar.New(nil)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	browser := &http.Client{Jar: cookies, Timeout: wait.Limit}
+	login := fmt.Sprintf(`{"user":%q,"password":%q}`, user, password)
+	if err := readPage(browser.Post("http://"+r.Admin+"/console/api/login", "application/json", strings.NewReader(login))); err != nil {
+		r.t.Fatal(err)
+	}
+	return browser
+}
+
+func readPage(response *http.Response, err error) error {
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s: %.500s", response.Request.URL, response.Status, body)
+	}
+	return err
 }
