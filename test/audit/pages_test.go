@@ -20,20 +20,21 @@ var pageCases = []auditCase{
 	{"console-topics", pages(1, "/console/api/topics", "/console/api/topic?topic="+prefix+"wide")},
 	{"console-groups", pages(1, "/console/api/groups?sort=lag")},
 	{"console-one-group", pages(1, "/console/api/group?group="+prefix+"group.00001")},
-	{"console-users", pages(4, "/console/api/groups", "/metrics")},
+	{"console-tabs", pages(4, "/console/api/groups", "/metrics")},
 	{"console-lists", pages(1, "/console/api/access", "/console/api/transactions", "/console/api/clients", "/console/api/latency")},
 	{"health", func(r *round) func() {
 		return func() { r.tool().Run("", "cluster", "health", "-b", r.Kafka) } // its verdict depends on the machine
 	}},
 }
 
-// pages returns a case in which some users of the console each read pages of the admin listener.
-func pages(users int, paths ...string) func(*round) func() {
+// pages returns a case in which a user of the console reads pages of the admin listener, in some
+// tabs at the same time.
+func pages(tabs int, paths ...string) func(*round) func() {
 	return func(r *round) func() {
-		browsers := times(users, func(int) *http.Client { return r.logInToConsole() })
+		browser := r.logInToConsole()
 		return func() {
 			var running sync.WaitGroup
-			for _, browser := range browsers {
+			for range tabs {
 				running.Go(func() {
 					for _, path := range paths {
 						if err := readPage(browser.Get("http://" + r.Admin + path)); err != nil {
