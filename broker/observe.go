@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/node/observe"
@@ -26,11 +27,13 @@ import (
 
 // openReports creates the reporter and the lags of groups, which it reports.
 func (h *brokerHalf) openReports() {
-	h.lags = &groupLags{image: h.image, groups: h.groups, shares: h.shares.link,
+	throttle := observe.NewThrottle(max(1, sleep.Cores()/2))
+	h.lags = &groupLags{image: h.image, groups: h.groups, shares: h.shares.link, throttle: throttle,
 		ends: logends.Finder{Image: h.image, Table: h.table, Call: h.member.Links.Call, AtOnce: lookOnLoop}}
 	h.scrubber = scrub.New(scrub.Options{NodeID: h.id, FS: h.options.FS, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
 	h.reporter = reporter.New(reporter.Options{
 		Saturated: h.saturatedDisks,
+		Throttle:  throttle,
 		NodeID:    h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
 		Call:        h.member.Links.Call,
 		Invalid:     func() { h.metrics.unknown.Add(1) },

@@ -95,7 +95,7 @@ type GroupList struct {
 func (v View) ListGroups(partitions bool, most int) GroupList {
 	ctx, done := context.WithTimeout(context.Background(), groupPatience)
 	defer done()
-	l := v.n.lags.list(ctx, partitions, most)
+	l := v.n.lags.list(ctx, nil, partitions, most)
 	if !partitions {
 		l.dropPartitions()
 	}
@@ -119,19 +119,22 @@ func (v View) Groups(partitions bool, most int) (groups []GroupStats, leftOut in
 
 // groupLags computes the lags of the groups that this broker coordinates, and keeps their history.
 type groupLags struct {
-	image   func() *meta.Image
-	groups  *coord.Groups
-	shares  *sharelink.Link
-	ends    logends.Finder
-	history observe.Lags
+	image    func() *meta.Image
+	groups   *coord.Groups
+	shares   *sharelink.Link
+	ends     logends.Finder
+	history  observe.Lags
+	throttle *observe.Throttle
 }
 
-// list does the work of View.ListGroups, but always returns the partitions.
-func (gl *groupLags) list(ctx context.Context, partitions bool, most int) (l GroupList) {
+// list does the work of View.ListGroups, but always returns the partitions. With names, it
+// collects only those groups.
+func (gl *groupLags) list(ctx context.Context, names []string, partitions bool, most int) (l GroupList) {
+	names = slices.Sorted(slices.Values(names))
 	running := gl.groups.Running()
 	slices.Sort(running)
 	for _, shard := range running {
-		got, code := gl.groupsOf(ctx, shard, partitions, most)
+		got, code := gl.groupsOf(ctx, shard, names, partitions, most)
 		l.Groups = append(l.Groups, got.groups...)
 		l.LeftOut = l.LeftOut + got.leftOut
 		most = got.most
@@ -149,8 +152,9 @@ func (gl *groupLags) list(ctx context.Context, partitions bool, most int) (l Gro
 	return l
 }
 
-// groupsOf collects the groups of a shard. After an error they are missing.
-func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool, most int) (all groupLook, code wire.Code) {
+// groupsOf collects the groups of a shard, or only those among some sorted names. After an error they
+// are missing.
+func (gl *groupLags) groupsOf(ctx context.Context, shard int32, names []string, partitions bool, most int) (all groupLook, code wire.Code) {
 	all.most = most
 	got := groupLook{most: most} // the task may still change it after ctx has ended
 	filter := group.NewFilter(nil, nil)
@@ -158,7 +162,9 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, partitions bool,
 	from, atEnd := "", false
 	step := func(s *group.Shard, _ int64) (more bool) {
 		if len(listed) > 0 {
-			got.take(s, listed[:1], partitions)
+			if _, named := slices.BinarySearch(names, listed[0].Group); named || len(names) == 0 {
+				got.take(s, listed[:1], partitions)
+			}
 			listed = listed[1:]
 		} else {
 			from = s.ListFrom(filter, from, &listed)

@@ -22,7 +22,7 @@ func (gl *groupLags) sample(ctx context.Context) time.Duration {
 	if len(gl.groups.Running()) == 0 {
 		return observe.SampleEvery
 	}
-	list, groups := gl.withRates(ctx, true, reportedOffsets, 0)
+	list, groups := gl.withRates(ctx, nil, true, reportedOffsets, 0)
 	offsets := 0
 	for _, g := range groups {
 		for _, t := range g.Topics {
@@ -35,13 +35,19 @@ func (gl *groupLags) sample(ctx context.Context) time.Duration {
 	return observe.SampleEvery * time.Duration(1+offsets/offsetsPerSample)
 }
 
-// withRates returns the groups that this broker coordinates, also with their rates. The list
-// has all partitions, which count towards most only if partitions is set.
-func (gl *groupLags) withRates(ctx context.Context, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
+// withRates returns the groups that this broker coordinates, also with their rates. With names, it
+// returns only those groups. The list has all partitions, which count towards most only if partitions
+// is set.
+func (gl *groupLags) withRates(ctx context.Context, names []string, partitions bool, most int, history time.Duration) (l GroupList, groups []observe.Group) {
+	gl.throttle.Run(func() { l, groups = gl.collectRates(ctx, names, partitions, most, history) })
+	return l, groups
+}
+
+func (gl *groupLags) collectRates(ctx context.Context, names []string, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
 	ctx, done := context.WithTimeout(ctx, groupPatience)
 	defer done()
 	began := time.Now()
-	list := gl.list(ctx, partitions, most)
+	list := gl.list(ctx, names, partitions, most)
 	if list.Exceeded {
 		return list, nil
 	}
@@ -77,14 +83,14 @@ func (gl *groupLags) report(ctx context.Context, q *observe.Query, r *observe.Re
 	if q.History {
 		history = q.Since
 	}
-	list, groups := gl.withRates(ctx, true, reportedOffsets, history)
-	r.Groups, r.GroupsMissing = q.Select(groups), list.Exceeded || list.Silent > 0
+	list, groups := gl.withRates(ctx, q.GroupNames, true, reportedOffsets, history)
+	r.Groups, r.GroupsMissing = groups, list.Exceeded || list.Silent > 0
 }
 
 // GroupsInTime returns the result of ListGroups, and the same groups with their rates. SetAges
 // completes them.
 func (v View) GroupsInTime(partitions bool, most int) (GroupList, []observe.Group) {
-	list, groups := v.n.lags.withRates(context.Background(), partitions, most, 0)
+	list, groups := v.n.lags.withRates(context.Background(), nil, partitions, most, 0)
 	if !partitions {
 		list.dropPartitions()
 	}

@@ -163,7 +163,7 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 	wait.For(t, "the free coordinator to respond before the time-out", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		l = n.broker.lags.list(ctx, true, 100)
+		l = n.broker.lags.list(ctx, nil, true, 100)
 		return l.Silent < 2
 	})
 	if len(l.Groups) != 1 || l.Groups[0].Name != at[0] || l.Silent != 1 {
@@ -172,6 +172,22 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 	close(free)
 	if _, _, whole := n.View().Groups(true, 100); !whole {
 		t.Error("groups are still missing")
+	}
+}
+
+// A report of named groups does not pay for the offsets of the others.
+func TestOnlyTheNamedGroupsAreCollected(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "offsets.topic.num.partitions=2")
+	createTopic(t, n, "t", 1)
+	c := coordinated(t, n)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		wantCode(t, ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, name, "t", 0)).Topics[0].Partitions[0].ErrorCode, wire.None)
+	}
+	const topicsAndPartitionsOfTwo = 4
+	l, groups := n.broker.lags.withRates(t.Context(), []string{"d", "b", "unknown"}, true, topicsAndPartitionsOfTwo, 0)
+	if l.Exceeded || len(groups) != 2 || groups[0].Name != "b" || groups[1].Name != "d" {
+		t.Errorf("got %+v", l)
 	}
 }
 

@@ -23,6 +23,8 @@ type Cluster struct {
 	Leader func(topic string, partition int32) int32
 	// Go runs a func on a goroutine of its own.
 	Go func(func())
+	// Throttle limits the reports that are sorted and restricted at the same time. It may be nil.
+	Throttle *Throttle
 }
 
 // A node that is paused must not delay a report for long. The coordinator of a group itself waits a
@@ -58,8 +60,10 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
 	all.Groups = q.Select(all.Groups)
 	all.joinTelemetry()
-	all.sort()
-	all.restrict(user)
+	c.Throttle.Run(func() {
+		all.sort()
+		all.restrict(user)
+	})
 	if q.Ages {
 		c.SetAges(ctx, all.Groups)
 	}

@@ -31,7 +31,13 @@ func (r *Report) restrict(user Rights) {
 		r.Latency = nil
 		r.Buckets = nil
 	}
-	hidden := func(topic string) bool { return !user.Topic(topic) }
+	visible := map[string]bool{} // many groups and clients name the same topics
+	hidden := func(topic string) bool {
+		if _, known := visible[topic]; !known {
+			visible[topic] = user.Topic(topic)
+		}
+		return !visible[topic]
+	}
 	r.Topics = slices.DeleteFunc(r.Topics, func(t Topic) bool { return hidden(t.Name) })
 	r.Slow = slices.DeleteFunc(r.Slow, func(s recorder.Slow) bool {
 		return s.Principal != user.Principal && (!user.Cluster || (s.Topic != "" && hidden(s.Topic)))

@@ -35,6 +35,7 @@ type Options struct {
 	Table    *replica.Table
 	Recorder *recorder.Recorder
 	Rules    *acl.Authorizer // nil: each client sees everything
+	Throttle *observe.Throttle
 	Call     nodecall.Func
 	Invalid  func() // counts an invalid request
 	Scrub    func(observe.ScrubOrder)
@@ -166,7 +167,8 @@ func (p *Reporter) SetAges(groups []observe.Group) { p.cluster().SetAges(p.ctx, 
 func (p *Reporter) cluster() *observe.Cluster {
 	im := p.o.Image()
 	c := &observe.Cluster{
-		Go: func(f func()) { p.Go(func(context.Context) { f() }) },
+		Throttle: p.o.Throttle,
+		Go:       func(f func()) { p.Go(func(context.Context) { f() }) },
 		Leader: func(topic string, partition int32) int32 {
 			if t := im.TopicByName(topic); t != nil && t.Partition(partition) != nil {
 				return t.Partition(partition).Leader
