@@ -303,7 +303,7 @@ func (s *produce) appendNext() progress {
 
 // appendLater appends the next item on a worker. Then it calls ready, on any goroutine.
 func (s *produce) appendLater(ready func()) {
-	s.n.workers.Check.GoLarge(func() {
+	s.n.workers.Check.GoLarge(s.c.tracedJob(clientLarge, func() {
 		next := s.appendNext()
 		if next == appended {
 			ready()
@@ -311,7 +311,7 @@ func (s *produce) appendLater(ready func()) {
 		}
 		_, when := s.obstacle(next)
 		when(ready)
-	})
+	}))
 }
 
 // append appends the items that are checked, in the order of the request.

@@ -139,6 +139,7 @@ func (h *brokerHalf) listenOptions() netio.Options {
 		Shared:      h.options.Shared || config.ControllerOnly(h.config), // without listeners, no loop needs a processor
 		Visitor:     &h.visitor,
 		Record:      h.metrics.record,
+		Identify:    identify,
 		Log:         h.log,
 		Fatal:       h.options.Fatal,
 	}

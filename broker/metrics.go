@@ -17,7 +17,8 @@ type metrics struct {
 	recorder  *recorder.Recorder
 	telemetry *telemetry.Collector
 	loops     [netio.MaxLoops]atomic.Pointer[recorder.Loop]
-	closed    []atomic.Int64 // requests that closed the connection, by api.row
+	workers   [numLanes]recorder.Occupancy // see occupancyOf
+	closed    []atomic.Int64               // requests that closed the connection, by api.row
 	// unknown counts invalid requests, and those with an unsupported API or version.
 	unknown atomic.Int64
 

@@ -63,6 +63,7 @@ type (
 	LagProgress         = observe.Progress
 	LagTrend            = observe.Trend
 	SlowRequest         = recorder.Slow
+	SlowOccupant        = recorder.Occupant
 	SlowTotals          = recorder.Totals
 	Pause               = recorder.Pause
 	Phase               = recorder.Phase

@@ -146,11 +146,11 @@ func reportClients(ctx context.Context, server *netio.Server, node int32) []obse
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		u := cl.traced.use
+		u, from := cl.traced.use, cl.sender(conn)
 		if len(clients) < mostClients {
 			addresses = append(addresses, conn.RemoteAddr())
 			clients = append(clients, observe.Client{
-				Node: node, Connection: conn.ID(), ID: cl.traced.clientID, Principal: cl.principal(),
+				Node: node, Connection: conn.ID(), ID: from.ClientID, Principal: from.Principal,
 				BytesIn: u.bytesIn, BytesOut: u.bytesOut, Writes: u.writes.list(), Reads: u.reads.list(),
 			})
 		}

@@ -74,6 +74,7 @@ const (
 	adminIO          // the job may wait for a disk or another node
 	clientLarge      // a producer or consumer waits for the job, so administration must not delay it
 	clientSmall
+	numLanes
 )
 
 // queue gives a job to the workers of the lane.
@@ -120,7 +121,7 @@ func (c *call) offload(a *api, handle func()) {
 	if l == adminSmall {
 		l = c.adminLane()
 	}
-	j := c.newJob(handle)
+	j := c.newJob(l, handle)
 	switch {
 	case cl.node && a.decided:
 		// The forwarded requests of one client must take effect in order, so these handlers run one
@@ -152,7 +153,7 @@ func (cl *client) forwardedQueue() *work.Limiter {
 
 // resume continues the call with f on a worker. Any goroutine that owns the call may use it. A
 // callback of a coordinator or of the quorum does so before it builds a long response.
-func (c *call) resume(l lane, f func()) { l.queue(c.node.workers, c.newJob(f).run) }
+func (c *call) resume(l lane, f func()) { l.queue(c.node.workers, c.newJob(l, f).run) }
 
 // onAdmin returns a callback for a coordinator that passes its result to f on a worker for
 // administration.
@@ -195,14 +196,15 @@ type job struct {
 	conn           *netio.Conn
 	client         *client
 	work           func()
+	lane           lane
 	releases       bool  // the connection continues when work has returned
 	queuedAt       int64 // on the clock of recorder.Now
 	spent          quotas.HandlerTime
 	ended, charged atomic.Bool
 }
 
-func (c *call) newJob(work func()) *job {
-	j := &job{call: c, node: c.node, conn: c.conn, client: c.client, work: work, queuedAt: recorder.Now()}
+func (c *call) newJob(l lane, work func()) *job {
+	j := &job{call: c, node: c.node, conn: c.conn, client: c.client, work: work, lane: l, queuedAt: recorder.Now()}
 	j.spent.Bucket = c.spent.Bucket
 	return j
 }
@@ -215,7 +217,10 @@ func (j *job) run() {
 	t := &c.reply.Trace
 	t.Held = recorder.Worker
 	t.HeldFor += recorder.At(j.spent.Began) - j.queuedAt
+	workers := j.node.metrics.occupancyOf(j.lane)
+	span := workers.BeginJob(t, j.queuedAt, recorder.At(j.spent.Began))
 	j.work()
+	workers.EndJob(span)
 	j.ended.Store(true)
 	j.charge()
 	if j.releases {

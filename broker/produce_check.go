@@ -66,21 +66,22 @@ func (s *produce) firstPlace() checkPlace {
 
 // checkLater checks batches on a worker. Then it calls ready, on any goroutine.
 func (s *produce) checkLater(ready func()) {
-	job := func() {
+	l := clientLarge
+	if s.place == smallJob {
+		l = clientSmall
+	}
+	job := s.c.tracedJob(l, func() {
 		s.check()
 		ready()
+	})
+	if l == clientSmall || !s.needsRecompression {
+		l.queue(s.n.workers, job)
+		return
 	}
-	switch {
-	case s.place == smallJob:
-		s.n.workers.Check.Go(job)
-	case s.needsRecompression:
-		s.n.recompressions.Acquire(func() {
-			s.recompressing = true
-			s.n.workers.Check.GoLarge(job)
-		})
-	default:
-		s.n.workers.Check.GoLarge(job)
-	}
+	s.n.recompressions.Acquire(func() {
+		s.recompressing = true
+		l.queue(s.n.workers, job)
+	})
 }
 
 // rawLimit returns the size to which a batch may decompress at the current place.

@@ -38,12 +38,14 @@ func (cl *client) noteSoftware(name, version string) {
 
 // telemetryCaller must be called on the event loop of the connection.
 func (c *call) telemetryCaller() *telemetry.Caller {
-	return &telemetry.Caller{ClientID: c.header.ClientID, Principal: c.client.principal(), Address: c.conn.RemoteAddr(), Software: c.client.software}
+	from := c.client.sender(c.conn)
+	return &telemetry.Caller{ClientID: c.header.ClientID, Principal: from.Principal, Address: from.Address, Software: c.client.software}
 }
 
 // countForTelemetry counts the broker's time for a request of a producer or a consumer.
 func (m *metrics) countForTelemetry(conn *netio.Conn, cl *client, role diagnosis.Role, t *recorder.Trace) {
-	m.telemetry.Count(&cl.use().tallies, cl.traced.clientID, cl.principal(), conn.RemoteAddr().Addr(), role, t)
+	from := cl.sender(conn)
+	m.telemetry.Count(&cl.use().tallies, from.ClientID, from.Principal, from.Address.Addr(), role, t)
 }
 
 // reportTelemetry is reporter.Options.Telemetry.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"encoding/binary"
 	"log/slog"
 	"slices"
 	"strings"
@@ -49,17 +50,21 @@ func (a *api) waitsFor() recorder.Cause {
 
 // traced is the state of a connection for the recorder. The event loop of the connection owns it.
 type traced struct {
-	loop     *recorder.Loop
-	clientID string // client ID of the newest request
-	use      *clientUse
+	loop   *recorder.Loop
+	sender *sender // nil before the first request
+	use    *clientUse
 }
 
-// clientUse is allocated at the first Produce, Fetch or slow request of a connection.
+// sender is the client of a connection, with the client ID of the newest request. It is immutable.
+type sender struct {
+	recorder.Sender
+	principal login.Principal
+}
+
+// clientUse is allocated at the first Produce or Fetch of a connection.
 type clientUse struct {
 	bytesIn, bytesOut int64
 	writes, reads     recentTopics
-	of                login.Principal
-	principal         string // the field of, as text
 	tallies           telemetry.Connection
 }
 
@@ -84,13 +89,36 @@ func (cl *client) use() *clientUse {
 	return cl.traced.use
 }
 
-// principal returns the principal of the connection as text. Only its first call allocates.
-func (cl *client) principal() string {
-	u := cl.use()
-	if u.principal == "" || u.of != cl.auth.Principal {
-		u.of, u.principal = cl.auth.Principal, cl.auth.Principal.String()
+// senderWith returns the client of the connection with the given client ID. It allocates only at the
+// first call, and after the client ID or the principal has changed.
+func (cl *client) senderWith(conn *netio.Conn, clientID string) *recorder.Sender {
+	s, principal := cl.traced.sender, cl.auth.Principal
+	if s == nil || s.ClientID != clientID || s.principal != principal {
+		s = &sender{principal: principal}
+		s.Sender = recorder.Sender{Connection: conn.ID(), ClientID: strings.Clone(clientID), Principal: principal.String(), Address: conn.RemoteAddr()}
+		cl.traced.sender = s
 	}
-	return u.principal
+	return &s.Sender
+}
+
+// sender returns the client of the connection with the client ID of its newest request.
+func (cl *client) sender(conn *netio.Conn) *recorder.Sender {
+	if s := cl.traced.sender; s != nil {
+		return cl.senderWith(conn, s.ClientID)
+	}
+	return cl.senderWith(conn, "")
+}
+
+// identify is netio.Options.Identify. A request begins with its API key.
+func identify(conn *netio.Conn, first []byte, t *recorder.Trace) {
+	cl, ok := conn.Context.(*client)
+	if !ok || cl.node || len(first) < 2 {
+		return
+	}
+	if a := apiFor(int16(binary.BigEndian.Uint16(first))); a != nil {
+		t.API = uint8(a.row)
+		recorder.SetSender(t, cl.sender(conn))
+	}
 }
 
 // trace makes the recorder count the request. It must be called before the handler.
@@ -99,8 +127,26 @@ func (c *call) trace(a *api) {
 	t.On = true
 	t.API = uint8(a.row)
 	t.Version = c.header.Version
-	if id := observe.ShortClientID(c.header.ClientID); id != c.client.traced.clientID {
-		c.client.traced.clientID = strings.Clone(id)
+	recorder.SetSender(t, c.client.senderWith(c.conn, observe.ShortClientID(c.header.ClientID)))
+}
+
+// occupancyOf returns the latest work of the workers that serve a lane.
+func (m *metrics) occupancyOf(l lane) *recorder.Occupancy {
+	if l == adminLarge {
+		l = adminSmall // both have the same workers
+	}
+	return &m.workers[l]
+}
+
+// tracedJob returns a job for a lane that tells the recorder how long the request has waited for a worker,
+// from this call on, and how long work has occupied it. It is for Produce, which does not use the type job.
+func (c *call) tracedJob(l lane, work func()) func() {
+	workers := c.node.metrics.occupancyOf(l)
+	t, queuedAt := &c.reply.Trace, recorder.Now()
+	return func() {
+		span := workers.BeginJob(t, queuedAt, recorder.Now())
+		work()
+		workers.EndJob(span)
 	}
 }
 
@@ -129,9 +175,10 @@ func (m *metrics) record(conn *netio.Conn, t *recorder.Trace) {
 		return
 	}
 	m.recorder.Keep(t, conn.ID(), func(s *recorder.Slow) {
-		s.ClientID = cl.traced.clientID
-		s.Principal = cl.principal()
-		s.Address = conn.RemoteAddr()
+		from := cl.sender(conn)
+		s.ClientID = from.ClientID
+		s.Principal = from.Principal
+		s.Address = from.Address
 		s.Listener = conn.Listener()
 		if t.Error != 0 {
 			s.Error = wire.Code(t.Error).String()

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -79,6 +80,86 @@ func TestASlowDiskIsNamed(t *testing.T) {
 	}, "produce to slow-0 and 1 more partition took", "waiting for the disk of "+dir+" to flush")
 	if s.ClientID != "till" || s.Address.String() != c.conn.LocalAddr().String() || s.Principal != "User:ANONYMOUS" || s.Phases[recorder.Followers] != 0 {
 		t.Errorf("%+v", s)
+	}
+}
+
+// twoOnOneLoop returns two clients whose connections have the same event loop.
+func twoOnOneLoop(t *testing.T, n *Node) (first, second *rawClient) {
+	byLoop := map[int]*rawClient{}
+	for {
+		c := dial(t, n)
+		ask[*kmsg.ApiVersionsResponse](c, kmsg.NewPtrApiVersionsRequest())
+		var loop int
+		onLoops(n, func(conn *netio.Conn) {
+			if conn.RemoteAddr().String() == c.conn.LocalAddr().String() {
+				loop = conn.Loop()
+			}
+		})
+		if other := byLoop[loop]; other != nil {
+			return other, c
+		}
+		byLoop[loop] = c
+	}
+}
+
+// The bystander's request waits in its socket, so the event loop sees it only after the other handler.
+func TestTheRequestThatOccupiedTheLoopIsNamed(t *testing.T) {
+	t.Parallel()
+	entered, release := make(chan struct{}), make(chan struct{})
+	n := tryStart(t, Options{DataDir: t.TempDir(), Intercept: func(r *Request) Fate {
+		if r.ClientID == "tool" {
+			entered <- struct{}{}
+			<-release
+		}
+		return Fate{}
+	}})
+	tool, bystander := twoOnOneLoop(t, n)
+	tool.id, bystander.id = "tool", "till"
+	s := awaitSlow(t, n, func() {
+		long := tool.send(kmsg.NewPtrMetadataRequest())
+		<-entered
+		short := bystander.send(kmsg.NewPtrApiVersionsRequest())
+		time.AfterFunc(100*time.Millisecond, func() { release <- struct{}{} })
+		bystander.receive(new(kmsg.ApiVersionsResponse), 0, short)
+		tool.receive(new(kmsg.MetadataResponse), 0, long)
+	}, "ApiVersions took", "waiting for an event loop", "on Metadata")
+	if o := s.Occupant; s.ClientID != "till" || o.ClientID != "tool" || o.Address.String() != tool.conn.LocalAddr().String() || o.Took < 80*time.Millisecond {
+		t.Errorf("%+v", s)
+	}
+}
+
+// occupyWorkers keeps all goroutines of a lane's pool busy for 100 ms with the DescribeConfigs of a client.
+func occupyWorkers(n *Node, l lane, pool *work.Pool, clientID string) {
+	release := make(chan struct{})
+	for range pool.Load().Limit {
+		c := &call{node: n.common, reply: new(netio.Reply)}
+		c.reply.Trace.API = uint8(apiFor(wire.KeyDescribeConfigs).row)
+		recorder.SetSender(&c.reply.Trace, &recorder.Sender{ClientID: clientID})
+		busy := make(chan struct{})
+		pool.Go(c.newJob(l, func() {
+			close(busy)
+			<-release
+		}).run)
+		<-busy
+	}
+	time.AfterFunc(100*time.Millisecond, func() { close(release) })
+}
+
+func TestTheRequestThatOccupiedTheWorkersIsNamed(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	id := createTopic(t, n, "t", 1, "compression.type", "gzip", "millrace.durability", "os")
+	c := dial(t, n)
+	check := awaitSlow(t, n, func() {
+		occupyWorkers(n, clientSmall, &n.workers.Check.Pool, "first")
+		ask[*kmsg.ProduceResponse](c, produceRequest(9, 1, "t", id, 0, batchOf(t, record.None, "a")))
+	}, "produce to t-0 took", "waiting for a worker", "on DescribeConfigs")
+	admin := awaitSlow(t, n, func() {
+		occupyWorkers(n, adminLarge, &n.workers.Admin, "second")
+		ask[*kmsg.DescribeClientQuotasResponse](c, kmsg.NewPtrDescribeClientQuotasRequest())
+	}, "DescribeClientQuotas took", "waiting for a worker", "on DescribeConfigs")
+	if check.Occupant.ClientID != "first" || admin.Occupant.ClientID != "second" {
+		t.Errorf("%+v\n%+v", check, admin)
 	}
 }
 

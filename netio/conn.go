@@ -132,7 +132,7 @@ func (c *Conn) maxFrame() int {
 // Post runs f on the connection's loop, even if the connection has closed meanwhile. Any goroutine
 // may call it. After Server.Close f runs on the goroutine of the caller, or on that of another Post
 // to the same loop, one at a time.
-func (c *Conn) Post(f func()) { c.loop.post(f) }
+func (c *Conn) Post(f func()) { c.loop.push(item{f: f, conn: c}) }
 
 // Close closes the connection after the current call from the loop returns. Finished responses are
 // sent if that needs no waiting. Loop only.
@@ -269,6 +269,9 @@ func (c *Conn) resume() {
 	c.paused = false
 	// The client could not send meanwhile, so its least speed is measured from now on.
 	c.in.mark(c)
+	if a := c.in.parts; a != nil {
+		a.resumedAt = c.loop.lastLook
+	}
 	if err := c.loop.transport.resume(c); err != nil {
 		c.Close(err)
 	}

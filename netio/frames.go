@@ -42,6 +42,7 @@ type parts struct {
 	// stashedAt is the time at which the stash was read, on the clock of recorder.Now. It is 0 if a
 	// quota has muted the connection, because the request that exceeded the quota has that delay.
 	stashedAt int64
+	resumedAt int64 // the end of the last pause, on the same clock
 
 	// They hold the bytes received and the tick at the start of the progress window (sweep.go).
 	markBytes, markTick int64
@@ -60,11 +61,13 @@ const (
 // feed handles bytes that the transport has read. They are valid only during the call. more reports
 // that the socket probably has more.
 func (c *Conn) feed(p []byte, more bool) {
+	c.workOnBytes()
 	if c.tls != nil {
 		c.unseal(p)
-		return
+	} else {
+		c.take(p, more)
 	}
-	c.take(p, more)
+	c.loop.occupancy.socketWait = 0
 }
 
 // take handles bytes that the client has sent, after their decryption.
@@ -175,6 +178,7 @@ func (c *Conn) dispatch(frame, own []byte, token bool) {
 	l.counters.frames++
 	l.server.handler.Frame(c, r)
 	r.Trace.Handled = l.now()
+	l.workOn(r, r.Trace.Begun)
 	if invariant.Enabled && own == nil { // Keep has made a copy
 		poison(frame)
 	}
@@ -360,6 +364,7 @@ func (c *Conn) goOn() {
 		stash = a.stash[a.stashAt:]
 	}
 	c.loop.now() // the work before must not count for the next handler
+	c.loop.workFor(c)
 	rest := c.parse(stash)
 	if c.dead || c.closing {
 		return

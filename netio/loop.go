@@ -79,6 +79,7 @@ type loop struct {
 	// turnBegan and turnEnds are on the clock of recorder.Now.
 	turnBegan, turnEnds int64
 	turnTimes           turnTimes
+	occupancy           occupancy
 
 	sweepFunc func()
 	sweeping  atomic.Bool // a sweep is requested and has not begun
@@ -104,7 +105,8 @@ type waker interface{ wake() }
 type item struct {
 	reply  *Reply
 	f      func()
-	late   bool // f waits for the sockets that are ready
+	conn   *Conn // the connection for which f runs; may be nil
+	late   bool  // f waits for the sockets that are ready
 	visit  *loop
 	id     uint64
 	events uint32
@@ -232,6 +234,7 @@ func (l *loop) openPass() {
 	l.looked = 0
 	l.lastLook = l.began
 	l.beginTurn(l.began)
+	l.occupancy.beginSpan(nil, l.began)
 	l.inbox.Lock()
 	l.inbox.awake = true
 	l.inbox.Unlock()
@@ -297,6 +300,7 @@ func (l *loop) runNewWork() {
 			n.waker.wake()
 			continue
 		}
+		l.workFor(nil)
 		n.runVisit(l.turnEnds)
 		l.looked = 0
 	}
@@ -308,6 +312,8 @@ func (l *loop) closePass() {
 	l.event, l.current = false, nil
 	l.counters.busy += l.now() - l.began
 	l.endTurn()
+	l.endSpan(l.now())
+	l.occupancy.beginSpan(nil, l.now()) // The connection may close.
 	l.publish()
 }
 
@@ -349,6 +355,7 @@ func (l *loop) handleItem(it *item) (worked bool) {
 	case it.late && l.event:
 		l.late = append(l.late, it.f)
 	case it.f != nil:
+		l.workOnFunc(it.conn)
 		it.f()
 		l.looked = 0
 		return true

@@ -119,6 +119,9 @@ type Options struct {
 	// client does not read, it gets the oldest response at each sweep, with Trace.Unfinished. It
 	// runs on the event loop, and must not keep t.
 	Record func(c *Conn, t *recorder.Trace)
+	// Identify sets the API and the sender in the trace of a request of which only the first bytes have
+	// arrived, if receiving them has occupied the event loop. It runs there, must not keep t, and may be nil.
+	Identify func(c *Conn, first []byte, t *recorder.Trace)
 	// Expected reports whether the error that has closed a connection needs no warning in the log. It
 	// runs on the event loop, and may be nil.
 	Expected func(client netip.AddrPort, err error) bool

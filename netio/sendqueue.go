@@ -106,6 +106,7 @@ func (c *Conn) flush() {
 		return
 	}
 	if !o.stalled && !o.loading && !o.yielded {
+		c.workOnResponses()
 		before := o.bytes
 		send := (*Conn).sendSome
 		if c.tls != nil {

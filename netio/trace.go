@@ -6,8 +6,9 @@ package netio
 // traceArrival sets the marks before the handler.
 func (c *Conn) traceArrival(r *Reply, size int) {
 	t, l := &r.Trace, c.loop
-	t.Read = l.began
-	t.Woken = l.began
+	t.Read = l.began - l.occupancy.socketWait
+	t.Woken = t.Read
+	l.occupancy.spans.Serve(t)
 	t.Begun = l.lastLook
 	t.BytesIn = int32(size)
 	if c.in.stashed() && c.in.parts.stashedAt != 0 {

@@ -63,6 +63,7 @@ func (c *Conn) yieldSending() {
 func (next continuation) run() {
 	switch c := next.c; {
 	case next.f != nil:
+		c.loop.workOnFunc(c)
 		next.f()
 	case next.sending:
 		c.out.yielded = false

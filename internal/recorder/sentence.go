@@ -32,7 +32,26 @@ func (s *Slow) Sentence() string {
 	default:
 		b.WriteString(" took ")
 	}
-	return b.String() + text.Duration(s.Total) + ": " + text.Duration(s.Delay) + " " + s.reason()
+	return b.String() + text.Duration(s.Total) + ": " + text.Duration(s.Delay) + " " + s.reason() + s.occupation()
+}
+
+// occupation returns the clause that names the occupant, or nothing.
+func (s *Slow) occupation() string {
+	o, subject := &s.Occupant, "the workers"
+	if o.API == "" {
+		return ""
+	}
+	if s.Cause == EventLoop {
+		subject = "the loop"
+	}
+	clause := fmt.Sprintf("; %s spent %s on %s", subject, text.Duration(o.Took), o.API)
+	switch {
+	case o.Connections > 1:
+		return clause + " for " + text.Counted(o.Connections, "connection")
+	case o.Own:
+		return clause + " for this connection"
+	}
+	return clause
 }
 
 func (s *Slow) reason() string {

@@ -73,6 +73,9 @@ type Slow struct {
 	Follower  int32         `json:"follower"` // -1 unless a follower was the last replica
 	Directory string        `json:"directory,omitempty"`
 	Quota     string        `json:"quota,omitempty"`
+	// Occupant is set for the causes EventLoop and Worker, if the work that has delayed the request is
+	// known.
+	Occupant Occupant `json:"occupant,omitzero"`
 	// Similar counts further slow requests of the connection with the same cause at that time.
 	Similar int64 `json:"similar"`
 	// Unfinished reports that the response has not left, or that the connection closed before.
@@ -108,6 +111,7 @@ type slowRequests struct {
 	mu      sync.Mutex
 	byCause [numCauses]*kept
 	totals  Totals
+	shares  map[uint64]int64 // scratch memory of mainOccupantLocked: ns by connection
 	// Stalls that clients cause are logged apart, so that they do not hide those of the broker.
 	ofBroker, ofClients stall
 }
@@ -155,6 +159,7 @@ func (r *Recorder) Keep(t *Trace, connection uint64, describe func(*Slow)) {
 		if e.Phases[Throttle] > 0 {
 			e.Quota = t.quota()
 		}
+		e.Occupant = r.occupantLocked(t, phase, cause, e.Delay)
 		describe(&e.Slow)
 	}
 	switch {
@@ -258,6 +263,7 @@ func (e *entry) explained(pauses []pause) Slow {
 			s.Cause = p.cause
 			s.Delay = min(both, s.Lost)
 			s.Follower = -1
+			s.Occupant = Occupant{}
 		}
 	}
 	return s

@@ -74,8 +74,12 @@ func (r *Recorder) logStalls(now int64) {
 			r.o.Log.Info("the broker has stalled", "what", p.Sentence(), "cause", p.Cause.String())
 		default:
 			slowest := s.worst.explained(r.watch.list())
-			r.o.Log.Info("requests were slow", "slowest", slowest.Sentence(), "cause", slowest.Cause.String(), "requests", s.requests,
-				"client", slowest.Address, "clientID", slowest.ClientID)
+			attrs := []any{"slowest", slowest.Sentence(), "cause", slowest.Cause.String(), "requests", s.requests,
+				"client", slowest.Address, "clientID", slowest.ClientID}
+			if o := &slowest.Occupant; o.API != "" {
+				attrs = append(attrs, "occupant", o.Address, "occupantID", o.ClientID)
+			}
+			r.o.Log.Info("requests were slow", attrs...)
 		}
 	}
 }

@@ -113,7 +113,9 @@ var quotaNames = [numQuotas]string{"producer_byte_rate", "consumer_byte_rate", "
 type Trace struct {
 	// The event loop sets these fields.
 
-	Read     int64 // the wake-up that read the last byte of the request
+	// Read is the wake-up that read the last byte of the request. Read and Woken are earlier by the time
+	// that the request is known to have waited in its socket for an occupied event loop.
+	Read     int64
 	Woken    int64 // the wake-up that ran the handler; later than Read if the connection was held
 	Begun    int64
 	Handled  int64 // the handler has returned
@@ -149,6 +151,12 @@ type Trace struct {
 	Held      Cause
 	HeldFor   int64
 	Throttles [numQuotas]int32 // ms
+
+	// These fields are set by the functions in occupancy.go, which keeps their types out of the public API.
+
+	sender    *Sender
+	loop      *Occupancy // the work of the request's event loop
+	forWorker queueWait  // the longest wait in the queue of a pool
 }
 
 // direct reports whether the response was ready when the handler returned, without a throttle time.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -162,6 +163,27 @@ func TestAUserSeesOnlyWhatItMayDescribe(t *testing.T) {
 				t.Errorf("silent %v, age %v", r.Silent, age)
 			}
 		})
+	}
+}
+
+func TestTheClientOfAnOccupantNeedsTheRightToDescribeTheCluster(t *testing.T) {
+	of := func(principal string) recorder.Occupant {
+		return recorder.Occupant{API: "Metadata", Took: time.Second, Connections: 1, ClientID: "tool", Principal: principal,
+			Address: netip.MustParseAddrPort("192.0.2.1:7")}
+	}
+	for _, c := range []struct {
+		cluster        bool
+		occupant, want recorder.Occupant
+	}{
+		{true, of("bob"), of("bob")},
+		{false, of("alice"), of("alice")},
+		{false, of("bob"), recorder.Occupant{API: "Metadata", Took: time.Second, Connections: 1}},
+	} {
+		r := &Report{Slow: []recorder.Slow{{Principal: "alice", Occupant: c.occupant}}}
+		r.restrict(Rights{Principal: "alice", Cluster: c.cluster})
+		if got := r.Slow[0].Occupant; got != c.want {
+			t.Errorf("got %+v, want %+v", got, c.want)
+		}
 	}
 }
 

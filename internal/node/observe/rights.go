@@ -50,6 +50,9 @@ func (r *Report) restrict(user Rights) {
 		if r.Restricted {
 			r.Slow[i].Directory = "" // DescribeLogDirs needs the right, too
 		}
+		if o := &r.Slow[i].Occupant; r.Restricted && o.Principal != user.Principal {
+			o.HideClient()
+		}
 	}
 	for i := range r.Clients {
 		c := &r.Clients[i]

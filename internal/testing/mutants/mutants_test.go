@@ -58,6 +58,8 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"only a broker itself checks its listeners", "meta TestWhoMayChangeListeners", "meta/listeners.go",
 		"rules.CheckedBy != r.Name",
 		"rules == nil"},
+	{"the client that has delayed a request needs the right to describe the cluster", "internal/node/observe TestTheClientOfAnOccupantNeedsTheRightToDescribeTheCluster",
+		"internal/node/observe/rights.go", "o.HideClient()", "_ = o"},
 	{"slow requests of others need the right to describe the cluster", "internal/node/observe TestAUserSeesOnlyWhatItMayDescribe", "internal/node/observe/rights.go",
 		"(!user.Cluster || (s.Topic != \"\" && hidden(s.Topic)))",
 		"s.Topic != \"\" && hidden(s.Topic)"},

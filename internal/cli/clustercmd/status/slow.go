@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -52,7 +53,8 @@ func NewSlow() *cobra.Command {
 		Short: "List the slowest recent requests of all brokers, and why they were slow",
 		Long: `Each broker keeps its slowest requests of the last hour, from millrace.slow.request.ms on. The list begins with the request
 that has lost the most time. The wait of a fetch for new records does not count. One entry stands for all requests of a connection
-in one stall. A disk that is saturated at the moment comes first, with the classes of work that use it.
+in one stall. A disk that is saturated at the moment comes first, with the classes of work that use it. A request that has waited
+for an event loop or a worker names the API and the client that occupied it.
 
 A user who may not describe the cluster sees only the own requests. docs/latency.md explains the phases and the causes.`,
 		Example: `  millrace cluster slow
@@ -138,12 +140,16 @@ func (d *slowDocument) text(since time.Duration) string {
 	}
 	for _, s := range d.Requests {
 		fmt.Fprintf(&b, "%s  %s\n", s.At.Local().Format(time.TimeOnly), cli.Printable(s.Sentence))
-		fmt.Fprintf(&b, "%sbroker %d, client %s at %s", indent, s.Node, cli.Printable(cmp.Or(s.ClientID, "without an id")), s.Address)
-		if s.Principal != "User:ANONYMOUS" {
-			b.WriteString(", " + cli.Printable(s.Principal))
-		}
+		fmt.Fprintf(&b, "%sbroker %d, %s", indent, s.Node, describeClient(s.ClientID, s.Address, s.Principal))
 		if s.Similar > 0 {
 			b.WriteString("; " + text.Thousands(s.Similar) + " more like it")
+		}
+		switch o := &s.Occupant; {
+		case !o.Address.IsValid() || (o.Own && o.Connections == 1): // it is hidden, or the sentence has named it
+		case o.Connections > 1:
+			b.WriteString("\n" + indent + "occupied most by " + describeClient(o.ClientID, o.Address, o.Principal))
+		default:
+			b.WriteString("\n" + indent + "occupied by " + describeClient(o.ClientID, o.Address, o.Principal))
 		}
 		var phases []string
 		for p, took := range s.Phases {
@@ -163,4 +169,13 @@ func (d *slowDocument) text(since time.Duration) string {
 		fmt.Fprintf(&b, "and %s more; --limit 0 lists all\n", text.Thousands(int64(d.More)))
 	}
 	return b.String()
+}
+
+// describeClient returns the client of a connection as text for a terminal.
+func describeClient(id string, address netip.AddrPort, principal string) string {
+	s := fmt.Sprintf("client %s at %s", cli.Printable(cmp.Or(id, "without an id")), address)
+	if principal != "User:ANONYMOUS" {
+		s += ", " + cli.Printable(principal)
+	}
+	return s
 }

@@ -59,6 +59,17 @@ function waterfall({ request: r, sentence }) {
   return html`<li class="panel">
     <div><p class="sentence">${visible(sentence)}</p>
       <p class="facts">${badge("warn", r.cause)}${time(r.at, true)}<span>broker ${r.node}</span><span>${visible(r.client_id)}</span>
-        ${r.principal !== "User:ANONYMOUS" && html`<span>${visible(r.principal)}</span>`}<span>${r.address}</span>${r.similar > 0 && html`<span>and ${count(r.similar)} like it</span>`}</p></div>
+        ${r.principal !== "User:ANONYMOUS" && html`<span>${visible(r.principal)}</span>`}<span>${r.address}</span>${r.similar > 0 && html`<span>and ${count(r.similar)} like it</span>`}</p>
+      ${r.occupant && occupiedBy(r.occupant)}</div>
     <div class="waterfall">${steps}</div></li>`;
+}
+
+/**
+ * The client whose requests occupied the event loop or the workers, unless it is hidden or the sentence has named it.
+ * @param {Occupant} o
+ */
+function occupiedBy(o) {
+  if (!o.address || (o.own && o.connections === 1)) return null;
+  return html`<p class="facts"><span>${o.connections > 1 ? "occupied most by" : "occupied by"}</span><span>${visible(o.client_id ?? "")}</span>
+    ${o.principal !== "User:ANONYMOUS" && html`<span>${visible(o.principal ?? "")}</span>`}<span>${o.address}</span></p>`;
 }

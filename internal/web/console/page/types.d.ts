@@ -77,8 +77,9 @@ interface Plan { group: string; moves: Move[]; refusal: string }
 interface Quantiles { mean_ns: number; p50_ns: number; p99_ns: number; p999_ns: number; max_ns: number }
 interface Slow {
   node: number; at: string; client_id: string; principal: string; address: string; total_ns: number;
-  phases_ns: Record<string, number>; cause: string; similar: number;
+  phases_ns: Record<string, number>; cause: string; similar: number; occupant?: Occupant;
 }
+interface Occupant { connections: number; own?: boolean; client_id?: string; principal?: string; address?: string }
 interface Latency {
   restricted: boolean; gaps: Problem | null; count: number; summary: Quantiles; phases: (Quantiles & { name: string })[];
   points: (Quantiles & { at: number })[]; causes: Record<string, number>; slow: List<{ request: Slow; sentence: string }>;
