@@ -369,6 +369,8 @@ func TestAReaderOfLargeRepliesFromMemoryIsPausedThenClosed(t *testing.T) {
 	}, func(o *Options) { o.MaxQueued, o.maxQueuedBytes = 100, 1<<20 })
 	c := dial(t, s)
 	c.send(numbered(100)...)
+	// The requests may need several turns, and a response between these would stop the reading.
+	wait.For(t, "all requests", func() bool { return len(work) == 100 })
 	for range 100 {
 		r := <-work
 		r.Buf = append(r.Buf, make([]byte, 1<<20)...)
