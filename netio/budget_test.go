@@ -18,7 +18,7 @@ func TestAllLoopsShareOneLimitOfFreeMemory(t *testing.T) {
 			l.buffers.put(make([]byte, 1<<20))
 		}
 		for range 200 {
-			l.recycle(&Reply{Buf: make([]byte, keepReplyBuf)})
+			l.recycle(&Reply{conn: &Conn{loop: l}, Buf: make([]byte, keepReplyBuf)})
 		}
 		buffers += l.buffers.bytes
 		replies += len(l.replies) * keepReplyBuf
