@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -53,7 +54,9 @@ type fetch struct {
 
 	next fetchStage // the stage that resume or a worker runs
 	at   int        // index of the part with which that stage continues
-	work int        // see turnIsOver
+	work int        // the parts since the last look at the clock
+	// onWorker means that a worker runs the current stage.
+	onWorker bool
 
 	byID     bool
 	reader   fetchsession.Reader
@@ -74,13 +77,15 @@ type fetch struct {
 
 	// parts has the partitions to be read, in their order. It lacks the quiet ones of a session.
 	parts      []*fetchPart
-	partitions int  // number of partitions, including the quiet ones
-	lookedUp   bool // the first pass has looked up the parts
+	spare      []*fetchPart // unused parts, which stay with the fetch in the pool
+	partitions int          // number of partitions, including the quiet ones
+	lookedUp   bool         // the first pass has looked up the parts
 	pass       fetchPass
 
 	parked      replica.Parked
 	timer       work.Timer
 	link        list.Link[fetch] // list entry in the parked fetches of its client
+	sleepFor    int64            // ms after which the timer ends the next sleep
 	woken       bool             // the wake-up has come before sleep
 	timedOut    bool
 	failedParks int // attempts to park since the last sleep
@@ -127,7 +132,8 @@ type fetchPart struct {
 	err     error
 }
 
-// The parts have a pool of their own, so that a fetch of any size finds its memory there.
+// The parts beyond the spare ones have a pool of their own. So a large fetch allocates none either, and
+// a small one does not hold its memory.
 var (
 	fetches    statePool[fetch]
 	fetchParts = sync.Pool{New: func() any { return new(fetchPart) }}
@@ -183,20 +189,33 @@ const (
 	bytesLikeAPart    = 4 << 10
 )
 
-// turnIsOver is called before each partition that a stage visits on the event loop.
-func (s *fetch) turnIsOver() bool {
+// yields is called by a stage before it visits a part. If it returns true, the stage continues with
+// that part in a later turn of the event loop, or on a worker if the lock of the partition is held
+// for the write of a large batch.
+func (s *fetch) yields(stage fetchStage, part *fetchPart) bool {
+	if s.onWorker {
+		return false
+	}
+	if part.p != nil && part.p.AppendIsLong(0) {
+		s.continueBlocking(stage)
+		return true
+	}
 	if s.work++; s.work <= partsBetweenLooks {
 		return false
 	}
 	s.work = 0
-	return s.c.conn.TurnIsOver()
-}
-
-// later continues a stage at s.at, after the other connections of the event loop.
-func (s *fetch) later(stage fetchStage) fetchStage {
+	if !s.c.conn.TurnIsOver() {
+		return false
+	}
 	s.next = stage
 	s.c.conn.Later(s.resumeOnLoop)
-	return nil
+	return true
+}
+
+// continueBlocking gives the rest of a stage to a worker that may wait.
+func (s *fetch) continueBlocking(stage fetchStage) {
+	s.next = stage
+	s.n.workers.Cold.Go(s.runOffLoop)
 }
 
 // fromStart begins a stage that visits all parts.
@@ -217,7 +236,9 @@ func (s *fetch) bySize(partitions int, stage fetchStage) fetchStage {
 }
 
 func (s *fetch) runOnWorker() {
+	s.onWorker = true
 	if next := s.next(s); next != nil {
+		s.onWorker = false
 		s.next = next
 		s.c.conn.Post(s.resumeOnLoop)
 	}
@@ -236,15 +257,30 @@ func (part *fetchPart) release() {
 	part.got.Slice = vfs.Slice{}
 }
 
-func (part *fetchPart) free() {
+func (s *fetch) newPart() *fetchPart {
+	last := len(s.spare) - 1
+	if last < 0 {
+		return fetchParts.Get().(*fetchPart)
+	}
+	part := s.spare[last]
+	s.spare[last] = nil
+	s.spare = s.spare[:last]
+	return part
+}
+
+func (s *fetch) freePart(part *fetchPart) {
 	part.release()
 	*part = fetchPart{aborted: part.aborted[:0]}
-	fetchParts.Put(part)
+	if len(s.spare) < maxPartsAtOnce {
+		s.spare = append(s.spare, part)
+	} else {
+		fetchParts.Put(part)
+	}
 }
 
 func (s *fetch) freeParts() {
-	for _, part := range s.parts {
-		part.free()
+	for _, part := range slices.Backward(s.parts) { // the next fetch gets them in the same order
+		s.freePart(part)
 	}
 	clear(s.parts)
 	s.parts = s.parts[:0]
@@ -259,6 +295,7 @@ func (s *fetch) free() {
 	}
 	s.n = nil
 	s.c = nil
+	s.onWorker = false
 	s.reader = fetchsession.Reader{}
 	s.quota = nil
 	s.malformed = nil

@@ -226,6 +226,9 @@ func (s *listOffsets) one(topic string, rp *wire.ListOffsetsRequestPartition, bl
 	if err != nil {
 		return notFound, err
 	}
+	if !block && !s.c.client.node && p.AppendIsLong(0) { // OffsetFor would wait for the lock
+		return notFound, replica.ErrWait
+	}
 	for {
 		at, err := s.offsetIn(p, rp, block)
 		if !block || !isWait(err) || s.n.broker.stopping.Load() {

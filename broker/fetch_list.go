@@ -92,7 +92,7 @@ func (s *fetch) nameOutsideFrame(name string) string {
 }
 
 func (s *fetch) add(key fetchsession.Key, want fetchsession.Want) *fetchPart {
-	part := fetchParts.Get().(*fetchPart)
+	part := s.newPart()
 	part.key = key
 	part.want = want
 	part.nearer = -1
@@ -170,10 +170,11 @@ func (s *fetch) addChanged(sp *fetchsession.Part) {
 // lookUp finds the replicas and checks the client's rights, once for a fetch.
 func (s *fetch) lookUp() fetchStage {
 	for ; !s.lookedUp && s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).lookUp)
+		part := s.parts[s.at]
+		if s.yields((*fetch).lookUp, part) { // never to a worker, because the part has no partition yet
+			return nil
 		}
-		if part := s.parts[s.at]; s.at == 0 || !part.findAs(s.parts[s.at-1]) {
+		if s.at == 0 || !part.findAs(s.parts[s.at-1]) {
 			s.find(part)
 		}
 	}

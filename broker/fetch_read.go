@@ -21,43 +21,34 @@ type fetchPass struct {
 // awaitsBucket reports whether the pass has found no records, and a download will bring some.
 func (p *fetchPass) awaitsBucket() bool { return p.downloads && p.bytes == 0 }
 
-// read reads the partitions on the event loop. From the first one that needs the disk, or has too
-// many bytes to verify, a worker continues the pass.
+// read makes a pass over the partitions. From the first one that needs the disk, or has too many
+// bytes to verify, a worker continues it.
 func (s *fetch) read() fetchStage {
 	for ; s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).read)
-		}
 		part := s.parts[s.at]
-		if cold := s.readPart(part, false); cold {
+		if s.yields((*fetch).read, part) {
+			return nil
+		}
+		if cold := s.readPart(part); cold {
 			s.traceDiskWait(part.p)
-			s.next = (*fetch).readBlocking
-			s.n.workers.Cold.Go(s.runOffLoop)
+			s.continueBlocking((*fetch).read)
 			return nil
 		}
 	}
 	return (*fetch).decide
 }
 
-// readBlocking continues a pass on a worker, which may wait for the disk.
-func (s *fetch) readBlocking() fetchStage {
-	for ; s.at < len(s.parts); s.at++ {
-		s.readPart(s.parts[s.at], true)
-	}
-	return (*fetch).decide
-}
-
-// readPart reads one partition and adds it to the pass, unless it needs block. A partition that
+// readPart reads one partition and adds it to the pass, unless it needs a worker. A partition that
 // becomes quiet leaves the fetch.
-func (s *fetch) readPart(part *fetchPart, block bool) (cold bool) {
+func (s *fetch) readPart(part *fetchPart) (cold bool) {
 	switch {
 	case part.p != nil:
-		maxBytes := s.readReplica(part, block)
-		if !block && isCold(part.err) {
+		maxBytes := s.readReplica(part)
+		if !s.onWorker && isCold(part.err) {
 			return true
 		}
 		if s.becomesQuiet(part) {
-			part.free()
+			s.freePart(part)
 			return false
 		}
 		s.addToPass(part, maxBytes)
@@ -76,7 +67,7 @@ func isMissing(err error) bool {
 }
 
 // readReplica sets the results of a part, and returns the limit of the read.
-func (s *fetch) readReplica(part *fetchPart, block bool) (maxBytes int) {
+func (s *fetch) readReplica(part *fetchPart) (maxBytes int) {
 	o := replica.ReadOptions{
 		Offset:           part.want.Offset,
 		LeaderEpoch:      part.want.LeaderEpoch,
@@ -85,7 +76,7 @@ func (s *fetch) readReplica(part *fetchPart, block bool) (maxBytes int) {
 		MinOne:           s.pass.bytes == 0,
 		Committed:        s.reader.Committed,
 		Followers:        s.reader.Followers,
-		Block:            block,
+		Block:            s.onWorker,
 	}
 	part.nearer = -1
 	if s.reader.Rack != "" {

@@ -35,7 +35,7 @@ func (s *fetch) park() fetchStage {
 	}
 	s.parked.Arm(need)
 	if s.session != nil && !s.session.Park(s.epoch, &s.parked) {
-		return s.readAgain()
+		return (*fetch).readAgain
 	}
 	return s.fromStart((*fetch).register)
 }
@@ -43,21 +43,21 @@ func (s *fetch) park() fetchStage {
 // register adds the fetch to its partitions.
 func (s *fetch) register() fetchStage {
 	for ; s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).register)
-		}
 		part := s.parts[s.at]
+		if s.yields((*fetch).register, part) {
+			return nil
+		}
 		if part.p == nil {
 			continue
 		}
 		part.release()
 		part.Parked, part.Committed = &s.parked, s.reader.Committed
 		if part.waiting = part.p.Wait(&part.ReadWaiter, &part.got); !part.waiting {
-			return s.readAgain()
+			return (*fetch).readAgain
 		}
 	}
 	s.failedParks = 0
-	return s.sleep(s.waitsUntil() - s.n.fetchTimers.Now())
+	return s.sleepAtMost(s.waitsUntil() - s.n.fetchTimers.Now())
 }
 
 // readAgain gives up a wait before it has begun, because a partition has changed since the pass.
@@ -66,18 +66,23 @@ func (s *fetch) readAgain() fetchStage {
 	if s.parked.Disarm() {
 		return s.fromStart((*fetch).leave)
 	}
-	return s.sleep(replica.LongestWait) // the wake-up has come or is on its way
+	return s.sleepAtMost(replica.LongestWait) // the wake-up has come or is on its way
 }
 
-// sleep leaves an armed fetch alone until wake, for at most so many ms.
-func (s *fetch) sleep(ms int64) fetchStage {
+func (s *fetch) sleepAtMost(ms int64) fetchStage {
+	s.sleepFor = ms
+	return (*fetch).sleep
+}
+
+// sleep leaves an armed fetch alone until wake. It runs on the event loop.
+func (s *fetch) sleep() fetchStage {
 	if s.woken || (s.c.conn.Closed() && s.parked.Disarm()) {
 		s.woken = false
 		return s.fromStart((*fetch).leave)
 	}
 	s.c.client.parked.PushFront(s, &s.link)
 	s.n.parkedParts.Add(int64(len(s.parts)))
-	s.n.fetchTimers.Add(&s.timer, ms)
+	s.n.fetchTimers.Add(&s.timer, s.sleepFor)
 	return nil
 }
 
@@ -91,7 +96,7 @@ func (s *fetch) expire() {
 	}
 }
 
-// wake ends a wait. It runs on the event loop, and may come between two turns of register.
+// wake ends a wait. It runs on the event loop, and may come before register has ended.
 func (s *fetch) wake() {
 	if !s.link.Linked() {
 		s.woken = true
@@ -107,10 +112,11 @@ func (s *fetch) wake() {
 // leave removes the fetch from its partitions.
 func (s *fetch) leave() fetchStage {
 	for ; s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).leave)
+		part := s.parts[s.at]
+		if s.yields((*fetch).leave, part) {
+			return nil
 		}
-		if part := s.parts[s.at]; part.waiting {
+		if part.waiting {
 			part.p.Leave(&part.ReadWaiter)
 			part.waiting = false
 		}
@@ -140,16 +146,16 @@ func (s *fetch) delay() fetchStage {
 		return (*fetch).send
 	}
 	s.parked.Arm(1)
-	return s.sleep(s.waitsUntil() - s.n.fetchTimers.Now())
+	return s.sleepAtMost(s.waitsUntil() - s.n.fetchTimers.Now())
 }
 
 // awaitLogs waits until the logs of the last pass are open.
 func (s *fetch) awaitLogs() fetchStage {
 	for ; s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).awaitLogs)
-		}
 		part := s.parts[s.at]
+		if s.yields((*fetch).awaitLogs, part) {
+			return nil
+		}
 		part.release()
 		if part.p != nil && isWait(part.err) {
 			s.traceDiskWait(part.p)
@@ -157,6 +163,10 @@ func (s *fetch) awaitLogs() fetchStage {
 			part.p.WhenReady(s.oneReady)
 		}
 	}
+	return (*fetch).sleepForLogs
+}
+
+func (s *fetch) sleepForLogs() fetchStage {
 	s.next = (*fetch).beginPass
 	s.countReady()
 	return nil
@@ -217,18 +227,18 @@ func (s *fetch) awaitAcknowledged() fetchStage {
 func (s *fetch) registerForAcknowledged() fetchStage {
 	left := s.earlyUntil - s.n.fetchTimers.Now()
 	for ; s.at < len(s.parts); s.at++ {
-		if s.turnIsOver() {
-			return s.later((*fetch).registerForAcknowledged)
-		}
 		part := s.parts[s.at]
+		if s.yields((*fetch).registerForAcknowledged, part) {
+			return nil
+		}
 		if left > 0 && part.due > part.got.HighWatermark && part.err == nil && !s.n.stopping.Load() {
 			part.Parked = &s.parked
-			if patience := part.p.WaitUntil(&part.ReadWaiter, part.due, s.n.nowOn(s.c.conn)); patience > 0 {
+			if patience := part.p.WaitUntil(&part.ReadWaiter, part.due, s.n.now()); patience > 0 {
 				part.waiting = true
-				return s.sleep(min(patience, left))
+				return s.sleepAtMost(min(patience, left))
 			}
 		}
 		part.due = min(part.due, 0)
 	}
-	return s.readAgain()
+	return (*fetch).readAgain
 }

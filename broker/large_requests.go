@@ -8,9 +8,9 @@ const (
 	// maxPartsAtOnce is the number of partitions that an event loop decodes, lists or encodes without
 	// a pause. That takes less than half a millisecond.
 	maxPartsAtOnce = 1024
-	// fetchEntryBytes is the approximate size of a partition in a Fetch, and smallEntryBytes in one of
+	// fetchEntryBytes is about the size of a partition in a Fetch, and smallEntryBytes that in one of
 	// the other requests.
-	fetchEntryBytes = 32
+	fetchEntryBytes = 40
 	smallEntryBytes = 16
 )
 

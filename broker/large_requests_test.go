@@ -1,12 +1,17 @@
 package broker
 
 import (
+	"os"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // A fetch of very many partitions is decoded and encoded by a worker, and reads in several turns.
@@ -56,6 +61,58 @@ func TestAWorkerVerifiesALargeBatch(t *testing.T) {
 	w := newWorker(t, n, "a", id)
 	w.gets("small/1", 1)
 	w.gets(values[1]+"/1", 1)
+}
+
+// slowLargeWrites holds the writes of more than a megabyte to the topic "t" until release is closed.
+type slowLargeWrites struct {
+	vfs.FS
+	release chan struct{}
+}
+
+type slowLargeFile struct {
+	vfs.File
+	release chan struct{}
+}
+
+func (f slowLargeWrites) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	file, err := f.FS.OpenFile(name, flag, perm)
+	if err != nil || !strings.Contains(name, "/t-0/") {
+		return file, err
+	}
+	return slowLargeFile{file, f.release}, nil
+}
+
+func (f slowLargeFile) WriteAt(p []byte, off int64) (int, error) {
+	if len(p) > 1<<20 {
+		<-f.release
+	}
+	return f.File.WriteAt(p, off)
+}
+
+// The write of a large batch holds the lock of its partition, which a fetch needs to park.
+func TestAFetchDoesNotStallItsLoopBehindALargeWrite(t *testing.T) {
+	t.Parallel()
+	fs := slowLargeWrites{vfs.OS, make(chan struct{})}
+	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
+	release := sync.OnceFunc(func() { close(fs.release) })
+	t.Cleanup(release)
+	id := createTopic(t, n, "t", 1, "max.message.bytes", "4000000", "millrace.durability", "os")
+	createTopic(t, n, "other", 1, "millrace.durability", "os")
+	writer, reader := dial(t, n), dial(t, n)
+	fill(writer, "t", 0, "small")
+	large := strings.Repeat("x", 3<<20)
+	writer.send(produceRequest(9, 1, "t", id, 0, batchOf(t, record.None, large)))
+	wait.For(t, "the write", func() bool { return n.broker.table.Lookup("t", 0).AppendIsLong(0) })
+
+	req := patient(fetchRequest(12, "t", id, 0, 1))
+	req.Topics[0].Partitions[0].PartitionMaxBytes = 4 << 20
+	correlation := reader.send(req)
+	reader.send(produceRequest(9, 0, "other", wire.UUID{}, 0, batchOf(t, record.None, "behind the fetch")))
+	wait.For(t, "the next request on the same loop", func() bool { return n.broker.table.Lookup("other", 0).HighWatermark() == 1 })
+	release()
+	resp := kmsg.NewPtrFetchResponse()
+	reader.receive(resp, 12, correlation)
+	wantValues(t, onlyPartition(t, resp), large)
 }
 
 // The changes and acknowledgements of a share request apply before those of the next one, also if
