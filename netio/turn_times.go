@@ -1,6 +1,8 @@
 package netio
 
 import (
+	"time"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -11,20 +13,26 @@ import (
 //
 // The CPU clock of a thread needs a system call, so it is read only at the start of a turn if the last
 // reading is older than cpuResolution, and at the end of a turn that took longer than that. The result
-// is never too low, and at most cpuResolution too high while the loop stays on its thread.
+// is never too low, and at most cpuResolution too high. A long turn that ends on another thread than
+// that of the reading counts with its wall time. Each turn then gets a reading for a while, so that
+// this only happens again if the thread changes within a turn.
 type turnTimes struct {
 	wall, cpu metric.Histogram
 
 	// The last reading belongs to the holder of the loop's turn.
-	readAt int64 // on the clock of recorder.Now
-	thread int
-	used   int64 // ns
+	readAt     int64 // on the clock of recorder.Now
+	thread     int
+	used       int64 // ns
+	exactUntil int64 // until this time each turn gets a reading
 }
 
-const cpuResolution = 2_000_000 // ns
+const (
+	cpuResolution = int64(2 * time.Millisecond)
+	exactFor      = int64(10 * time.Second)
+)
 
 func (t *turnTimes) begin(now int64) {
-	if now-t.readAt > cpuResolution {
+	if now-t.readAt > cpuResolution || now < t.exactUntil {
 		t.read(now)
 	}
 }
@@ -37,6 +45,8 @@ func (t *turnTimes) end(began, now int64) {
 		t.read(now)
 		if t.thread == thread {
 			took = min(took, t.used-before)
+		} else {
+			t.exactUntil = now + exactFor
 		}
 	}
 	t.cpu.Observe(took)
