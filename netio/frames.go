@@ -283,7 +283,7 @@ func (c *Conn) growOffLoop(b []byte, size int) {
 	a.frame = nil
 	a.growing = true
 	c.pause()
-	go func() {
+	l.server.growing.Go(func() {
 		b := moved(old, b, size)
 		c.Post(func() {
 			if old != nil {
@@ -297,7 +297,7 @@ func (c *Conn) growOffLoop(b []byte, size int) {
 			a.growing = false
 			c.setReady()
 		})
-	}()
+	})
 }
 
 // read reads more of the frame being gathered straight into its buffer, and no byte of the next

@@ -252,7 +252,8 @@ type Server struct {
 	budget  budget
 	accept  acceptor
 	refusal refusal
-	loads   chan struct{} // the channel has one value for each running read; see maxLoads
+	loads   chan struct{}  // the channel has one value for each running read; see maxLoads
+	growing sync.WaitGroup // the goroutines of growOffLoop
 
 	solo        *solo.Thread // nil: each loop does its own work
 	soloScratch *soloScratch // owned by solo; nil before its first pass
@@ -418,6 +419,7 @@ func (s *Server) Close() error {
 		for _, l := range s.loops {
 			l.stop()
 		}
+		s.growing.Wait()
 	})
 	return nil
 }
