@@ -32,6 +32,8 @@ type conn struct {
 	in          *bufio.Reader
 	expected    []wire.Code // the error codes that do not fail a request
 	isBystander bool
+	// A response of at least discardFrom bytes is not kept or decoded, and counts as empty. 0: no limit.
+	discardFrom int
 }
 
 // connect returns a connection that has not logged in. It is closed at the end of the test.
@@ -41,7 +43,7 @@ func (n *node) connect(t *testing.T) *conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = socket.Close() }) // nothing is left to send
-	return &conn{tb: t, node: n, socket: socket, in: bufio.NewReader(socket)}
+	return &conn{tb: t, node: n, socket: socket, in: bufio.NewReaderSize(socket, 64<<10)}
 }
 
 // dial returns a connection of a user whose requests are checked against the ACLs.
@@ -101,11 +103,16 @@ func (c *conn) receive(r kmsg.Request) (kmsg.Response, error) {
 	if _, err := io.ReadFull(c.in, length[:]); err != nil {
 		return nil, err
 	}
-	frame := make([]byte, binary.BigEndian.Uint32(length[:]))
+	frameSize := int(binary.BigEndian.Uint32(length[:]))
+	response := r.ResponseKind()
+	if c.discardFrom > 0 && frameSize >= c.discardFrom {
+		_, err := c.in.Discard(frameSize)
+		return response, err
+	}
+	frame := make([]byte, frameSize)
 	if _, err := io.ReadFull(c.in, frame); err != nil {
 		return nil, err
 	}
-	response := r.ResponseKind()
 	headerSize := 4 // the correlation id
 	if response.IsFlexible() && r.Key() != wire.KeyApiVersions {
 		headerSize++ // an empty list of tagged fields

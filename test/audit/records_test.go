@@ -37,7 +37,10 @@ var recordCases = []auditCase{
 		return r.sends(slices.Repeat([]kmsg.Request{request}, size(5000))...)
 	}},
 	{"Fetch-backlog", func(r *round) func() {
-		consumers := r.crowd(size(8))
+		consumers := r.crowd(size(20))
+		for _, c := range consumers {
+			c.discardFrom = 10 << 20 // allocating the responses would delay the bystanders in this process
+		}
 		return func() { consumers.ask(func(int) kmsg.Request { return fetch(r.backlog, 0) }) }
 	}},
 	{"Fetch-tiny-batches", func(r *round) func() { return r.sends(fetch(r.producers, 0)) }},
