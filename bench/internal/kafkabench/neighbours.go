@@ -72,26 +72,36 @@ func (s *session) measureBeside(ctx context.Context, n neighbour) (summary.Table
 }
 
 // warmBeside prepares a broker for the runs beside a neighbour. A new broker first gets the data of
-// all neighbours, and serves them all at once.
+// all neighbours, and serves them all at once. Kafka then repeats the load until its JIT compiler is
+// quiet, or up to a limit.
 func (s *session) warmBeside(ctx context.Context, c *cluster, n neighbour) (err error) {
-	beside, periods := []neighbour{n}, 3
 	if c.tenants == nil {
 		if c.tenants, err = s.addTenants(ctx, c); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
-		beside = neighbours
+		periods := 3
 		if c.isKafka() {
 			periods = 45
 		}
-	} else if !c.isKafka() {
+		if _, _, err := c.runBeside(ctx, s.bystander(c, periods), neighbours...); err != nil {
+			return err
+		}
+	}
+	if !c.isKafka() {
 		return nil
 	}
-	r, _, err := c.runBeside(ctx, s.bystander(c, periods), beside...)
-	if err == nil && c.isKafka() {
+	for range pick(s, 4, 1) {
+		r, _, err := c.runBeside(ctx, s.bystander(c, 3), n)
+		if err != nil {
+			return err
+		}
 		share, _ := r.Compiling()
 		log.Printf("  warm-up: Kafka's compiler used %.1f %% of its CPU time", 100*share)
+		if share < 0.05 {
+			break
+		}
 	}
-	return err
+	return nil
 }
 
 // runBeside runs a workload while some neighbours send their bursts. overruns is the number of
