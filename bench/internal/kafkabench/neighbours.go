@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"runtime"
 	"sync"
 	"time"
 
@@ -107,6 +108,11 @@ func (s *session) warmBeside(ctx context.Context, c *cluster, n neighbour) (err 
 // runBeside runs a workload while some neighbours send their bursts. overruns is the number of
 // bursts that took longer than their period.
 func (c *cluster) runBeside(ctx context.Context, l load, beside ...neighbour) (r *bench.Result, overruns int, err error) {
+	// Each goroutine of a neighbour gets a thread, as in a process of its own. Otherwise the threads of
+	// the measured client would wait for Go's scheduler, whose time slices are 10 ms.
+	procs := runtime.GOMAXPROCS(0)
+	runtime.GOMAXPROCS(procs + laggingConsumers + len(neighbours))
+	defer runtime.GOMAXPROCS(procs)
 	done := make(chan struct{})
 	late := make([]int, len(beside))
 	errs := make([]error, len(beside))
