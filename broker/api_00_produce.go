@@ -303,7 +303,7 @@ func (s *produce) appendNext() progress {
 
 // appendLater appends the next item on a worker. Then it calls ready, on any goroutine.
 func (s *produce) appendLater(ready func()) {
-	s.n.workers.Check.GoLarge(s.c.tracedJob(clientLarge, func() {
+	s.n.workers.Large.Go(s.c.tracedJob(clientLarge, func() {
 		next := s.appendNext()
 		if next == appended {
 			ready()

@@ -49,7 +49,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			return t != nil && (id.IsZero() || t.ID == id)
 		},
 		ExpireMs: c.Int64("offsets.retention.check.interval.ms"),
-		Go:       h.workers.Check.GoLarge,
+		Go:       h.workers.Large.Go,
 		Group: group.Options{
 			InitialRebalanceDelayMs: orNone(c.Int64("group.initial.rebalance.delay.ms")),
 			MinSessionMs:            orNone(c.Int64("group.min.session.timeout.ms")),

@@ -353,7 +353,7 @@ func TestHostileManyCheapBatchesAreCheckedByAWorker(t *testing.T) {
 					}
 					next++
 				}
-				return n.workers.Check.Large.Load().Started
+				return n.workers.Large.Load().Started
 			}
 			if checkersAfter(most) != 0 {
 				t.Errorf("%d small batches were given to a worker", most)

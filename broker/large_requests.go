@@ -19,7 +19,7 @@ func (n *common) computeFor(partitions int, job func()) {
 	if partitions <= 4*maxPartsAtOnce {
 		n.workers.Check.Go(job)
 	} else {
-		n.workers.Check.GoLarge(job)
+		n.workers.Large.Go(job)
 	}
 }
 

@@ -87,7 +87,7 @@ func (l lane) queue(w *work.Pools, job func()) {
 	case adminIO:
 		w.AdminIO.Go(job)
 	case clientLarge:
-		w.Check.GoLarge(job)
+		w.Large.Go(job)
 	case clientSmall:
 		w.Check.Go(job)
 	}

@@ -72,7 +72,7 @@ func TestEachAPIOnTheEventLoopHasABound(t *testing.T) {
 		"GetTelemetrySubscriptions": "one ID",
 	}
 	n := startNode(t)
-	release := occupy(t, &n.workers.Admin, &n.workers.Check.Large)
+	release := occupy(t, &n.workers.Admin, &n.workers.Large)
 	var clients []*rawClient
 	for i := range apis {
 		a := &apis[i]
@@ -88,7 +88,7 @@ func TestEachAPIOnTheEventLoopHasABound(t *testing.T) {
 			clients = append(clients, c)
 		}
 	}
-	wait.For(t, "a job for each request", func() bool { return queuedForAdmin(n)+n.workers.Check.Large.Load().Queued >= len(clients) })
+	wait.For(t, "a job for each request", func() bool { return queuedForAdmin(n)+n.workers.Large.Load().Queued >= len(clients) })
 	for i := range apis {
 		if n.metrics.closed[i].Load() > 0 {
 			t.Errorf("%s was decoded without a worker", apis[i].name)
@@ -112,7 +112,7 @@ func TestProducersAndConsumersDoNotWaitForAdministration(t *testing.T) {
 	n := startNode(t, "group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=true")
 	id := createTopic(t, n, "t", 2)
 	occupy(t, &n.workers.Admin, &n.workers.AdminIO)
-	releaseLarge := occupy(t, &n.workers.Check.Large)
+	releaseLarge := occupy(t, &n.workers.Large)
 
 	c := coordinated(t, n)
 	member, generation := becomeMember(t, c, "members")
@@ -181,10 +181,10 @@ func TestAWorkerTakesASmallRequestThatMeansMuchWork(t *testing.T) {
 		fetches bool
 	}{
 		"all topics for a tool":     {kmsg.NewPtrMetadataRequest(), &n.workers.Admin, false},
-		"all topics for a consumer": {kmsg.NewPtrMetadataRequest(), &n.workers.Check.Large, true},
-		"one topic":                 {metadataRequest(12, true, "wide"), &n.workers.Check.Large, false},
+		"all topics for a consumer": {kmsg.NewPtrMetadataRequest(), &n.workers.Large, true},
+		"one topic":                 {metadataRequest(12, true, "wide"), &n.workers.Large, false},
 		"all offsets":               {fetchOffsets(7, "g", "", id), &n.workers.Admin, false},
-		"many markers":              {markers, &n.workers.Check.Large, false},
+		"many markers":              {markers, &n.workers.Large, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := dial(t, n)

@@ -34,7 +34,7 @@ func blockWorkers(t *testing.T, pool *work.Pool) (release func()) {
 func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	small, large := &n.workers.Check.Pool, &n.workers.Check.Large
+	small, large := &n.workers.Check, &n.workers.Large
 	noise := make([]byte, 1<<20)
 	_, _ = rand.Read(noise)
 	for i, c := range []struct {

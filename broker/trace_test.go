@@ -151,7 +151,7 @@ func TestTheRequestThatOccupiedTheWorkersIsNamed(t *testing.T) {
 	id := createTopic(t, n, "t", 1, "compression.type", "gzip", "millrace.durability", "os")
 	c := dial(t, n)
 	check := awaitSlow(t, n, func() {
-		occupyWorkers(n, clientSmall, &n.workers.Check.Pool, "first")
+		occupyWorkers(n, clientSmall, &n.workers.Check, "first")
 		ask[*kmsg.ProduceResponse](c, produceRequest(9, 1, "t", id, 0, batchOf(t, record.None, "a")))
 	}, "produce to t-0 took", "waiting for a worker", "on DescribeConfigs")
 	admin := awaitSlow(t, n, func() {

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-var turnBucket = regexp.MustCompile(`millrace_event_loop_turn_cpu_seconds_bucket\{.*le="([^"]+)".*\} (\S+)`)
+var turnBucket = regexp.MustCompile(`millrace_loop_turn_cpu_seconds_bucket\{.*le="([^"]+)".*\} (\S+)`)
 
 // turns is the histogram of the CPU time of the turns of all event loops. It maps the upper bound of
 // a bucket in seconds to the cumulative count.

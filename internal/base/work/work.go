@@ -21,8 +21,9 @@ type Pools struct {
 	// Background does the write-back and the checkpoints of all log directories. Each directory limits its
 	// jobs, and these mostly wait for their disk.
 	Background Pool
-	// Check computes for producers and consumers: checks of batches, logins, coordinators.
-	Check SizedPool
+	// Check computes for producers and consumers: checks of batches, logins, coordinators. Its jobs take
+	// about a millisecond at most. Larger ones go to Large, so that a small job never waits for them.
+	Check, Large Pool
 	// Admin computes for administration. It has one goroutine for two processors, so that it never takes
 	// them all. Its jobs must not wait for a disk, another node or each other.
 	Admin      Pool
@@ -30,16 +31,6 @@ type Pools struct {
 	AdminIO    Pool      // administration that waits for disks or other nodes
 	Cold       Pool      // reads of pages that are not in memory
 }
-
-// SizedPool is a Pool for jobs of about a millisecond at most. Larger jobs have goroutines of their own,
-// so a small job never waits for one.
-type SizedPool struct {
-	Pool
-	Large Pool
-}
-
-// GoLarge queues a large job.
-func (p *SizedPool) GoLarge(job func()) { p.Large.Go(job) }
 
 // filesAtOnce is the number of goroutines that work with files at the same time.
 const filesAtOnce = 8
@@ -52,7 +43,7 @@ func NewPools() *Pools {
 	w.Rest.max = min(max(1, sleep.Cores()/4), 16)
 	w.Background.max = 1024
 	w.Check.max = sleep.Cores()
-	w.Check.Large.max = sleep.Cores()
+	w.Large.max = sleep.Cores()
 	w.Admin.max = max(1, sleep.Cores()/2)
 	w.AdminLarge.init(&w.Admin)
 	w.AdminIO.max = 16
@@ -64,7 +55,7 @@ func NewPools() *Pools {
 // Jobs give jobs to other pools, and may hold locks that these jobs need. So no pool ends before
 // all of them are idle.
 func (w *Pools) Stop() {
-	pools := [...]*Pool{&w.Admin, &w.AdminIO, &w.Check.Pool, &w.Check.Large, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
+	pools := [...]*Pool{&w.Admin, &w.AdminIO, &w.Check, &w.Large, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
 	for given := uint64(0); ; {
 		now := uint64(0)
 		for _, p := range pools {
