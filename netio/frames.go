@@ -53,6 +53,7 @@ const (
 	maxProven  = 4 << 20
 	readAtOnce = 1 << 20 // most that a connection reads for one event
 	growOnLoop = 1 << 20 // most bytes that a loop allocates or copies for a frame that grows
+	pageSize   = 4 << 10 // the smallest that Linux has
 	// readMin is the smallest rest of a frame that is read at once. A smaller rest has probably not
 	// arrived yet.
 	readMin = 32 << 10
@@ -285,6 +286,9 @@ func (c *Conn) growOffLoop(b []byte, size int) {
 	c.pause()
 	l.server.growing.Go(func() {
 		b := moved(old, b, size)
+		for room := b[len(b):cap(b)]; len(room) > 0; room = room[min(pageSize, len(room)):] {
+			room[0] = 0 // the reads on the loop then meet no page fault
+		}
 		c.Post(func() {
 			if old != nil {
 				l.buffers.put(old)

@@ -508,6 +508,7 @@ func (l *loop) recycle(r *Reply) {
 	r.lost = false
 	r.token = false
 	r.done = false
+	r.limitsUnsent = false
 	r.left = 0
 	r.pos = position{}
 	r.Trace = recorder.Trace{}

@@ -39,9 +39,10 @@ type Reply struct {
 	frame []byte // the buffer of Frame if the Reply owns it; charged to the budget
 
 	// Progress of sending. The loop owns these fields after the response is done.
-	done bool
-	left int // bytes not yet sent
-	pos  position
+	done         bool
+	limitsUnsent bool // see Conn.limitUnsent
+	left         int  // bytes not yet sent
+	pos          position
 }
 
 // insert is a slice of a file within a response.

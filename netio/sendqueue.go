@@ -50,6 +50,9 @@ const inlineSlice = 32 << 10
 const (
 	maxVector  = 256
 	sendAtOnce = 1 << 20 // most bytes of one system call, which takes less than a turn
+	// sharedSend replaces sendAtOnce while the loop has a backlog. It also limits the unsent bytes in
+	// the socket of a long response then.
+	sharedSend = 256 << 10
 )
 
 // sendScratch is the memory that a loop needs for one system call.
@@ -77,6 +80,9 @@ func (o *outbound) append(c *Conn, r *Reply) {
 func (o *outbound) pop(c *Conn) {
 	r := o.head
 	c.traceDeparture(r)
+	if r.limitsUnsent {
+		c.limitUnsent(false)
+	}
 	if o.head = r.next; o.head == nil {
 		o.tail, o.waits = nil, 0
 		o.wasStalled = false
@@ -106,6 +112,9 @@ func (c *Conn) flush() {
 		return
 	}
 	if !o.stalled && !o.loading && !o.yielded {
+		if r := o.head; len(c.loop.backlog) > 0 && r != nil && r.done && r.left > 2*sendAtOnce && !r.limitsUnsent {
+			c.limitUnsent(true)
+		}
 		c.workOnResponses()
 		before := o.bytes
 		send := (*Conn).sendSome
@@ -133,6 +142,26 @@ func (c *Conn) flush() {
 		}
 	}
 	c.settleQueue()
+}
+
+// limitUnsent sets or lifts a limit for the unsent bytes in the socket, while the oldest response leaves.
+// The kernel otherwise takes megabytes from each connection, and sends them as acknowledgements arrive,
+// outside of any turn. The limit costs wake-ups, so a connection that is alone does not get it.
+func (c *Conn) limitUnsent(on bool) {
+	c.out.head.limitsUnsent = on
+	limit := 0 // the default of the system
+	if on {
+		limit = sharedSend
+	}
+	_ = unix.SetsockoptInt(c.fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, limit) // only fairness depends on it
+}
+
+// sendLimit returns the most bytes for the next system call.
+func (l *loop) sendLimit() int {
+	if len(l.backlog) > 0 {
+		return sharedSend
+	}
+	return sendAtOnce
 }
 
 // settleQueue applies the limits to the new length of the queue.
@@ -168,7 +197,7 @@ func (c *Conn) settleQueue() {
 	}
 }
 
-// sendSome sends up to sendAtOnce bytes with one system call. again reports that there may be more
+// sendSome sends up to sendLimit bytes with one system call. again reports that there may be more
 // to send at once.
 func (c *Conn) sendSome() (n int, again bool, err error) {
 	o := &c.out
@@ -211,10 +240,11 @@ func (c *Conn) sendSome() (n int, again bool, err error) {
 }
 
 // gather fills the vector with responses that may leave. It ends at a slice that needs sendfile
-// (file), at a full vector, or at sendAtOnce bytes.
+// (file), at a full vector, or at sendLimit bytes.
 func (c *Conn) gather(s *sendScratch) (vec, total int, file *insert) {
+	limit := c.loop.sendLimit()
 	add := func(b []byte) {
-		b = b[:min(len(b), sendAtOnce-total)] // the vector ends behind a piece that is cut short
+		b = b[:min(len(b), limit-total)] // the vector ends behind a piece that is cut short
 		s.iov[vec].Base = unsafe.SliceData(b)
 		s.iov[vec].SetLen(len(b))
 		vec++
@@ -229,7 +259,7 @@ func (c *Conn) gather(s *sendScratch) (vec, total int, file *insert) {
 			if b == nil && in == nil {
 				break
 			}
-			if vec == maxVector || total == sendAtOnce {
+			if vec == maxVector || total == limit {
 				return vec, total, nil
 			}
 			if in == nil {
@@ -364,7 +394,7 @@ func (c *Conn) sendFile(in *insert) (int, bool, error) {
 	if in.loaded > r.pos.within {
 		end = in.loaded
 	}
-	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(end-r.pos.within, sendAtOnce))
+	n, err := unix.Sendfile(c.fd, in.slice.Fd(), &scratch.offset, min(end-r.pos.within, c.loop.sendLimit()))
 	switch {
 	case err == nil && n == 0:
 		// The file is shorter than the slice. Another try would loop forever.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -19,11 +21,16 @@ import (
 //   - The backlog has the connections that have had a turn and need more. They get turns of their own,
 //     in rotation, each after the sockets that are ready and after new work.
 //
-// So a small request waits for about one turn, however many connections are in the backlog.
+// So a small request waits for about one turn, however many connections are in the backlog. It also
+// waits for the first turn of each large request that has arrived just before it. All turns are
+// therefore shorter while there is a backlog.
 
-const turnTime = time.Millisecond
+const (
+	turnTime    = time.Millisecond
+	sharedTurns = 4 // number of turns in turnTime while there is a backlog
+)
 
-// TurnIsOver reports whether the current turn of the loop has used its time of a millisecond. A
+// TurnIsOver reports whether the current turn of the loop has used its time, a millisecond at most. A
 // handler with more work should then continue with Later. It reads the clock. Loop only.
 func (c *Conn) TurnIsOver() bool {
 	c.loop.looked = 0
@@ -76,7 +83,11 @@ func (next continuation) run() {
 
 func (l *loop) beginTurn(now int64) {
 	l.turnBegan = now
-	l.turnEnds = now + int64(l.server.options.turnTime)
+	length := int64(l.server.options.turnTime)
+	if len(l.backlog) > 0 {
+		length /= sharedTurns
+	}
+	l.turnEnds = now + length
 	l.turnTimes.begin(now)
 }
 
@@ -102,13 +113,25 @@ func (l *loop) runBacklog() {
 		return
 	}
 	l.runNewWork()
-	l.nextTurn()
+	l.endTurn()
+	if len(l.backlog) > 1 {
+		l.yieldProcessor()
+	}
+	l.beginTurn(l.now())
 	done := 0
 	for due := len(l.backlog); done < due && (done == 0 || !l.turnIsOver()); done++ {
 		l.backlog[done].run()
 		l.looked = 0
 	}
 	l.backlog = slices.Delete(l.backlog, 0, done)
+}
+
+// yieldProcessor lets other threads that wait for this core run first. A loop with a backlog never
+// sleeps, so the thread of a flush would otherwise wait for the kernel's next tick, up to 10 ms.
+func (l *loop) yieldProcessor() {
+	l.workFor(nil)
+	_, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // it cannot fail
+	l.looked = 0
 }
 
 // askToContinue arranges another pass for the work that is left.

@@ -183,7 +183,7 @@ func TestSendingContinuesInLaterTurnsBeforeAClose(t *testing.T) {
 }
 
 func TestOneSystemCallSendsABoundedNumberOfBytes(t *testing.T) {
-	c := &Conn{}
+	c := &Conn{loop: new(loop)}
 	r := &Reply{Buf: make([]byte, 3*sendAtOnce)}
 	if err := r.seal(); err != nil {
 		t.Fatal(err)
@@ -311,5 +311,46 @@ func TestATurnThatWaitsHasLittleCPUTime(t *testing.T) {
 	wall, cpu := (&Server{loops: []*loop{l}}).Turns()
 	if wall.Sum != int64(time.Hour) || cpu.Count() != 1 || cpu.Sum > int64(time.Minute) {
 		t.Errorf("%d ns of wall time, %d ns of CPU time", wall.Sum, cpu.Sum)
+	}
+}
+
+func TestALongResponseBesideABacklogLimitsItsUnsentBytes(t *testing.T) {
+	unsentLimit := func(c *Conn) int {
+		limit, _ := unix.GetsockoptInt(c.fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT)
+		return limit
+	}
+	limits := make(chan int, 4)
+	s, _ := serve(t, funcs{frame: func(c *Conn, r *Reply) {
+		limits <- unsentLimit(c)
+		if string(r.Frame) == "beside" {
+			c.Later(func() {})
+		}
+		r.Buf = append(r.Buf, make([]byte, 16*sendAtOnce)...)
+		r.Send()
+		c.Post(func() { limits <- unsentLimit(c) })
+	}}, func(o *Options) { o.turnTime = time.Hour })
+	c := dial(t, s)
+	for _, request := range []string{"beside", "alone"} {
+		c.send([]byte(request))
+		before, during := <-limits, <-limits
+		if want := map[string]int{"beside": sharedSend}[request]; before != 0 || during != want {
+			t.Errorf("%s: the limit is %d before the response and %d during it", request, before, during)
+		}
+		c.receive()
+	}
+}
+
+func TestTurnsAreShorterBesideABacklog(t *testing.T) {
+	var lengths []time.Duration
+	h := newHandLoop(t, func(c *Conn, r *Reply) {
+		lengths = append(lengths, time.Duration(c.loop.turnEnds-c.loop.turnBegan))
+		c.Later(r.Discard)
+	})
+	c, _ := h.open()
+	h.receive(c, "alone")
+	h.receive(c, "beside")
+	h.finish()
+	if want := []time.Duration{time.Hour, time.Hour / sharedTurns}; !slices.Equal(lengths, want) {
+		t.Errorf("turns of %v, want %v", lengths, want)
 	}
 }

@@ -12,10 +12,10 @@ import (
 // CPU time tells work apart from a wait for a processor, a lock or the kernel.
 //
 // The CPU clock of a thread needs a system call, so it is read only at the start of a turn if the last
-// reading is older than cpuResolution, and at the end of a turn that took longer than that. The result
-// is never too low, and at most cpuResolution too high. A long turn that ends on another thread than
-// that of the reading counts with its wall time. Each turn then gets a reading for a while, so that
-// this only happens again if the thread changes within a turn.
+// reading is older than cpuResolution, and at the end of a turn that took longer than that. So the
+// result may be up to cpuResolution too high. Go may also move the loop to another thread. Only the
+// thread of the reading counts then, and each turn gets a reading for a while, so that the next moves
+// between two turns do not matter.
 type turnTimes struct {
 	wall, cpu metric.Histogram
 
@@ -41,11 +41,10 @@ func (t *turnTimes) end(began, now int64) {
 	took := now - began
 	t.wall.Observe(took)
 	if took > cpuResolution {
-		thread, before := t.thread, t.used
-		t.read(now)
-		if t.thread == thread {
-			took = min(took, t.used-before)
-		} else {
+		if used, err := threadTime(t.thread); err == nil { // otherwise the thread has ended
+			took = min(took, used-t.used)
+		}
+		if unix.Gettid() != t.thread {
 			t.exactUntil = now + exactFor
 		}
 	}
@@ -53,11 +52,17 @@ func (t *turnTimes) end(began, now int64) {
 }
 
 func (t *turnTimes) read(now int64) {
-	var used unix.Timespec
-	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &used) // Linux has this clock
 	t.readAt = now
 	t.thread = unix.Gettid()
-	t.used = used.Nano()
+	t.used, _ = threadTime(t.thread) // this thread exists
+}
+
+// threadTime returns the CPU time of a thread of this process, in ns.
+func threadTime(thread int) (int64, error) {
+	const perThread, scheduled = 4, 2 // the clock is made as in pthread_getcpuclockid
+	var used unix.Timespec
+	err := unix.ClockGettime(int32(^thread<<3|perThread|scheduled), &used)
+	return used.Nano(), err
 }
 
 // Turns returns how long the turns of all loops have taken, in wall time and in CPU time. A turn is
