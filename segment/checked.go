@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/vfs"
@@ -220,6 +222,9 @@ func (c *checker) warm(from, to int64) error {
 	return c.s.o.Disk.Warm(part, c.limit)
 }
 
+// batchCopies has memory for the batches that cannot be verified in place.
+var batchCopies = sync.Pool{New: func() any { return new([]byte) }}
+
 // sum verifies the checksum of the batch between two positions.
 func (c *checker) sum(from, to int64) error {
 	if !c.block && to-from > maxVerifiedAtOnce {
@@ -230,13 +235,17 @@ func (c *checker) sum(from, to int64) error {
 	}
 	batch := vfs.Slice{Pin: c.f.pin, Position: from, Length: int(to - from)}
 	raw := batch.Bytes()
-	if raw == nil { // the file has no mapping, or a part of the batch is in buffers
-		if batch.Length > window {
-			raw = make([]byte, batch.Length)
-		} else {
-			buf := windows.Get().(*[window]byte)
-			defer windows.Put(buf)
-			raw = buf[:batch.Length]
+	if raw == nil {
+		loan := batch.Borrow(0)
+		defer loan.Return()
+		raw = loan.Bytes
+	}
+	if len(raw) < batch.Length { // the file has no mapping, or no single buffer has the whole batch
+		scratch := batchCopies.Get().(*[]byte)
+		defer batchCopies.Put(scratch)
+		raw = slices.Grow(*scratch, batch.Length)[:batch.Length]
+		if batch.Length <= maxVerifiedAtOnce {
+			*scratch = raw[:0]
 		}
 		if _, err := batch.ReadAt(raw, 0); err == io.ErrUnexpectedEOF {
 			return c.corrupt(from, errEnd)
