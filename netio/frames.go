@@ -107,7 +107,7 @@ func (c *Conn) parse(p []byte) []byte {
 	in := &c.in
 	for frames := c.loop.counters.frames; !c.closing && !c.dead; {
 		a := in.parts
-		if len(p) > 0 && c.loop.counters.frames != frames && !c.blocked() && c.loop.turnIsOver() {
+		if len(p) > 0 && c.loop.counters.frames != frames && !c.blocked() && c.loop.framesAreOver() {
 			c.yieldReading()
 		}
 		if a.whole() {

@@ -22,7 +22,7 @@ import (
 //     in rotation, each after the sockets that are ready and after new work.
 //
 // So a small request waits for about one turn, however many connections are in the backlog. It also
-// waits for the first turn of each large request that has arrived just before it. All turns are
+// waits for the first turn of each large request that has arrived just before it. Turns are
 // therefore shorter while there is a backlog.
 
 const (
@@ -51,6 +51,10 @@ type continuation struct {
 }
 
 func (l *loop) turnIsOver() bool { return l.now() >= l.turnEnds }
+
+// framesAreOver is turnIsOver for the frames of one read. They get a whole turnTime also beside a
+// backlog, because they are many small requests. A large one ends its own work sooner.
+func (l *loop) framesAreOver() bool { return l.now()-l.turnBegan >= int64(l.server.options.turnTime) }
 
 func (l *loop) later(next continuation) { l.backlog = append(l.backlog, next) }
 

@@ -79,7 +79,7 @@ func (h *handLoop) finish() {
 	}
 }
 
-func useUpTurn(l *loop) { l.turnEnds = 0 }
+func useUpTurn(l *loop) { l.turnBegan, l.turnEnds = -int64(time.Hour), 0 }
 
 func readAvailable(fd int) []byte {
 	b := make([]byte, 1<<16)
