@@ -40,10 +40,11 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 		return
 	}
 	// Some producers and consumers ask for all topics. Their records must not wait for administration
-	// behind this response.
+	// behind this response. A client that is starting looks like a tool, so that request at least passes
+	// the large jobs that wait.
 	long := clientLarge
 	if req.Topics == nil && !(c.onLoop() && c.client.carriesRecords()) {
-		long = adminLarge
+		long = adminSmall
 	}
 	if c.onLoop() && n.isLongMetadata(c, req) {
 		c.holdConnection()

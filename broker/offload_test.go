@@ -212,6 +212,23 @@ func TestAWorkerTakesASmallRequestThatMeansMuchWork(t *testing.T) {
 	}
 }
 
+func TestMetadataOfAllTopicsPassesQueuedAdministration(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	createTopic(t, n, "wide", shortMetadata+1)
+	release := occupy(t, &n.workers.Admin)
+	limit := n.workers.Admin.Load().Limit
+	for range limit + 1 {
+		n.workers.AdminLarge.Go(func() {})
+	}
+	dial(t, n).send(kmsg.NewPtrMetadataRequest())
+	wait.For(t, "the job of the request", func() bool { return queuedForAdmin(n) > limit+1 })
+	if waiting := n.workers.AdminLarge.Waiting(); waiting != 1 {
+		t.Errorf("%d large jobs wait, so the request is among them", waiting)
+	}
+	release()
+}
+
 func describeTopicConfigs(topics ...string) *kmsg.DescribeConfigsRequest {
 	r := kmsg.NewPtrDescribeConfigsRequest()
 	r.Version = 4
