@@ -96,7 +96,9 @@ type fetch struct {
 	bucketUntil int64
 	// readingSince is the start of a wait for the disk, on the clock of recorder.Now. 0: there is none.
 	readingSince int64
-	unready      atomic.Int32 // logs for which awaitLogs waits, and awaitLogs itself
+	// pausedSince is the time since which the fetch needs further turns or a worker. 0: it does not.
+	pausedSince int64
+	unready     atomic.Int32 // logs for which awaitLogs waits, and awaitLogs itself
 
 	throttle  int32 // ms for which the client should wait
 	overQuota bool  // the response has no partitions
@@ -197,6 +199,7 @@ func (s *fetch) yields(stage fetchStage, part *fetchPart) bool {
 		return false
 	}
 	if part.p != nil && part.p.AppendIsLong(0) {
+		s.tracePause(recorder.Worker)
 		s.continueBlocking(stage)
 		return true
 	}
@@ -208,6 +211,7 @@ func (s *fetch) yields(stage fetchStage, part *fetchPart) bool {
 		return false
 	}
 	s.next = stage
+	s.tracePause(recorder.EventLoop)
 	s.c.conn.Later(s.resumeOnLoop)
 	return true
 }
@@ -231,6 +235,7 @@ func (s *fetch) bySize(partitions int, stage fetchStage) fetchStage {
 		return stage
 	}
 	s.next = stage
+	s.tracePause(recorder.Worker)
 	s.n.computeFor(partitions, s.runOffLoop)
 	return nil
 }
@@ -306,6 +311,7 @@ func (s *fetch) free() {
 	s.pass = fetchPass{}
 	s.timedOut = false
 	s.failedParks = 0
+	s.pausedSince = 0
 	s.earlyUntil = 0
 	s.bucketUntil = 0
 	s.throttle = 0

@@ -41,6 +41,7 @@ func (s *fetch) encode() fetchStage {
 }
 
 func (s *fetch) send() fetchStage {
+	s.endTracedPause()
 	c := s.c
 	s.free()
 	c.send()

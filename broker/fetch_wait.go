@@ -80,6 +80,7 @@ func (s *fetch) sleep() fetchStage {
 		s.woken = false
 		return s.fromStart((*fetch).leave)
 	}
+	s.endTracedPause()
 	s.c.client.parked.PushFront(s, &s.link)
 	s.n.parkedParts.Add(int64(len(s.parts)))
 	s.n.fetchTimers.Add(&s.timer, s.sleepFor)
@@ -167,6 +168,7 @@ func (s *fetch) awaitLogs() fetchStage {
 }
 
 func (s *fetch) sleepForLogs() fetchStage {
+	s.endTracedPause()
 	s.next = (*fetch).beginPass
 	s.countReady()
 	return nil

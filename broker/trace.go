@@ -245,8 +245,27 @@ func (s *fetch) trace(first wire.Code) {
 
 // traceDiskWait begins the phase Read, which resume ends. p is the first partition that waits.
 func (s *fetch) traceDiskWait(p *replica.Partition) {
+	s.endTracedPause()
 	if s.readingSince == 0 {
 		s.readingSince = recorder.Now()
 		s.c.reply.Trace.Subject = p
+	}
+}
+
+// tracePause notes that the work of a fetch continues in a later turn or on a worker. The client has
+// not asked for the time from here to its next wait, so that time can make the request slow.
+func (s *fetch) tracePause(cause recorder.Cause) {
+	if s.pausedSince == 0 {
+		s.pausedSince = recorder.Now()
+	}
+	if t := &s.c.reply.Trace; t.Held != recorder.EventLoop { // only that cause names an occupant
+		t.Held = cause
+	}
+}
+
+func (s *fetch) endTracedPause() {
+	if s.pausedSince != 0 {
+		s.c.reply.Trace.HeldFor += recorder.Now() - s.pausedSince
+		s.pausedSince = 0
 	}
 }

@@ -163,6 +163,22 @@ func TestTheRequestThatOccupiedTheWorkersIsNamed(t *testing.T) {
 	}
 }
 
+func TestAFetchThatWaitsForAWorkerIsSlow(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	id := createTopic(t, n, "t", 1)
+	request := fetchRequest(12, "t", id, 0, 0)
+	request.MaxWaitMillis = 0
+	for i := range int32(2 * maxPartsAtOnce) {
+		request.Topics[0].Partitions = append(request.Topics[0].Partitions, fetchPartition(i+1, 0))
+	}
+	c := dial(t, n)
+	awaitSlow(t, n, func() {
+		occupyWorkers(n, clientSmall, &n.workers.Check, "first")
+		ask[*kmsg.FetchResponse](c, request)
+	}, "fetch from t-0", "waiting for a worker")
+}
+
 func TestAClientThatDoesNotReadIsNamedWhileItWaits(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)

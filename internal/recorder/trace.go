@@ -147,7 +147,8 @@ type Trace struct {
 	Follower   int32 // the replica that ended the phase Followers
 	Disk       int64 // ns of the phase Read
 	// Held is the reason of the longest wait before Appended, and HeldFor its length in ns. For other
-	// requests than Produce they give the part of the phase Wait that was spent with the workers.
+	// requests than Produce they give the part of the phase Wait that was spent with the workers, or
+	// in further turns of the event loop.
 	Held      Cause
 	HeldFor   int64
 	Throttles [numQuotas]int32 // ms
