@@ -20,10 +20,11 @@ func (s *shard) runAsGuest() {
 		return
 	}
 	rest := true
-	now := max(s.now, s.runner.o.Now())
-	if s.serving && s.failed == nil && s.due() > now && s.guestMayFinishBatch() {
-		s.failed = s.round(now, asGuest)
-		rest = s.failed != nil || !s.queue.Empty() || s.canStep() || s.due() < s.armed
+	if s.serving && s.failed == nil { // otherwise the shard's goroutine uses the fields without the lock
+		if now := max(s.now, s.runner.o.Now()); s.due() > now && s.guestMayFinishBatch() {
+			s.failed = s.round(now, asGuest)
+			rest = s.failed != nil || !s.queue.Empty() || s.canStep() || s.due() < s.armed
+		}
 	}
 	s.mu.Unlock()
 	if rest {
