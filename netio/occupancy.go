@@ -25,6 +25,7 @@ type occupancy struct {
 	// load rises with each span that is kept, and falls with the time between them. It had this value,
 	// in ns, at the time loadAt.
 	load, loadAt int64
+	loadedBy     uint64 // ID of the connection of the last span that was kept; 0: none
 	// socketWait is the time in ns that the bytes of the present call of feed have waited for the loop.
 	socketWait int64
 
@@ -67,6 +68,10 @@ func (l *loop) keepSpan(end int64) {
 	o.spans.Add(span)
 	o.load = min(o.loadLeft(span.Begin)+span.End-span.Begin, maxLoad)
 	o.loadAt = end
+	o.loadedBy = 0
+	if o.conn != nil {
+		o.loadedBy = o.conn.id
+	}
 }
 
 func (o *occupancy) loadLeft(now int64) int64 { return max(o.load-(now-o.loadAt), 0) }
@@ -122,14 +127,14 @@ func (c *Conn) workOnBytes() {
 		l.endSpan(l.lastLook)
 		o.beginSpan(c, l.lastLook)
 	}
-	if o.loadLeft(l.began) > leastSocketWait {
+	if o.loadedBy != c.id && o.loadLeft(l.began) > leastSocketWait {
 		o.socketWait = c.waitInSocket()
 	}
 }
 
 // waitInSocket returns for how many ns the loop has worked for others between the arrival of the
 // connection's newest bytes and the start of the pass. Older bytes may have waited longer. It costs a
-// system call, so only a loop that has been occupied for a while asks.
+// system call, so only a loop that others have occupied for a while asks.
 func (c *Conn) waitInSocket() int64 {
 	var info unix.TCPInfo
 	size := uint32(unsafe.Sizeof(info))
