@@ -2,8 +2,10 @@ package broker
 
 import (
 	"os"
+	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -67,11 +69,12 @@ func TestAWorkerVerifiesALargeBatch(t *testing.T) {
 type slowLargeWrites struct {
 	vfs.FS
 	release chan struct{}
+	blocked *atomic.Bool
 }
 
 type slowLargeFile struct {
 	vfs.File
-	release chan struct{}
+	fs slowLargeWrites
 }
 
 func (f slowLargeWrites) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
@@ -79,20 +82,30 @@ func (f slowLargeWrites) OpenFile(name string, flag int, perm os.FileMode) (vfs.
 	if err != nil || !strings.Contains(name, "/t-0/") {
 		return file, err
 	}
-	return slowLargeFile{file, f.release}, nil
+	return slowLargeFile{file, f}, nil
+}
+
+func (f slowLargeWrites) delay(p []byte) {
+	if len(p) > 1<<20 {
+		f.blocked.Store(true)
+		<-f.release
+	}
 }
 
 func (f slowLargeFile) WriteAt(p []byte, off int64) (int, error) {
-	if len(p) > 1<<20 {
-		<-f.release
-	}
+	f.fs.delay(p)
 	return f.File.WriteAt(p, off)
+}
+
+func (f slowLargeFile) WriteAhead(p []byte, off, to int64) error {
+	f.fs.delay(p)
+	return f.File.WriteAhead(p, off, to)
 }
 
 // The write of a large batch holds the lock of its partition, which a fetch needs to park.
 func TestAFetchDoesNotStallItsLoopBehindALargeWrite(t *testing.T) {
 	t.Parallel()
-	fs := slowLargeWrites{vfs.OS, make(chan struct{})}
+	fs := slowLargeWrites{vfs.OS, make(chan struct{}), new(atomic.Bool)}
 	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs})
 	release := sync.OnceFunc(func() { close(fs.release) })
 	t.Cleanup(release)
@@ -102,17 +115,25 @@ func TestAFetchDoesNotStallItsLoopBehindALargeWrite(t *testing.T) {
 	fill(writer, "t", 0, "small")
 	large := strings.Repeat("x", 3<<20)
 	writer.send(produceRequest(9, 1, "t", id, 0, batchOf(t, record.None, large)))
-	wait.For(t, "the write", func() bool { return n.broker.table.Lookup("t", 0).AppendIsLong(0) })
+	wait.For(t, "the write", fs.blocked.Load)
 
 	req := patient(fetchRequest(12, "t", id, 0, 1))
 	req.Topics[0].Partitions[0].PartitionMaxBytes = 4 << 20
 	correlation := reader.send(req)
 	reader.send(produceRequest(9, 0, "other", wire.UUID{}, 0, batchOf(t, record.None, "behind the fetch")))
+	for range 2 * runtime.GOMAXPROCS(0) { // each loop gets a producer of the same partition, too
+		dial(t, n).send(produceRequest(9, 0, "t", id, 0, batchOf(t, record.None, "later")))
+	}
 	wait.For(t, "the next request on the same loop", func() bool { return n.broker.table.Lookup("other", 0).HighWatermark() == 1 })
+	for range 2 * runtime.GOMAXPROCS(0) {
+		ask[*kmsg.ApiVersionsResponse](dial(t, n), kmsg.NewPtrApiVersionsRequest())
+	}
 	release()
 	resp := kmsg.NewPtrFetchResponse()
 	reader.receive(resp, 12, correlation)
-	wantValues(t, onlyPartition(t, resp), large)
+	if values, _ := valuesOf(t, onlyPartition(t, resp).RecordBatches); len(values) == 0 || values[0] != large {
+		t.Errorf("the fetch has %d other records", len(values))
+	}
 }
 
 // The changes and acknowledgements of a share request apply before those of the next one, also if
