@@ -155,7 +155,7 @@ func network(out *sink, n *broker.NodeStats, from, now *moment) {
 	out.gauge("millrace_request_memory_waiters", "Connections that are not read because that memory is used up.", float64(s.BudgetWaiters))
 	out.counter("millrace_loop_wakeups_total", "Times event loops were woken.", float64(s.Passes))
 	out.histogram("millrace_loop_turn_seconds", "Time for which an event loop has worked without looking at its sockets.", n.Turns)
-	out.histogram("millrace_loop_turn_cpu_seconds", "CPU time of those turns. It is exact to about 2 ms.", n.TurnsCPU)
+	out.histogram("millrace_loop_turn_cpu_seconds", "CPU time that an event loop has used without looking at its sockets, to about 2 ms.", n.TurnsCPU)
 	for i, busy := range n.Busy {
 		out.counter("millrace_loop_busy_seconds_total", "Time an event loop has worked.", busy.Seconds(), "loop", number(i))
 		out.gauge("millrace_loop_busy_ratio", "Share of the last minutes that an event loop has worked.", 1-from.idle(now, i), "loop", number(i))
