@@ -2,6 +2,7 @@ package netio
 
 import (
 	"encoding/binary"
+	"runtime"
 
 	"golang.org/x/sys/unix"
 
@@ -54,6 +55,9 @@ const (
 	readAtOnce = 1 << 20 // most that a connection reads for one event
 	growOnLoop = 1 << 20 // most bytes that a loop allocates or copies for a frame that grows
 	pageSize   = 4 << 10 // the smallest that Linux has
+	// copyAtOnce limits one copy. Go cannot preempt it, so the garbage collector would keep all other
+	// goroutines stopped until its end.
+	copyAtOnce = growOnLoop
 	// readMin is the smallest rest of a frame that is read at once. A smaller rest has probably not
 	// arrived yet.
 	readMin = 32 << 10
@@ -272,6 +276,10 @@ func (c *Conn) grow() bool {
 func moved(frame, b []byte, size int) []byte {
 	if b == nil {
 		b = make([]byte, 0, size)
+	}
+	for len(frame) > copyAtOnce {
+		b, frame = append(b, frame[:copyAtOnce]...), frame[copyAtOnce:]
+		runtime.Gosched()
 	}
 	return append(b, frame...)
 }
