@@ -26,7 +26,15 @@ const (
 
 // missCauses explains, by the name of the neighbour, why Millrace misses the goal. The page shows a
 // cause only while the stored figures miss the goal, and a test fails if such a miss has none.
-var missCauses = map[string]string{}
+var missCauses = map[string]string{
+	"catchup":  nearMiss,
+	"describe": nearMiss,
+	"large": "The measured client waits for the disk, and Kafka's does not. The fsync of the large record takes about " +
+		"30 ms, and the group commits of the same disk wait behind it. `millrace cluster slow` shows their time as `flush`.",
+}
+
+const nearMiss = "The interval of the ratio includes the goal. Each of Millrace's records also waits for a flush, " +
+	"and Kafka's do not."
 
 // unknownCause takes the place of a missing cause.
 const unknownCause = "The cause has not been analysed yet."
