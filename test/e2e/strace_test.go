@@ -243,7 +243,8 @@ func TestFetchMovesPayloadOnlyBySendfile(t *testing.T) {
 // These calls wait, wake threads, transfer data for clients or belong to the Go runtime. None of
 // them uses a file.
 var network = map[string]bool{"epoll_pwait": true, "epoll_wait": true, "epoll_ctl": true, "read": true, "recvfrom": true, "sendmsg": true, "sendto": true, "writev": true,
-	"write": true, "futex": true, "nanosleep": true, "sched_yield": true, "getpid": true, "tgkill": true, "rt_sigreturn": true, "restart_syscall": true,
+	"getsockopt": true, // strace slows a loop down until it asks how long requests have waited in their sockets
+	"write":      true, "futex": true, "nanosleep": true, "sched_yield": true, "getpid": true, "tgkill": true, "rt_sigreturn": true, "restart_syscall": true,
 	"rt_sigprocmask": true, "clock_nanosleep": true, "timer_settime": true, "ioctl": true, "ppoll": true, "clone": true, "gettid": true, "sigaltstack": true,
 	"clock_gettime": true, "epoll_create1": true, "eventfd2": true, "io_setup": true} // The last four belong to the solo thread.
 
