@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -237,9 +238,22 @@ func TestOneNodeServesNoDamagedBatch(t *testing.T) {
 	dir := t.TempDir()
 	n := startNodeIn(t, dir)
 	positions := []int{inRecords, inBaseOffset, inLeaderEpoch, inLength}
+	// The timestamps rise, so that the damaged batch never has the largest one. With damage in that
+	// batch, the log may be unreadable as a whole.
+	first := time.Now().UnixMilli()
 	for i := range positions {
 		createTopic(t, n, fmt.Sprint("t", i), 1, "index.interval.bytes", "1")
-		fill(dial(t, n), fmt.Sprint("t", i), 0, "a", "b", "c", "d", "e")
+		c := dial(t, n)
+		for j, v := range []string{"a", "b", "c", "d", "e"} {
+			var b record.Builder
+			b.Reset(record.BuildOptions{})
+			b.Add(first+int64(j), nil, []byte(v))
+			batch, _, err := b.Build(nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			wantCode(t, c.produce(produceRequest(9, -1, fmt.Sprint("t", i), wire.UUID{}, 0, batch)).ErrorCode, wire.None)
+		}
 	}
 	stopNode(t, n)
 	for i, position := range positions {
