@@ -98,6 +98,8 @@ type fetch struct {
 	readingSince int64
 	// pausedSince is the time since which the fetch needs further turns or a worker. 0: it does not.
 	pausedSince int64
+	pausedFor   recorder.Cause
+	withWorkers int64        // ns of the pauses for workers
 	unready     atomic.Int32 // logs for which awaitLogs waits, and awaitLogs itself
 
 	throttle  int32 // ms for which the client should wait
@@ -312,6 +314,7 @@ func (s *fetch) free() {
 	s.timedOut = false
 	s.failedParks = 0
 	s.pausedSince = 0
+	s.withWorkers = 0
 	s.earlyUntil = 0
 	s.bucketUntil = 0
 	s.throttle = 0

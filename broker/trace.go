@@ -255,17 +255,23 @@ func (s *fetch) traceDiskWait(p *replica.Partition) {
 // tracePause notes that the work of a fetch continues in a later turn or on a worker. The client has
 // not asked for the time from here to its next wait, so that time can make the request slow.
 func (s *fetch) tracePause(cause recorder.Cause) {
-	if s.pausedSince == 0 {
-		s.pausedSince = recorder.Now()
-	}
-	if t := &s.c.reply.Trace; t.Held != recorder.EventLoop { // only that cause names an occupant
-		t.Held = cause
-	}
+	s.endTracedPause()
+	s.pausedSince, s.pausedFor = recorder.Now(), cause
 }
 
+// endTracedPause gives the request the cause that has most of the time of its pauses.
 func (s *fetch) endTracedPause() {
-	if s.pausedSince != 0 {
-		s.c.reply.Trace.HeldFor += recorder.Now() - s.pausedSince
-		s.pausedSince = 0
+	if s.pausedSince == 0 {
+		return
+	}
+	t, length := &s.c.reply.Trace, recorder.Now()-s.pausedSince
+	s.pausedSince = 0
+	t.HeldFor += length
+	if s.pausedFor == recorder.Worker {
+		s.withWorkers += length
+	}
+	t.Held = recorder.EventLoop
+	if 2*s.withWorkers > t.HeldFor {
+		t.Held = recorder.Worker
 	}
 }
