@@ -198,3 +198,32 @@ func TestDroppedSegmentsDoNotReturn(t *testing.T) {
 		}
 	}
 }
+
+// A read finds its first batch through the lengths of the earlier ones, which may be deleted.
+func TestDeletedDamageCountsWhileItHidesTheFirstRecord(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{Alone: true})
+	for range 6 {
+		w.mustAppend(l, batch(1, 20, w.now), 0)
+	}
+	if err := errors.Join(l.Roll(), l.DeleteBefore(3)); err != nil {
+		t.Fatal(err)
+	}
+	w.mustAppend(l, batch(1, 20, w.now), 0)
+	w.close()
+	l = w.open().d.Log("t", testID, 0, Config{Alone: true})
+	if _, err := w.read(l, 6, 7); err != nil {
+		t.Fatal(err)
+	}
+	w.spoil(segment.Path("", 0, ".log"), int64(len(batch(1, 20, w.now)))+8, 0xff)
+	if _, err := w.read(l, 3, 7); !isCorrupt(err) {
+		t.Fatalf("the read returns %v, want corruption", err)
+	}
+	if err := DamageOf(l).Examine(); err != nil || !l.Damaged() {
+		t.Errorf("reads fail, but the damage is no longer reported: %v", err)
+	}
+	if err := l.DeleteBefore(6); err != nil || l.Damaged() {
+		t.Errorf("the damage stays after its segment was deleted: %v", err)
+	}
+	w.close()
+}

@@ -85,6 +85,10 @@ func (d Damage) Examine() error {
 		if err != nil {
 			return err
 		}
+		// Damage among deleted records does not count, so the suspicion stays if it hides the first record.
+		if first := d.firstChecked(); s.Base() < first && isCorrupt(s.CheckAt(first, true, readableEpochs(d))) {
+			continue
+		}
 		found := slices.ContainsFunc(l.files.damage(), func(x damagelist.Range) bool {
 			return x.Kind != damagelist.Suspected && x.From < end && x.To > s.Base()
 		})
