@@ -81,13 +81,13 @@ func (d Damage) Examine() error {
 			return err
 		}
 		s, end := v.segments[i], v.nextBase(i)
-		_, err = d.walk(s.Base(), func(batchcheck.Step) bool { return !l.files.dir.closed.Load() })
-		if err != nil {
-			return err
-		}
 		// Damage among deleted records does not count, so the suspicion stays if it hides the first record.
 		if first := d.firstChecked(); s.Base() < first && isCorrupt(s.CheckAt(first, true, readableEpochs(d))) {
 			continue
+		}
+		_, err = d.walk(s.Base(), func(batchcheck.Step) bool { return !l.files.dir.closed.Load() })
+		if err != nil {
+			return err
 		}
 		found := slices.ContainsFunc(l.files.damage(), func(x damagelist.Range) bool {
 			return x.Kind != damagelist.Suspected && x.From < end && x.To > s.Base()
