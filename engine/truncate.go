@@ -69,7 +69,11 @@ func (l *Log) TruncateTo(offset int64) error {
 // offset, and the one that has lowered the asked offset. Missing records there are an error, too,
 // because only a later segment shows that they are missing.
 func (d Damage) checkBeforeCut(v *view, offset, asked int64) error {
-	for _, last := range [2]int64{offset - 1, asked - 1} {
+	checked := []int64{offset - 1}
+	if offset < asked {
+		checked = append(checked, asked)
+	}
+	for _, last := range checked {
 		i := v.find(last)
 		if i < 0 {
 			continue
