@@ -185,7 +185,7 @@ func missingFrom(m *manifest.Manifest, v *view, i int, gaps bool) (int64, error)
 		return s.Base(), nil
 	}
 	var verify batchcheck.Epochs
-	if listed && !same { // a damaged header must not hide that records are missing
+	if !same && s.Base() < m.End() { // a damaged header must not hide that records are missing
 		verify = batchcheck.NoEpochs{}
 	}
 	end, err := endOfBatches(s, next, verify)

@@ -102,7 +102,7 @@ func (l *Log) fillLosses(forOldReleases bool) error {
 	if err := l.fill(o, forOldReleases); err != nil {
 		return err
 	}
-	return errors.Join(l.files.forgetLosses(-1), l.refreshProvisional())
+	return errors.Join(l.files.forgetLosses(-1), l.deleteBelowStart())
 }
 
 // fill durably writes the fillers and loss markers for all lost ranges. The caller holds work.

@@ -376,7 +376,7 @@ func (r *Repair) install(next int64) error {
 	if err != nil {
 		return err
 	}
-	return l.refreshProvisional()
+	return l.deleteBelowStart()
 }
 
 // prepareSwap makes durable all that must precede the new file. It returns the index of the old

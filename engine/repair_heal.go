@@ -246,7 +246,7 @@ func (h *Healing) install() error {
 	if i < 0 || i+1 == len(h.o.list.segments) || !slices.Equal(h.o.list.segments[i].Loss(), h.filler) {
 		return errChanged
 	}
-	return l.reopen(func() error {
+	err := l.reopen(func() error {
 		// A recovery must not take the batches of the journal for those of the new files.
 		if err := pf.dir.syncTable(); err != nil {
 			return err
@@ -276,6 +276,10 @@ func (h *Healing) install() error {
 		}
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	return l.deleteBelowStart()
 }
 
 // dropDerivedState durably removes the files that were derived without the new records. segments begin

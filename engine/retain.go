@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
-	"github.com/millrace/millrace/internal/storage/damagelist"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -266,8 +265,8 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	return nil
 }
 
-// DeleteBefore durably moves LogStart up to offset. Records below it can no longer be read, and
-// Retain deletes their segments. It blocks.
+// DeleteBefore durably moves LogStart up to offset, and deletes the segments that lie wholly below it.
+// The other records below it can no longer be read. It blocks.
 func (l *Log) DeleteBefore(offset int64) error {
 	l.work.Lock()
 	defer l.work.Unlock()
@@ -310,23 +309,24 @@ func (l *Log) DeleteBefore(offset int64) error {
 		return err
 	}
 	l.files.dir.outdateCheckpoints()
-	return l.deleteDamagedSegments(o)
+	return l.deleteBelowStart()
 }
 
-// deleteDamagedSegments durably deletes the segments below LogStart without waiting for Retain, if they
-// have damage. A replay or a compaction would read them, although nothing reports missing records there,
-// so a transaction whose marker is missing would stay open. The caller holds work.
-func (l *Log) deleteDamagedSegments(o *opened) error {
-	n := o.list.findOrFirst(l.LogStart())
-	isDeleted := func(r damagelist.Range) bool { return r.From < o.list.segments[n].Base() }
-	if n == 0 || !slices.ContainsFunc(l.files.damage(), isDeleted) {
+// deleteBelowStart durably deletes the segments that lie wholly below LogStart, without waiting for
+// Retain. Nothing reports damage in them, but a replay or a compaction would still read them, and a
+// transaction whose marker is missing there would stay open. The caller holds work.
+func (l *Log) deleteBelowStart() error {
+	o := l.mu.current()
+	if o == nil {
 		return nil
 	}
-	if err := l.deleteSegments(o, n, l.files.dir.now.Load()); err != nil {
-		return err
-	}
-	if err := l.files.syncDir(); err != nil {
-		return unlessFull(l.files.syncFailed(err))
+	if n := o.list.findOrFirst(l.LogStart()); n > 0 {
+		if err := l.deleteSegments(o, n, l.files.dir.now.Load()); err != nil {
+			return err
+		}
+		if err := l.files.syncDir(); err != nil {
+			return unlessFull(l.files.syncFailed(err))
+		}
 	}
 	return l.refreshProvisional()
 }
