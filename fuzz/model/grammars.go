@@ -17,7 +17,7 @@ var grammars = map[string][]*swarm.Grammar{
 	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, bufferedWrites, ownFlushes, moves, derivedState, fillers},
 	"WriterRemovals":   {anyRemovals, compactions, compactions, retentions, fillers},
 	"WriterUploads":    {uploads},
-	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses},
+	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction},
 }
 
 // faultsInside are the modifiers of the writers. Most operations change the disk only a few times,
@@ -193,6 +193,16 @@ var healedLosses = &swarm.Grammar{
 	Required: []string{"a r|y|i r|e a r|e y", "T A0 r|T r C0 r|T U A C r|a a16 r|a", "M F|M M F|M V F|M h F|M y r F"},
 	Letters:  twinOperations,
 	Phrases:  "r c|r x c|x R|p|k|d|t a|V",
+	Longest:  longestScript / 2,
+}
+
+// unevenCompaction repairs a replica from one that has removed other tombstones and markers.
+var unevenCompaction = &swarm.Grammar{
+	Header:   randomOptions(compacted|tinySegments, alone),
+	Preludes: "y y a16 a16 y|y T A0 y a16 y|a a a a a16-31 y a16-31 y",
+	Required: []string{"a16-31|y a16|a1 a16|T A0|T C0", "r c1 x30 c1|r c2 x30 c2|r c1|r c2|r c0 x30 c1", "M W|L W|O W|M F|M V W"},
+	Letters:  twinOperations,
+	Phrases:  "y|r c|x30 c|h W|k|d",
 	Longest:  longestScript / 2,
 }
 

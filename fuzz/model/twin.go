@@ -57,6 +57,7 @@ type node struct {
 	log     *engine.Log
 	jobs    []func()
 	changed func() // runs after each change of the disk; may be nil
+	lastLog string // the path of the last log file, if only writes have happened since touch looked it up
 }
 
 const (
@@ -172,7 +173,9 @@ func (w *twins) do(op, argument byte) {
 
 func (w *twins) start(n *node) {
 	changed := func(c change) {
-		if c.op == "write" && strings.Contains(path.Base(c.name), ".log") {
+		if c.op != "write" {
+			n.lastLog = ""
+		} else if strings.Contains(path.Base(c.name), ".log") {
 			n.touch(c.name, w.now)
 		}
 		if n.changed != nil {
@@ -180,7 +183,7 @@ func (w *twins) start(n *node) {
 		}
 	}
 	queue := func(job func()) { n.jobs = append(n.jobs, job) }
-	n.jobs = nil
+	n.jobs, n.lastLog = nil, ""
 	disks, clock := w.newTiming(func() int64 { return w.now - firstStart }, w.has(startsBehind)).Options()
 	var err error
 	n.dir, err = engine.OpenDir(engine.DirOptions{Path: twinDirectory, FS: watchedDisk{n.disk, changed, func(string) {}, false},
@@ -196,14 +199,21 @@ func (w *twins) start(n *node) {
 // has become the last segment by the time that it gets records.
 func (n *node) touch(name string, now int64) {
 	if path.Ext(name) == ".spare" {
-		entries, _ := n.disk.ReadDir(twinPartition) // the write has just used the directory
+		name = n.lastLogFile()
+	}
+	_ = n.disk.SetModTime(name, time.UnixMilli(now)) // the file may have another name by now
+}
+
+func (n *node) lastLogFile() string {
+	if n.lastLog == "" {
+		entries, _ := n.disk.ReadDir(twinPartition) // a write has just used the directory
 		for _, e := range entries {
 			if path.Ext(e.Name()) == ".log" {
-				name = path.Join(twinPartition, e.Name())
+				n.lastLog = twinPartition + "/" + e.Name()
 			}
 		}
 	}
-	_ = n.disk.SetModTime(name, time.UnixMilli(now)) // the file may have another name by now
+	return n.lastLog
 }
 
 // retry calls f, and runs the background jobs, until f no longer returns engine.ErrWait.

@@ -348,7 +348,11 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 		f.hasLostEnd = true
 		clear(w.versions) // appends may bring the previous segment back to the size of an older copy
 	}
-	f.nearby = append(f.nearby, batchcheck.Range{From: baseAt(logs, max(i-1, 0)), To: baseAt(logs, i+1)})
+	previous := max(i-1, 0)
+	for previous > 0 && len(w.readFile(logs[previous])) == 0 { // a read passes the gap of an empty segment
+		previous--
+	}
+	f.nearby = append(f.nearby, batchcheck.Range{From: baseAt(logs, previous), To: baseAt(logs, i+1)})
 	return true
 }
 

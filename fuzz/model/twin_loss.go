@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/engine"
@@ -82,7 +83,8 @@ func (w *twins) adoptSubject() {
 }
 
 // fillAndHeal gives up the missing records of one replica, and then takes them back from the twin. Bit 0 of
-// the argument makes the pieces single batches. The script goes on with a copy of the twin if fillers stay.
+// the argument makes the pieces single batches, and with bit 3 a first attempt loses its source after one
+// piece. The script goes on with a copy of the twin if fillers stay.
 func (w *twins) fillAndHeal(argument byte) {
 	n, p := w.subject, &w.appended
 	if n.config.Alone || !w.faults.allowErrors() || w.faults.hasChangedBytes {
@@ -94,7 +96,11 @@ func (w *twins) fillAndHeal(argument byte) {
 	}
 	// The engine refuses records that contradict a compaction, a leader epoch or an abort marker.
 	mayNotFit := p.cleanedTo > 0 || p.start > 0 || w.faults.hasChangedEpochs || w.hasTransactions()
-	heal := func() { w.healFillers([2]int{1 << 20, 1}[argument&1]) }
+	pieceBytes := [2]int{1 << 20, 1}[argument&1]
+	if argument&8 != 0 {
+		w.healFillers(pieceBytes, 1)
+	}
+	heal := func() { w.healFillers(pieceBytes, math.MaxInt) }
 	if w.mayCrashIn(argument, heal) {
 		w.reach("a crash during a healing")
 		heal()
@@ -115,7 +121,7 @@ func (w *twins) fillAndHeal(argument byte) {
 }
 
 // healFillers offers the subject the twin's records for each of its fillers, from the last one on.
-func (w *twins) healFillers(pieceBytes int) {
+func (w *twins) healFillers(pieceBytes, maxPieces int) {
 	for below := w.appended.end; ; {
 		healing, err := engine.DamageOf(w.subject.log).NewHealing(below)
 		w.must(err)
@@ -123,7 +129,7 @@ func (w *twins) healFillers(pieceBytes int) {
 			return
 		}
 		below = healing.Need().From
-		for err == nil && healing.Need().From < healing.Need().To {
+		for i := 0; i < maxPieces && err == nil && healing.Need().From < healing.Need().To; i++ {
 			err = w.offerPiece(healing.Need(), pieceBytes, healing.Add)
 		}
 		if err == nil {
