@@ -90,6 +90,9 @@ func (t *cleanedTxns) marker(b record.Batch) (discard bool) {
 		return !met
 	}
 	a := t.aborted[b.ProducerID()]
+	if a != nil && a.LastOffset > b.LastOffset() {
+		return false // it marks an accepted loss, and the transaction goes on behind it
+	}
 	delete(t.aborted, b.ProducerID())
 	if a == nil || !a.met {
 		return true
