@@ -28,6 +28,8 @@ type Healing struct {
 	to *replacement // nil until the first record arrives
 	// lacks means that the copy has lost or deleted some offsets between the last record and need.
 	lacks bool
+	// mayLackRemovals means that the copy has removed tombstones or markers of the lost range, or later ones.
+	mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
 	// crosses means that a transaction has batches both inside and outside of the filler.
@@ -77,6 +79,7 @@ func (h *Healing) Add(p *batchcheck.Piece) error {
 		return nil
 	}
 	h.lacks = h.lacks || p.From > h.need.From
+	h.mayLackRemovals = h.mayLackRemovals || p.MayLackRemovals
 	for rest := p.Batches; len(rest) > 0; {
 		b, raw, more, err := batchcheck.Next(rest)
 		if err != nil {
@@ -129,9 +132,9 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
 }
 
-// checkLoss returns an error if the log has changed since the loss in a way that the records would contradict.
+// checkLoss returns an error if either log has changed since the loss in a way that the other would contradict.
 func (h *Healing) checkLoss() error {
-	if h.l.compaction.current().RemovedTo > h.found {
+	if h.mayLackRemovals || h.l.compaction.current().RemovedTo > h.found {
 		return unfit("compaction has removed later tombstones or markers, so deleted records could return")
 	}
 	losses, err := AcceptedLosses(h.l)
