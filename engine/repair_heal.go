@@ -28,8 +28,9 @@ type Healing struct {
 	to *replacement // nil until the first record arrives
 	// lacks means that the copy has lost or deleted some offsets between the last record and need.
 	lacks bool
-	// mayLackRemovals means that the copy has removed tombstones or markers of the lost range, or later ones.
-	mayLackRemovals bool
+	// isCompacted means that the copy has removed records of the range, and mayLackRemovals that tombstones
+	// or markers may be among them.
+	isCompacted, mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
 	// crosses means that a transaction has batches both inside and outside of the filler.
@@ -128,13 +129,14 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	} else if b.Transactional() {
 		h.open[b.ProducerID()] = true
 	}
+	h.isCompacted = h.isCompacted || int64(b.Count()) < b.NextOffset()-b.BaseOffset()
 	h.need.From = b.NextOffset()
 	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
 }
 
 // checkLoss returns an error if either log has changed since the loss in a way that the other would contradict.
 func (h *Healing) checkLoss() error {
-	if h.mayLackRemovals || h.l.compaction.current().RemovedTo > h.found {
+	if (h.isCompacted && h.mayLackRemovals) || h.l.compaction.current().RemovedTo > h.found {
 		return unfit("compaction has removed later tombstones or markers, so deleted records could return")
 	}
 	losses, err := AcceptedLosses(h.l)
@@ -167,7 +169,11 @@ func (h *Healing) fillUpTo(offset int64) error {
 	isGap := !h.lacks && h.l.mayHaveGaps()
 	h.lacks = false
 	rest := filler.Clip(h.filler, batchcheck.Range{From: h.to.next, To: offset})
-	if rest == nil || isGap {
+	if rest == nil {
+		return nil
+	}
+	if isGap {
+		h.isCompacted = true
 		return nil
 	}
 	if len(h.open) > 0 {
@@ -190,7 +196,7 @@ func (h *Healing) Complete() (healed bool, err error) {
 	if err := h.fillUpTo(h.need.To); err != nil {
 		return false, err
 	}
-	if err := h.checkLoss(); err != nil { // the cleaner may have run before begin
+	if err := h.checkLoss(); err != nil { // also because the cleaner may have run before begin
 		return false, err
 	}
 	h.crosses = h.crosses || len(h.open) > 0

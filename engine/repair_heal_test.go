@@ -217,3 +217,20 @@ func TestALogMayEndInsideAFiller(t *testing.T) {
 		w.wantLetters(l, "rrr--r")
 	})
 }
+
+// Nothing tells which tombstones a kept directory has removed, so only a piece without gaps can heal.
+func TestAPieceWithAllRecordsHealsWhateverItsSourceHasRemoved(t *testing.T) {
+	ow := memWorld(t).open()
+	original := ow.writeLetters(Config{}, "aaaa")
+	w, l := copyWithLosses(ow, original, Config{Compacted: true}, Loss{1, 3})
+	h, err := DamageOf(l).NewHealing(math.MaxInt64)
+	w.succeed(err)
+	defer h.Close()
+	p, err := DamageOf(original).Piece(h.Need(), 1<<20, false)
+	w.succeed(err)
+	p.MayLackRemovals = true
+	w.succeed(h.Add(&p))
+	_, err = h.Complete()
+	w.succeed(err)
+	w.wantLetters(l, "rrrr")
+}
