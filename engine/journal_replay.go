@@ -174,14 +174,22 @@ func (d *Dir) releaseRedo(dirName string, x *redo) error {
 	return d.journal.Release()
 }
 
-// addSegments adds the segments of the journal whose files did not get to the disk. x may be nil.
+// end returns the offset behind the last batch, or 0 if there is none. x may be nil.
+func (x *redo) end() int64 {
+	if x == nil || len(x.Spans) == 0 {
+		return 0
+	}
+	return x.Spans[len(x.Spans)-1].To
+}
+
+// addSegments adds the segments of the journal whose files did not get to the disk. A segment with
+// synced records was on the disk, so its absence is damage. x may be nil.
 func (x *redo) addSegments(pf *partitionFiles, ls *listing) error {
 	if x == nil {
 		return nil
 	}
 	for _, s := range x.Spans {
-		n := len(ls.bases)
-		if (n > 0 && s.Base <= ls.bases[n-1]) || (n == 0 && s.Synced > s.Base) {
+		if n := len(ls.bases); (n > 0 && s.Base <= ls.bases[n-1]) || s.Synced > s.Base {
 			continue
 		}
 		f, err := pf.dir.fs.OpenFile(pf.path(offsetName(s.Base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)

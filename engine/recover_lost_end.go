@@ -76,7 +76,7 @@ func (l *Log) listRemoved() error {
 // the journal end. Without a boot tag, a recovery ignores that mark.
 func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
 	f, known := d.mu.records[logtable.KeyOf(dirName)]
-	end := x.Spans[len(x.Spans)-1].To
+	end := x.end()
 	if !known || f.ID != x.ID || f.Written >= end {
 		return nil
 	}
@@ -94,11 +94,11 @@ func (d *Dir) keepEndOfRemoved(dirName string, x *redo) error {
 func (l *Log) keepEndOfRedo() {
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	if l.redo == nil || len(l.redo.Spans) == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
+	if l.redo.end() == 0 || l.slot.index < 0 || !l.files.config.Load().Alone {
 		return
 	}
 	r := &l.slot.record
-	r.Written, r.Boot = max(r.Written, l.redo.Spans[len(l.redo.Spans)-1].To), 0
+	r.Written, r.Boot = max(r.Written, l.redo.end()), 0
 	r.Clean = false
 	_ = l.slot.write(l.files.dir.table) // the next sync of the table meets a failed disk, too
 }

@@ -54,7 +54,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	ended := max(r.Written, m.End()) // after a power cut the manifest may be newer than the slot
+	ended := max(r.Written, rc.redo.end(), m.End()) // after a power cut the manifest may be newer than the slot
 	if err := rc.files.recordLoss(Loss{end, ended}); err != nil {
 		return false, err
 	}
@@ -79,7 +79,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	rc.files.logError("the log ends earlier than it did when the broker stopped: an older copy has replaced its files. "+
-		"Consumers and producers go on at its end", "ended", r.Written, "ends", end)
+		"Consumers and producers go on at its end", "ended", ended, "ends", end)
 	return true, nil
 }
 

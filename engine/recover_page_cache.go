@@ -64,7 +64,7 @@ func (rc *recovery) recover() (*opened, error) {
 // succeeds if an older copy has replaced the partition directory, or if only unsynced records are
 // missing. Otherwise it returns damage. The caller holds work.
 func (rc *recovery) recoverAfterDamage(damage error) (*opened, error) {
-	ended := rc.slot.recordCopy().Written
+	ended := max(rc.slot.recordCopy().Written, rc.redo.end())
 	if older, err := rc.adoptOlderCopy(); err != nil {
 		return nil, err
 	} else if older {
