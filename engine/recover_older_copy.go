@@ -58,7 +58,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 	if err := rc.files.recordLoss(Loss{end, ended}); err != nil {
 		return false, err
 	}
-	if m.End() > last || rc.files.hasIndexOfActive(last, &r) {
+	if m.End() > last || m.Start > end || rc.files.hasIndexOfActive(last, &r) {
 		return rc.continueAfterRemoved(end, ended)
 	}
 	// The new marks will say that the copy is durable.
