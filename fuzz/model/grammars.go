@@ -14,8 +14,8 @@ import (
 // together. Each such part of the engine has a grammar of its own. A grammar that is listed twice
 // generates twice as many scripts.
 var grammars = map[string][]*swarm.Grammar{
-	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, bufferedWrites, ownFlushes, moves, derivedState, fillers},
-	"WriterRemovals":   {anyRemovals, compactions, compactions, retentions, fillers},
+	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, bufferedWrites, ownFlushes, moves, derivedState, fillers, removedFiles},
+	"WriterRemovals":   {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions},
 	"WriterUploads":    {uploads},
 	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction},
 }
@@ -145,6 +145,26 @@ var fillers = &swarm.Grammar{
 		"r H255 c|r H255 x100 c|H255 x30 R|_ r x60 a H255 R|t|m1|k|p|q|u|H d"},
 	Letters:   "_tYZkpqufjsOWKQmexG",
 	Phrases:   "r H255 c|H255 x60 R|P2|P0|m254|m254 _ m0|a J|_ J w0|x110 w0|H d|f p|T|t a",
+	Modifiers: faultsInside,
+	Longest:   longestScript / 2,
+}
+
+// removedFiles takes files from a log whose last records may be only in the journal.
+var removedFiles = &swarm.Grammar{
+	Header:   randomOptions(0, probesAlways),
+	Preludes: "a j a j|B B|a r a r a|y9",
+	Required: []string{"a j|a|y0-3|i j|T A j|B", "a r|a r a j|e a j|l3 j|a f", "!|a !|a j !|r !"},
+	Letters:  "_TUCAgtZDkpqumxwM",
+	Phrases:  "H d|H255 x60 R|r H255 P2 c|x110 w0|t a j|z40",
+	Longest:  longestScript / 2,
+}
+
+// nestedTransactions keeps three transactions open at once, which end in any order.
+var nestedTransactions = &swarm.Grammar{
+	Header:    randomOptions(0, 0),
+	Required:  []string{"T U +|+ U T|U + T|T + r U", "A1 A0 =|= A0 A1|A0 =0 C1|=0 r A1 A0|A1 =0", "A|C|=|T|U|+"},
+	Letters:   "aTU+CA=V_rtkpquOW",
+	Phrases:   "r H255 P2 c|r H c|H d|H255 x60 R|H",
 	Modifiers: faultsInside,
 	Longest:   longestScript / 2,
 }

@@ -18,8 +18,11 @@ import (
 // repetitionsOfMutation limits the appends that the loops of a script make, unless it is a seed.
 const repetitionsOfMutation = 48
 
-// idempotent is the ID of the producer without transactions.
-const idempotent = 3
+// The producers 1 and 2 are transactional, too.
+const (
+	idempotent         = 3 // the ID of the producer without transactions
+	thirdTransactional = 4
+)
 
 // flushMs is Config.FlushMs in the mode with a flush interval.
 const flushMs = 3 * engine.TickMs
@@ -28,13 +31,16 @@ const flushMs = 3 * engine.TickMs
 func (w *world) do(p *partition, op, argument byte) error {
 	between := func(from, to int64) int64 { return from + int64(argument)*(to-from+1)/256 }
 	switch op {
-	case 'a', 'i', 'T', 'U':
-		return w.produce(p, map[byte]int64{'T': 1, 'U': 2, 'i': 3}[op], argument)
+	case 'a', 'i', 'T', 'U', '+':
+		return w.produce(p, map[byte]int64{'T': 1, 'U': 2, 'i': idempotent, '+': thirdTransactional}[op], argument)
 	case 'C', 'A': // bit 0 selects the producer, and bit 1 raises its epoch
 		id := 1 + int64(argument&1)
 		p.producerEpochs[id] += int16(argument >> 1 & 1)
-		_, b := record.AppendControl(nil, record.Marker{Commit: op == 'C', ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now})
-		return w.append(p, b, 0, true)
+		return w.endTransaction(p, id, op == 'C')
+	case '=':
+		return w.endTransaction(p, thirdTransactional, argument&1 != 0)
+	case '!':
+		return w.probeRemovedFiles(p, argument)
 	case 'V':
 		return w.endBothTransactions(p, argument)
 	case 'I': // more batches than the engine remembers of a producer
@@ -191,7 +197,7 @@ const tombstone = 16
 
 func (w *world) build(p *partition, producer int64, argument byte) record.Batch {
 	o := record.BuildOptions{
-		Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer == 1 || producer == 2,
+		Idempotent: producer > 0, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Transactional: producer > 0 && producer != idempotent,
 	}
 	if producer > 0 {
 		o.BaseSequence = p.nextSequence(producer)
@@ -235,7 +241,7 @@ func (w *world) build(p *partition, producer int64, argument byte) record.Batch 
 	return b
 }
 
-// produce appends records. The producer 0 is none, 1 and 2 are transactional, and 3 is idempotent.
+// produce appends records. The producer 0 is none.
 func (w *world) produce(p *partition, producer int64, argument byte) error {
 	err := w.open(p)
 	if err == nil && producer > 0 {
@@ -282,7 +288,12 @@ func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush b
 	return err
 }
 
-// endBothTransactions appends a marker of each transactional producer with one write. Bits 0 and 1
+func (w *world) endTransaction(p *partition, producer int64, commits bool) error {
+	_, b := record.AppendControl(nil, record.Marker{Commit: commits, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Timestamp: w.now})
+	return w.append(p, b, 0, true)
+}
+
+// endBothTransactions appends markers of the first two producers with one write. Bits 0 and 1
 // of the argument select the commits.
 func (w *world) endBothTransactions(p *partition, argument byte) error {
 	w.hasJointMarkers = true

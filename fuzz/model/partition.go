@@ -47,7 +47,7 @@ type partition struct {
 	closesUnused bool // any tick may close the log, which then forgets its finished transactions
 
 	leaderEpoch    int32
-	producerEpochs [4]int16 // epochs by producer ID
+	producerEpochs [5]int16 // epochs by producer ID
 }
 
 // batch is an appended batch.

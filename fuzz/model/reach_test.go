@@ -59,6 +59,9 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			the script continues after a full disk
 			a repair
 			a follower appends a filler
+			the journal restores removed files
+			removed segments return
+			an acceptance after a kill
 			a start resumes a move
 			a move to another directory`},
 		{removalSeeds(), removalOperations, `

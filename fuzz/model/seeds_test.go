@@ -40,6 +40,11 @@ func durabilitySeeds() (s seeds) {
 	s.add(tinySegments|smallThresholds, "l8 v0 f l8 t60 l8 v0 f", "")
 	s.add(fsync|probesAlways|smallThresholds, journaled+"g2 j a j g2 j * a j a j k a j", "t100|v t100")
 
+	// Files are removed while the journal has the last records.
+	s.add(fsync, journaled+"a j a j !0 !1 r a j !1 !5 !2 !3", "")
+	s.add(fsync|tinySegments, "a j _0 a f B !5 !0", "")
+	s.add(fsync, "n1 a j a j n0 !0", "")
+
 	// Other operations run between the submit of a write to the journal and its end.
 	s.add(fsync|probesAlways|smallThresholds|twoDirectories, "B B B a J * w a J w a j",
 		"a|a f|a j|r a|t0 a|t200 a|Z200 a|D a|u a|x110|m1 a|M1 a|q4|k|p4|p8|v w|v t0 a|E0 w|E1 w|E0 f|F0 w|o0 w")
@@ -337,6 +342,9 @@ func removalSeeds() (s seeds) {
 	s.add(compacted|smallThresholds, "a0 a1 r T0 r a1 r a0 r H255 u c k H255 c C r H255 c", "")
 	s.add(compacted|smallThresholds, "L* a0 a1 r x5 a0 r x5 a65 a224 r a0 r H255 c c2 c18 c2 x10 c2 x100 c", "2|130")
 	s.add(compacted|tinySegments|smallThresholds, "L1 a0 r x20 a0 r a1 H255 c", "")
+
+	// Three transactions are open, and the one in the middle ends first.
+	s.add(0, "T U + A1 * A0 = k r H255 P2 c", "|r")
 
 	// Tombstones and markers stay for delete.retention.ms, and for a follower.
 	s.add(compacted|probesAlways|smallThresholds,
