@@ -18,6 +18,12 @@ type verifiedScan struct {
 
 	onBatch  func(record.Batch) error
 	onDamage func(damagelist.Range) // is called between the batches around the range
+
+	// onDeletedGap is called for offsets without batches that begin below logStart. Nothing reports or
+	// repairs missing records there, so the marker of an open transaction may be gone for good. Such a
+	// transaction has only deleted records so far, and can be forgotten.
+	onDeletedGap func(from int64)
+	logStart     int64
 }
 
 // run reads the segment with index i. It blocks.
@@ -39,6 +45,8 @@ func (vs *verifiedScan) run(v *view, i int) (failed error) {
 				vs.onDamage(damagelist.Range{Range: r, Kind: damagelist.Missing})
 			} else if step.DamagedBytes > 0 {
 				vs.onDamage(damagelist.Range{Range: r, Kind: damagelist.Changed})
+			} else if r.From < vs.logStart {
+				vs.onDeletedGap(max(r.From, vs.from))
 			}
 		}
 		if !step.Header.Known || step.Header.Base >= vs.to {

@@ -47,7 +47,6 @@ type damagedPart struct {
 	lostBytes       int64
 	gotBytes        int64
 	mayLackRemovals bool // a source has removed tombstones or markers of the range, or later ones
-	lacksDeleted    bool // a source has deleted the first offsets of the range
 	hasFillers      bool
 	hasRecords      bool
 	// txns has the state behind the last batch for each producer with transactional batches.
@@ -201,7 +200,6 @@ func (r *Repair) appendPiece(p *batchcheck.Piece) (full bool, err error) {
 	if p.From > max(r.need.From, l.LogStart()) || p.To <= r.need.From {
 		return false, unfit("it has the %s", p.Range)
 	}
-	r.gap.lacksDeleted = r.gap.lacksDeleted || p.From > r.need.From
 	for rest := p.Batches; len(rest) > 0; {
 		var b record.Batch
 		var raw []byte
@@ -297,11 +295,10 @@ func (r *Repair) checkCompaction() error {
 }
 
 // checkTransactions returns an error if a filler may have taken the place of a transaction's marker. The
-// source has then aborted the transaction at an offset where this log has a record. Likewise, a replay
-// would leave a transaction open for good if its marker is among offsets that the source has deleted.
+// source has then aborted the transaction at an offset where this log has a record.
 func (r *Repair) checkTransactions() error {
 	l, g := r.l, &r.gap
-	if !g.hasFillers && !g.lacksDeleted {
+	if !g.hasFillers {
 		return nil
 	}
 	for _, t := range g.txns {

@@ -181,7 +181,7 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 	// The roll has written the file, unless the disk was full or a crash came in between.
 	base := o.list.segments[n].Base()
 	if !hasFile(n) {
-		list, err := earlier.replay(&o.list.view, base)
+		list, err := earlier.replay(&o.list.view, logStart, base)
 		if isCorrupt(err) {
 			return n, nil // the deletion removes the damage
 		} else if err != nil {
@@ -203,7 +203,7 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 }
 
 // replay derives the producers at end from the newest file and the batches behind it.
-func (f *producerFiles) replay(v *view, end int64) ([]logstate.Producer, error) {
+func (f *producerFiles) replay(v *view, logStart, end int64) ([]logstate.Producer, error) {
 	ps := logstate.Producers{OwnFrom: f.files.config.Load().OwnFrom}
 	ps.SetLimits(replayedProducers/logstate.LogProducersFactor, nil, 0)
 	from, err := f.loadNewest(&ps, end, v.segments[0].Base())
@@ -211,7 +211,8 @@ func (f *producerFiles) replay(v *view, end int64) ([]logstate.Producer, error) 
 		return nil, err
 	}
 	var damage error
-	scan := verifiedScan{files: f.files, from: from, to: end}
+	scan := verifiedScan{files: f.files, from: from, to: end, logStart: logStart}
+	scan.onDeletedGap = func(int64) { ps.ForgetOpen() }
 	scan.onDamage = func(r damagelist.Range) { damage = f.files.damageError(r.Range) }
 	scan.onBatch = func(b record.Batch) error {
 		ps.Apply(b)

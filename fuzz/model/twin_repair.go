@@ -110,13 +110,11 @@ func (w *twins) mayCrashIn(argument byte, work func()) (hasCrashed bool) {
 }
 
 // repairRanges returns false if a piece does not fit, because compaction has changed either log,
-// because the subject has lost leader epochs with their batches, or because a transaction spans a filler or
-// the start.
+// because the subject has lost leader epochs with their batches, or because a transaction spans a filler.
 func (w *twins) repairRanges(pieceBytes int) bool {
 	damage := engine.DamageOf(w.subject.log)
 	firstEpoch, _ := w.subject.log.EpochAt(w.appended.start) // after an error it is unknown, too
-	mayLackMarker := (w.acceptedTo > 0 || w.appended.start > 0) && w.hasTransactions()
-	mayNotFit := w.appended.cleanedTo > 0 || w.faults.hasChangedEpochs || firstEpoch < 0 || mayLackMarker
+	mayNotFit := w.appended.cleanedTo > 0 || w.faults.hasChangedEpochs || firstEpoch < 0 || (w.acceptedTo > 0 && w.hasTransactions())
 	for round := 0; len(damage.Ranges()) > 0; round++ {
 		if round > 4*longestScript {
 			w.failf("the repair of %v does not end", damage.Ranges())

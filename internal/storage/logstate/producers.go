@@ -238,6 +238,18 @@ func (ps *Producers) Forget(old ...*Producer) {
 	}
 }
 
+// ForgetOpen ends the open transactions without an outcome. The next batch of such a producer begins one.
+func (ps *Producers) ForgetOpen() {
+	for _, t := range ps.Open {
+		p := ps.byID[t.ProducerID]
+		if p.HasCopiedTxn() { // as at its marker
+			ps.Forget(p)
+		}
+		p.TxnFirst, p.TxnGuard = -1, 0
+	}
+	ps.Open = nil
+}
+
 // Uncount removes these producers from the shared number, because a new state replaces them.
 func (ps *Producers) Uncount() {
 	if ps.shared != nil {
