@@ -264,3 +264,186 @@ func TestFolderOfAnotherTopicWithoutItsName(t *testing.T) {
 	}
 	w.close()
 }
+
+// While a log is truncated, readers of the last stable offset still see an open transaction as
+// open.
+func TestOpenTransactionStaysUnstableDuringTruncation(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(1, 10, w.now), 0)
+	first := w.mustAppend(l, transactional(1, 0, 0, 1, w.now), 0).BaseOffset
+	for range 5 {
+		w.mustAppend(l, batch(1, 10, w.now), 0)
+	}
+	asked := 0
+	w.mem().SetHook(func(op, name string) error {
+		if l.mu.TryLock() { // not while note itself holds the lock
+			l.mu.Unlock()
+			asked++
+			if got := l.LastStable(4); got != first {
+				t.Errorf("at %s %s: last stable offset %d, the transaction began at %d", op, name, got, first)
+			}
+		}
+		return nil
+	})
+	if err := l.TruncateTo(4); err != nil {
+		t.Fatal(err)
+	}
+	w.mem().SetHook(nil)
+	if asked == 0 || l.LogEnd() != 4 {
+		t.Errorf("asked %d times, log end %d", asked, l.LogEnd())
+	}
+	w.close()
+}
+
+// Concurrent callers of a table sync share one sync and its error. After a failed sync the written
+// records may be lost, although the table is no longer marked as dirty.
+func TestSyncOfTheTableIsSharedNotSkipped(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(1, 10, w.now), 0)
+	w.flush(l)
+	entered, release := make(chan struct{}), make(chan struct{})
+	w.mem().SetHook(func(op, name string) error {
+		if op != "sync" || !strings.HasSuffix(name, tableName) {
+			return nil
+		}
+		close(entered)
+		<-release
+		return syscall.EIO
+	})
+	first, second := make(chan error), make(chan error)
+	go func() { first <- w.d.table.Sync() }()
+	<-entered
+	go func() { second <- w.d.table.Sync() }()
+	close(release)
+	if err := <-first; !errors.Is(err, syscall.EIO) {
+		t.Error("first:", err)
+	}
+	if err := <-second; !errors.Is(err, syscall.EIO) {
+		t.Error("second:", err)
+	}
+	w.mem().SetHook(nil)
+	w.kill()
+}
+
+// If the next batch does not fit into the rest of a response, the read must not continue with a
+// smaller one from the next segment.
+func TestReadSkipsNothing(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(1, 1000, 1), 1)
+	if err := l.Roll(); err != nil {
+		t.Fatal(err)
+	}
+	w.pump()
+	w.mustAppend(l, batch(1, 10, 1), 1)
+	s, err := l.Read(0, l.LogEnd(), 300, false, true)
+	if err != nil || s.Length != 0 {
+		t.Errorf("%d bytes, %v", s.Length, err)
+	}
+	s.Release()
+	w.close()
+}
+
+// After a deletion in an open transaction, the last stable offset is the start of the log, and not
+// below it.
+func TestLastStableIsNotBelowTheStart(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, batch(2, 10, 1), 1)
+	w.mustAppend(l, transactional(7, 0, 0, 2, 1), 1)
+	w.mustAppend(l, batch(4, 10, 1), 1)
+	for _, c := range []struct{ before, stable int64 }{{1, 2}, {6, 6}, {8, 8}} {
+		if err := l.DeleteBefore(c.before); err != nil {
+			t.Fatal(err)
+		}
+		if stable := l.LastStable(8); stable != c.stable {
+			t.Errorf("the log begins at %d, the last stable offset is %d", c.before, stable)
+		}
+	}
+	w.mustAppend(l, marker(7, 0, false, 1), 1)
+	if stable := l.LastStable(9); stable != 9 {
+		t.Errorf("after the end of the transaction the last stable offset is %d", stable)
+	}
+	w.close()
+}
+
+// A larger segment.bytes is used from the next segment on, even if that one was prepared before.
+func TestRaisedSegmentBytes(t *testing.T) {
+	w := memWorld(t).open()
+	config := Config{SegmentBytes: 300}
+	l := w.d.Log("t", testID, 0, config)
+	w.mustAppend(l, batch(1, 100, 1), 1)
+	if l.mu.beginJob(jobSpare) {
+		l.spareJob()
+	}
+	config.SegmentBytes = 10_000
+	l.SetConfig(config)
+	if _, err := w.append(l, batch(1, 1000, 1), 1); err != nil {
+		t.Errorf("a batch that fits the new size: %v", err)
+	}
+	w.close()
+}
+
+// The files of deleted segments are removed a minute later. A stop within that minute removes them
+// at once, because the next process may never open this log.
+func TestDeletedSegmentsGoWithAStop(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{RetentionMs: 1000})
+	w.mustAppend(l, batch(1, 1000, w.now), 0)
+	if deleted, err := l.Retain(w.now+2000, 1); err != nil || deleted != 1 {
+		t.Fatalf("%d segments deleted: %v", deleted, err)
+	}
+	w.close()
+	for _, name := range filesOf(t, w.mem(), "/data/t-0") {
+		if strings.HasSuffix(name, deletedSuffix) {
+			t.Error(name)
+		}
+	}
+}
+
+// A power cut may keep records that were appended after a cut and never synced. A producer file from
+// before the cut must not return beside them.
+func TestProducerFilesOfCutRecordsStayDeleted(t *testing.T) {
+	for name, cut := range map[string]func(*Log, int64) error{"truncate": (*Log).TruncateTo, "reset": (*Log).ResetTo} {
+		w := memWorld(t).open()
+		l := w.d.Log("t", testID, 0, Config{})
+		for sequence := range int32(3) {
+			w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
+		}
+		w.close()
+		l = w.open().d.Log("t", testID, 0, Config{})
+		file := l.files.path(offsetName(3, producersSuffix))
+		if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0).Stat(file); err != nil {
+			t.Fatal(err)
+		}
+		must(t, cut(l, 1))
+		if _, err := w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0).Stat(file); err == nil {
+			t.Errorf("%s: a power cut brings %s back", name, file)
+		}
+		w.close()
+	}
+}
+
+// Kafka's snapshot has only the last batch of each producer. A truncation must not find it without
+// our file of the same offset, also after newer files were written.
+func TestATruncationToAnOldSnapshotKeepsAllBatches(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0)
+	w.mustAppend(l, produced(1, 0, 1, 1, w.now), 0)
+	w.close() // writes both files for offset 2
+	w.open()
+	l = w.d.Log("t", testID, 0, Config{})
+	for sequence := int32(2); sequence < 5; sequence++ {
+		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
+		o, end := l.mu.o, l.LogEnd()
+		must(t, o.producerFiles.save(end, o.producerFiles.captureLocked(&o.producers, end), o.list.bases(), true))
+	}
+	must(t, l.TruncateTo(2))
+	if a := w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0); !a.Duplicate || a.BaseOffset != 0 {
+		t.Errorf("the first batch, sent again: %+v", a)
+	}
+	w.close()
+}
