@@ -36,7 +36,8 @@ var targetsOf = [][2]string{
 	{"wire/record/lz4", "BatchStreams BatchRecords | BatchCheck Iterator"},
 	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
 	{"engine/damage_missing", "DamageTwin WriterRemovals | WriterDurability DirectoryDamage"},
-	{"engine/damage engine/leader_epochs_check engine/loss_ engine/recover_lost_end engine/repair internal/storage/damagelist/ internal/storage/filler/ " +
+	{"engine/recover_lost_end engine/recover_older_copy engine/damage_returned", "WriterDurability DamageTwin | DirectoryDamage"},
+	{"engine/damage engine/leader_epochs_check engine/loss_ engine/repair internal/storage/damagelist/ internal/storage/filler/ " +
 		"segment/checked segment/time_check segment/walk internal/storage/batchcheck/", "DamageTwin | WriterDurability SegmentReads DirectoryDamage"},
 	{"index/", "FileValues SegmentReads Directory | WriterDurability DirectoryDamage IndexLookup SegmentRecover"},
 	{"segment/cleaned", "WriterRemovals | Directory EngineCleaner"},
@@ -153,7 +154,7 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	selected, err := regexp.Compile(*plant)
 	must(t, err)
 	var planted, found, silent, ofWriter int
-	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs, reviewBugs) {
+	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs, reviewBugs, sampleBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {
