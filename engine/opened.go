@@ -104,8 +104,20 @@ func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64
 		return 0, err
 	}
 	o.sums.list = ls.sums
-	o.replayedFrom, err = o.producerFiles.load(&o.producers, ls, o.slot.recordCopy().LogStart, end, through, snapshot)
+	logStart := o.slot.recordCopy().LogStart
+	o.replayedFrom, err = o.producerFiles.load(&o.producers, ls, logStart, end, through, snapshot)
+	if o.replayedFrom < min(logStart, ls.bases[0]) {
+		o.passDeletedGap(o.replayedFrom)
+	}
 	return o.replayedFrom, err
+}
+
+// passDeletedGap forgets the open transactions where a replay lacks deleted records; see verifiedScan.
+func (o *opened) passDeletedGap(from int64) {
+	if len(o.producers.Open) > 0 {
+		o.producerFiles.noteProducer(from)
+		o.producers.ForgetOpen()
+	}
 }
 
 // replay updates producers and transactions with a verified batch of the log itself.

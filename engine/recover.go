@@ -420,12 +420,7 @@ func (rc *recovery) openClean(exact bool) (*opened, error) {
 // among them makes that state provisional. It blocks.
 func (rc *recovery) replaySegments(o *opened, from, end int64) error {
 	scan := verifiedScan{files: rc.files, from: from, to: end, logStart: rc.offsets.logStart.Load()}
-	scan.onDeletedGap = func(from int64) {
-		if len(o.producers.Open) > 0 {
-			o.producerFiles.noteProducer(from)
-			o.producers.ForgetOpen()
-		}
-	}
+	scan.onDeletedGap = o.passDeletedGap
 	scan.onBatch = func(b record.Batch) error {
 		o.replay(b)
 		return rc.interrupt(int64(b.Size()))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/segment"
 )
 
@@ -55,10 +56,12 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 		return false, err
 	}
 	ended := max(r.Written, rc.redo.end(), m.End()) // after a power cut the manifest may be newer than the slot
+	// An earlier start may have continued at the old end, and left no file that shows it.
+	hasContinued := rc.files.hasAlarmFor(batchcheck.Range{From: end, To: ended})
 	if err := rc.files.recordLoss(Loss{end, ended}); err != nil {
 		return false, err
 	}
-	if m.End() > last || m.Start > end || rc.files.hasIndexOfActive(last, &r) {
+	if hasContinued || m.End() > last || m.Start > end || rc.files.hasIndexOfActive(last, &r) {
 		return rc.continueAfterRemoved(end, ended)
 	}
 	// The new marks will say that the copy is durable.

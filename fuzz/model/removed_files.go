@@ -104,7 +104,8 @@ func (w *world) putBack(files map[string][]byte) {
 // openAlone opens a log that may be offline because of damage. in is the log directory that it was in.
 func (w *world) openAlone(p *partition, in wire.UUID) *engine.Log {
 	l := w.dirs.Log(p.topic, p.id, p.number, p.config, in)
-	if err := w.retry(func() error { _, err := l.Producers(); return err }); !l.Failed() {
+	err := w.retry(func() error { _, err := l.Producers(); return err })
+	if !l.Failed() {
 		w.must(err)
 	}
 	return l

@@ -293,9 +293,7 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 		all = append(all, batches...)
 	}
 	leavesNoTrace := after != nil || first == 0 || all[first-1].End() <= w.appended.start || f.segments[logs[len(logs)-2]]
-	// The manifest lists the placeholder of a lost end only after an open, which corruption may prevent.
-	losesEnd := len(after) != len(before) || (after == nil && f.hasLostEnd && f.hasChangedBytes)
-	if w.subject.config.Alone && name == logs[len(logs)-1] && leavesNoTrace && losesEnd {
+	if w.subject.config.Alone && name == logs[len(logs)-1] && leavesNoTrace && len(after) != len(before) {
 		return false // such a log counts as restored from a backup
 	}
 	own := all[first : first+count]

@@ -185,8 +185,7 @@ func (r *recovery) listSegments() error {
 	}
 	for _, e := range r.redo {
 		bases := slices.Collect(maps.Keys(r.segments))
-		if (len(bases) == 0 && e.synced <= e.segmentBase) ||
-			(len(bases) > 0 && e.segmentBase > slices.Max(bases)) {
+		if e.synced <= e.segmentBase && (len(bases) == 0 || e.segmentBase > slices.Max(bases)) {
 			r.segments[e.segmentBase] = nil
 		}
 	}
