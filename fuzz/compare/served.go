@@ -96,6 +96,10 @@ func (w *world) compareBatches(p *partition, want *secondreader.Log) ([]secondre
 func (w *world) compareTransactions(p *partition, want *secondreader.Log, batches []secondreader.Batch) {
 	must(w.t, w.retry(func() error { _, err := p.log.Producers(); return err })) // opens the log
 	stable := p.log.LastStable(want.End)
+	mayHaveDeletedGap := want.Start > 0 && (p.hasGaps || p.topic.Compact)
+	if mayHaveDeletedGap && want.LastStable(want.End) == want.Start {
+		return // a start may have forgotten the transaction that is open there
+	}
 	mustEqual(w.t, "the last stable offset of "+p.dirName(), stable, want.LastStable(want.End))
 	committed, err := want.CommittedRecords(want.End)
 	must(w.t, err)
