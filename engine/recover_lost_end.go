@@ -189,7 +189,7 @@ func (pf *partitionFiles) trimSegment(base, oldEnd int64) (end int64, err error)
 }
 
 // unlistLast prepares the manifest for continueAt. The last one of the given segments ends at
-// reached. It loses its entry, so the next open judges it by its batches. An entry with another size
+// reached. It loses its entry, so the next open judges it by its batches. An entry that it contradicts
 // stays, because the file may be a copy from before a compaction. The caller holds slot.mu.
 func (pf *partitionFiles) unlistLast(bases []int64, reached, logStart int64) error {
 	m, ok, err := pf.readManifest()
@@ -206,7 +206,7 @@ func (pf *partitionFiles) unlistLast(bases []int64, reached, logStart int64) err
 			return err
 		}
 		kept := len(m.Segments) - len(m.From(last))
-		if entry, listed := m.Find(last); listed && entry.Size != info.Size() {
+		if entry, listed := m.Find(last); listed && (entry.Size != info.Size() || (entry.CheckEnd && reached < entry.End)) {
 			kept++
 		}
 		m.Segments = m.Segments[:kept]

@@ -38,6 +38,8 @@ type Repair struct {
 	changesFrom int64
 	// stillMissing is the end of the new segment for which no source had records. See KeepPartial.
 	stillMissing batchcheck.Range
+	// leavesTransactionOpen means that a transaction was open at the end of a piece.
+	leavesTransactionOpen bool
 }
 
 // damagedPart is a damaged range of the segment, and what pieces have brought for it.
@@ -105,9 +107,14 @@ func (r *Repair) Add(p *batchcheck.Piece) (done bool, err error) {
 			return done, err
 		}
 	}
-	if full, err := r.appendPiece(p); err != nil {
+	full, err := r.appendPiece(p)
+	if err != nil {
 		return false, err
-	} else if full {
+	}
+	for _, t := range r.gap.txns {
+		r.leavesTransactionOpen = r.leavesTransactionOpen || t.isOpen
+	}
+	if full {
 		return true, r.install(r.need.From)
 	}
 	if r.need.From < r.need.To {
@@ -412,6 +419,13 @@ func (r *Repair) prepareSwap(next int64) (at int, err error) {
 	defer l.slot.mu.Unlock()
 	if err := r.o.sums.dropAbove(&l.files, r.old.Base()); err != nil {
 		return 0, err
+	}
+	// A replay may have written later indexes without the first batch of that transaction. No comparison
+	// with the batches of their own segments would show that.
+	if r.leavesTransactionOpen {
+		if err := r.o.distrustFrom(at + 1); err != nil {
+			return 0, err
+		}
 	}
 	if next < r.end {
 		if err := l.files.touch(offsetName(next, logSuffix)); err != nil {

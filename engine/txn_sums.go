@@ -208,6 +208,22 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	return unlessFull(err)
 }
 
+// distrustFrom durably makes the indexes of the segments from index i on subject to a replay. The
+// caller holds work and slot.mu.
+func (o *opened) distrustFrom(i int) error {
+	var list abortSums
+	o.mu.Lock()
+	for j, s := range o.list.segments {
+		if j >= i {
+			o.list.txns[j] = o.list.txns[j].distrusted(s.Base(), o.list.nextBase(j))
+			list = list.add(o.list.txns[j].sum)
+		}
+	}
+	o.mu.Unlock()
+	o.sums.list = list
+	return writeFile(o.files.dir.fs, o.files.path(AbortSumsName), list.encode())
+}
+
 // dropAbove removes millrace-aborts if it covers offsets at or above end. Other records will
 // get these offsets. The caller holds slot.mu.
 func (s *savedSums) dropAbove(pf *partitionFiles, end int64) error {
