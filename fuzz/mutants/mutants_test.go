@@ -24,6 +24,9 @@ var (
 	search = flag.Duration("search", time.Minute, "CPU time for which all targets together search for one bug")
 )
 
+// seedTime is enough for a search to run all its seeds.
+const seedTime = 15 * time.Second
+
 // targetsOf lists the targets for the files with one of some prefixes; the first row that fits
 // counts. The targets before the bar share the time of the search. The others only run their
 // corpus, after that search.
@@ -129,6 +132,12 @@ func (b bug) find(t *testing.T, intact *checkout.Builder, all []checkout.Target)
 	for _, target := range lists[0] {
 		r, err := builder.Search(t.Context(), target, *search/time.Duration(len(lists[0])), t.TempDir(), io.Discard)
 		must(t, err)
+		if r.Failed && r.File == "" { // a search has more generated seeds than the corpus
+			if r, err = intact.Search(t.Context(), target, seedTime, t.TempDir(), io.Discard); err != nil || r.Failed || r.Tried == 0 {
+				t.Fatalf("%s does not pass its seeds without the bug: %+v %v", target.Name, r, err)
+			}
+			return "a generated seed of " + target.Name
+		}
 		if r.File == "" {
 			t.Logf("%s: nothing in %d inputs of %s", b.name, r.Tried, target.Name)
 			continue
