@@ -150,3 +150,47 @@ func TestARepairRecordsItsTimeOnlyBelowTheLevelOfFillers(t *testing.T) {
 		}
 	}
 }
+
+// The repair knows from other files that the transaction was committed, but a backup gets only the
+// batches. A replicated partition gets no marker, because that would keep it from healing.
+func TestARepairRestoresALostCommitMarker(t *testing.T) {
+	t.Parallel()
+	commit := func(client *kgo.Client) {
+		defer client.Close()
+		noError(t, client.BeginTransaction())
+		brokertest.Produce(t, client, &kgo.Record{Topic: "t", Value: []byte("committed")})
+		noError(t, client.EndTransaction(bounded(t), kgo.TryCommit))
+	}
+	// repair corrupts the marker in a segment, and gives it up.
+	repair := func(dir string, base int64) {
+		path := segment.Path(filepath.Join(dir, "t-0"), base, ".log")
+		content, err := os.ReadFile(path)
+		noError(t, err)
+		for b, rest, err := record.Next(content); err == nil; b, rest, err = record.Next(rest) {
+			if b.Control() {
+				copy(b[len(b)-4:], "junk")
+			}
+		}
+		noError(t, os.WriteFile(path, content, 0o644))
+		commands(t).Must(0, "log repair --yes "+dir, "1 checksum")
+	}
+
+	dir, backup, restored := t.TempDir(), t.TempDir(), t.TempDir()
+	b := start(t, dir, 0)
+	commit(b.Client(kgo.AllowAutoTopicCreation(), kgo.TransactionalID("x")))
+	commands(t, "-b", b.Kafka).Until(0, "consume t -e --isolation-level read_committed", "committed")
+	b.Stop()
+	repair(dir, 0)
+	b.StartAndAwait()
+	commands(t, "-b", b.Kafka).Must(0, "backup "+backup)
+	commands(t).Must(0, "restore "+backup+" --data-dir "+restored)
+	wantOutput(t, commands(t, "-b", start(t, restored, 0).Kafka), "committed\n", "consume", "t", "-e", "--isolation-level", "read_committed")
+
+	c := newHealing(t, prepareThree(t), 1, 2)
+	commit(c.Client(kgo.TransactionalID("x")))
+	c.awaitRecords("0123456789", 0, 1)
+	c.Nodes[1].Stop()
+	repair(c.dirs[1], 7)
+	c.Start(1)
+	c.awaitRecords("0123456789", 0, 1)
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,8 +62,8 @@ the new ones, as *` + inspect.DamagedSuffix + `. The command writes indexes and 
 If the end of a transaction is lost, the transaction stays open, unless another file has its result. Consumers of committed
 records then stop before it. The command lists partitions with such transactions.
 
-The command does not read a bucket. Lost offsets of a tiered topic that were uploaded before are served again from there, when
-local retention has deleted the repaired segment.
+The command does not read a bucket. If it gives up records of a tiered topic that were uploaded before, the broker fetches them
+from there after its start.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace log repair /var/lib/kafka/data --dry-run
@@ -116,7 +117,7 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 	plan := &repairPlan{Schema: "millrace.log.repair/v1", Partitions: []repairRow{}}
 	read, end := readingBar("verifying", list)
 	defer end()
-	levels := map[string]int16{} // of the cluster, by log directory
+	images := map[string]*meta.Image{} // by log directory
 	for i := range list {
 		if dir := filepath.Dir(list[i].Path); engine.HasJournal(vfs.OS, dir) {
 			return nil, cli.NewFailure(cli.ExitFailed, "journal", dir+
@@ -135,15 +136,25 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 		}
 		if len(c.Damages) > 0 {
 			dir := filepath.Dir(list[i].Path)
-			if levels[dir] == 0 {
-				levels[dir] = quorum.Look(vfs.OS, dir).Level() // 1 without a metadata log
+			if images[dir] == nil {
+				images[dir] = quorum.Look(vfs.OS, dir) // empty, at level 1, without a metadata log
 			}
-			c.KeepsFillers = levels[dir] >= meta.FillerLevel
+			c.KeepsFillers = images[dir].Level() >= meta.FillerLevel
+			c.RestoreCommits(onlyCopyFrom(images[dir], &c.Folder))
 			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts,
 				client.EmptyIfNil(c.Lost()), client.EmptyIfNil(c.Logs()), client.EmptyIfNil(c.Caches()), client.EmptyIfNil(c.Open), c})
 		}
 	}
 	return plan, nil
+}
+
+// onlyCopyFrom returns the first offset that neither another replica nor the bucket can have.
+func onlyCopyFrom(im *meta.Image, f *engine.Folder) int64 {
+	t := im.TopicByID(f.ID)
+	if t == nil || t.Partition(f.Partition) == nil || len(t.Partition(f.Partition).Replicas) > 1 {
+		return math.MaxInt64
+	}
+	return im.RemoteList(f.ID, f.Partition).End()
 }
 
 func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent) error {

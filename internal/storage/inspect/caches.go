@@ -110,7 +110,7 @@ func (v *verifier) checkSnapshots(next int64) {
 			}
 			v.replace(s.name, content)
 		} else if v.incomplete {
-			v.replay.Load(s.name, b)
+			v.loadSnapshot(s, b)
 		}
 	}
 }

@@ -14,8 +14,7 @@ import (
 //   - An abort marker that the transaction index lists was at that very offset. It is an ordinary batch,
 //     so another replica may still bring back the records around it.
 //   - An abort marker for a transaction whose outcome is unknown (abortUndecided) is a guess.
-//   - A commit marker before an aborted transaction (commitBefore) has the right outcome, but its offset
-//     is a guess.
+//   - A commit marker (commitBefore, RestoreCommits) has the right outcome, but its offset is a guess.
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
@@ -83,36 +82,92 @@ func (v *verifier) commitBefore(a index.Aborted) {
 	if !ok || v.endsMissing {
 		return
 	}
-	pieces := &v.pieces
-	for segment := len(v.out.segments); ; pieces = &v.out.segments[segment].pieces {
+	lists := append(v.out.pieceLists(), &v.pieces)
+	if insertCommit(lists, lostCommit{marker, after + 1, a.FirstOffset}) {
+		v.replay.Apply(marker)
+	}
+}
+
+// lostCommit is a lost commit marker whose offset was at least from, and below to.
+type lostCommit struct {
+	marker   record.Batch
+	from, to int64
+}
+
+// pieceLists returns the pieces of each segment that the verifier has read.
+func (c *Checked) pieceLists() (lists []*[]piece) {
+	for i := range c.segments {
+		lists = append(lists, &c.segments[i].pieces)
+	}
+	return lists
+}
+
+// insertCommit stamps a marker with the last lost offset that it may have had, and adds its piece.
+// It returns false if there is no such offset.
+func insertCommit(lists []*[]piece, lost lostCommit) bool {
+	for _, pieces := range slices.Backward(lists) {
 		for i, c := range slices.Backward(*pieces) {
-			if !c.needsFillers() {
+			at := min(c.next, lost.to) - 1
+			if !c.needsFillers() || at < max(c.first, lost.from) {
 				continue
 			}
-			if c.next <= after+1 {
-				return
-			}
-			at := min(c.next, a.FirstOffset) - 1
-			if at < c.first || at <= after {
-				continue
-			}
-			marker.Stamp(at, c.epoch)
-			v.replay.Apply(marker)
+			lost.marker.Stamp(at, c.epoch)
 			var parts []piece
 			if c.first < at {
 				parts = append(parts, piece{first: c.first, next: at, epoch: c.epoch})
 			}
-			parts = append(parts, guessed(marker))
+			parts = append(parts, guessed(lost.marker))
 			if at+1 < c.next {
 				parts = append(parts, piece{first: at + 1, next: c.next, epoch: c.epoch})
 			}
 			*pieces = slices.Replace(*pieces, i, i+1, parts...)
-			return
-		}
-		if segment--; segment < 0 {
-			return
+			return true
 		}
 	}
+	return false
+}
+
+// loadSnapshot continues with the state in a producer snapshot, which knows the lost batches. A
+// transaction that has ended there, and was not aborted, has lost its commit marker.
+func (v *verifier) loadSnapshot(s named, content []byte) {
+	var later engine.Replay
+	later.Load(s.name, content)
+	stillOpen := later.OpenTransactions()
+	for _, t := range v.replay.OpenTransactions() {
+		if v.replay.Lost() || slices.Contains(stillOpen, t) || v.isAborted(t) {
+			continue
+		}
+		next := index.Aborted{ProducerID: t.ProducerID, FirstOffset: s.offset}
+		if i := slices.IndexFunc(stillOpen, func(o engine.AbortedTxn) bool { return o.ProducerID == t.ProducerID }); i >= 0 {
+			next.FirstOffset = stillOpen[i].FirstOffset // the marker precedes the next transaction
+		}
+		if marker, after, ok := v.replay.Commit(next); ok {
+			v.out.lostCommits = append(v.out.lostCommits, lostCommit{marker, after + 1, next.FirstOffset})
+		}
+	}
+	v.replay.Load(s.name, content)
+}
+
+// isAborted reports whether Repair aborts a transaction, or an index lists it. The entry may have a
+// damaged producer id, or an earlier first offset if the first records are lost.
+func (v *verifier) isAborted(t engine.AbortedTxn) bool {
+	return slices.Contains(v.out.Aborted, t.FirstOffset) || slices.ContainsFunc(v.allEnds, func(a index.Aborted) bool {
+		return a.FirstOffset == t.FirstOffset || (a.ProducerID == t.ProducerID && a.FirstOffset < t.FirstOffset && t.FirstOffset < a.LastOffset)
+	})
+}
+
+// RestoreCommits makes Repair write the lost commit markers that only a producer snapshot reveals.
+// Otherwise their transactions stay open in backups, links and new replicas, which get only batches.
+//
+// The offset of such a marker is a guess, so the lost records around it cannot be healed afterwards.
+// The caller therefore passes the first offset that neither another replica nor the bucket can have.
+func (c *Checked) RestoreCommits(from int64) {
+	lists := c.pieceLists()
+	for _, lost := range c.lostCommits {
+		lost.from = max(lost.from, from)
+		insertCommit(lists, lost)
+	}
+	c.lostCommits = nil
 }
 
 // abortUndecided adds ends for the transactions whose markers may be among the lost offsets up to

@@ -408,6 +408,57 @@ func TestRepairAbortsAlthoughTheBeginDiffers(t *testing.T) {
 	}
 }
 
+// A copy of a log gets no snapshots and no indexes, so the batches alone must give each transaction
+// the outcome that the repaired log has.
+func TestRepairRestoresCommitMarkers(t *testing.T) {
+	for _, c := range []struct {
+		log, lost string
+		from      int64
+		want      string // the markers after the repair; lower case for a guess
+	}{
+		{"rCsD", ".x..", 0, "cD"},
+		{"rrCsD", ".xx..", 0, "cD"},
+		{"rsCD", "..xx", 0, "cc"},
+		{"rsCDsD", "..xx..", 0, "cD"}, // the last marker commits both transactions of its producer
+		{"rCrCsD", ".x.x..", 0, "cD"},
+		{"rCsDrA", ".x....", 0, "cDA"},
+		{"rAsD", ".x..", 0, "AD"},
+		{"rrAsD", "x.x..", 0, "AD"},
+		{"rrCsD", ".x...", 0, "CD"},
+		{"rCsD", ".x..", math.MaxInt64, "D"},
+	} {
+		m := vfs.NewMem()
+		places, _, _ := writeLog(t, m, c.log)
+		const folder = "/logs/t-0"
+		lose(t, m, segment.Path(folder, 0, ".log"), places, c.lost)
+		checked := check(t, m, folder)
+		checked.RestoreCommits(c.from)
+		if err := checked.Repair(t.Context(), m); err != nil {
+			t.Fatal(err)
+		}
+		var replay engine.Replay
+		got := ""
+		if err := eachBatch(t, m, folder, func(e *Entry) error {
+			replay.Apply(e.Header)
+			switch end, err := record.ParseControl(e.Header); {
+			case err != nil:
+			case !end.Commit:
+				got += "A"
+			case e.Header.MarksLoss():
+				got += "c"
+			default:
+				got += map[int64]string{7: "C", 8: "D"}[end.ProducerID]
+			}
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if damages := check(t, m, folder).Damages; got != c.want || len(damages) > 0 || (c.from == 0 && len(replay.Open()) > 0) {
+			t.Errorf("%s, lost %s: markers %s, want %s; open from %v; damages %+v", c.log, c.lost, got, c.want, replay.Open(), damages)
+		}
+	}
+}
+
 // If the end of a transaction is lost, the producer snapshots may still show that there was one.
 // Otherwise the transaction stays open. Verify reports it as a broker will see it.
 func TestTransactionWithoutItsEnd(t *testing.T) {

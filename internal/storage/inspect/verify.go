@@ -48,6 +48,8 @@ type Checked struct {
 	small    []smallFile
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
 	txnIndexes map[int64][]index.Aborted
+	// lostCommits has the markers for RestoreCommits.
+	lostCommits []lostCommit
 	// noLogFile means that the first segments or all of them are gone. An empty one stands in their
 	// place in Folder.Bases and in segments, and Repair writes fillers for it.
 	noLogFile bool
