@@ -58,7 +58,7 @@ const OfDifferences = "differences between replicas"
 
 const differenceRemedy = "decide which copy counts (millrace cluster losses lists the offsets), run millrace cluster move to the brokers that have it, " +
 	"and then move the partition back; if a *-stray directory has the records, save those that you need with millrace log dump, " +
-	"delete it and run millrace cluster verify"
+	"delete it and run millrace cluster verify; if the bucket has them, lower local.retention.ms until the disks have dropped these offsets"
 
 func checkDifferences(s *Snapshot) Result {
 	r := Result{Check: OfDifferences}
