@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,6 +14,54 @@ import (
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
+
+// repairOffline does the work of millrace log repair for a partition directory.
+func repairOffline(t *testing.T, dir string) *inspect.Checked {
+	t.Helper()
+	folders, err := engine.Look(vfs.OS, dir, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	checked, err := inspect.Verify(t.Context(), vfs.OS, &folders[0], func(int64) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := checked.Repair(t.Context(), vfs.OS); err != nil {
+		t.Fatal(err)
+	}
+	return checked
+}
+
+// Consumers get uploaded records in any case, so this test looks at the local log.
+func TestTheDiskGetsRecordsBackFromTheBucket(t *testing.T) {
+	t.Parallel()
+	for name, isFilled := range map[string]bool{"a missing segment is repaired": false, "a filler is healed": true} {
+		t.Run(name, func(t *testing.T) {
+			b := startOnDirectory(t, Options{})
+			b.create("t", 1, "remote.storage.enable=true", "retention.ms=-1")
+			b.addSegments("t", 3, 2)
+			b.until("the uploads", func() bool { return b.partition("t", 0).RemoteList().End() == 6 })
+			stopNode(t, b.Node)
+			dir := filepath.Join(b.options.DataDir, "t-0")
+			path := segment.Path(dir, 2, ".log")
+			want, err := os.ReadFile(path)
+			if err := errors.Join(err, os.Remove(path)); err != nil {
+				t.Fatal(err)
+			}
+			if isFilled {
+				repairOffline(t, dir)
+			}
+			b.start()
+			b.until("the records in the segment file", func() bool {
+				b.broker.losses.Search()
+				got, _ := os.ReadFile(path)
+				return bytes.Equal(got, want) && !b.partition("t", 0).Log().Damaged()
+			})
+			b.wantUnaccepted()
+			b.wantRecords(0, 1, 2, 3, 4, 5)
+		})
+	}
+}
 
 // One segment loses a batch in its middle, one its last batch, and one is removed.
 func TestTheBucketServesRecordsThatAnOfflineRepairHasGivenUp(t *testing.T) {
@@ -38,19 +87,11 @@ func TestTheBucketServesRecordsThatAnOfflineRepairHasGivenUp(t *testing.T) {
 		copy(content[(batch+1)*len(content)/3-4:], "junk")
 		err = errors.Join(err, readErr, os.WriteFile(segment.Path(dir, base, ".log"), content, 0o644))
 	}
-	folders, lookErr := engine.Look(vfs.OS, dir, "")
-	if err := errors.Join(err, lookErr); err != nil {
-		t.Fatal(err)
-	}
-	checked, err := inspect.Verify(t.Context(), vfs.OS, &folders[0], func(int64) {})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(checked.Lost()) < 3 {
+	if checked := repairOffline(t, dir); len(checked.Lost()) < 3 {
 		t.Fatalf("the repair gives up %v after %+v", checked.Lost(), checked.Damages)
-	}
-	if err := checked.Repair(t.Context(), vfs.OS); err != nil {
-		t.Fatal(err)
 	}
 	b.start()
 	got := b.survey()
