@@ -41,24 +41,23 @@ func TestTheDiskGetsRecordsBackFromTheBucket(t *testing.T) {
 			b.create("t", 1, "remote.storage.enable=true", "retention.ms=-1")
 			b.addSegments("t", 3, 2)
 			b.until("the uploads", func() bool { return b.partition("t", 0).RemoteList().End() == 6 })
+			want := contentsOf(t, b.partition("t", 0))
 			stopNode(t, b.Node)
 			dir := filepath.Join(b.options.DataDir, "t-0")
-			path := segment.Path(dir, 2, ".log")
-			want, err := os.ReadFile(path)
-			if err := errors.Join(err, os.Remove(path)); err != nil {
+			if err := os.Remove(segment.Path(dir, 2, ".log")); err != nil {
 				t.Fatal(err)
 			}
 			if isFilled {
 				repairOffline(t, dir)
 			}
 			b.start()
-			b.until("the records in the segment file", func() bool {
-				b.broker.losses.Search()
-				got, _ := os.ReadFile(path)
-				return bytes.Equal(got, want) && !b.partition("t", 0).Log().Damaged()
+			b.wantRecords(0, 1, 2, 3, 4, 5)
+			p := b.partition("t", 0)
+			b.until("the records on the disk", func() bool {
+				b.broker.table.Tick(b.broker.now())
+				return checkLog(p.Log()) == nil && bytes.Equal(contentsOf(t, p), want)
 			})
 			b.wantUnaccepted()
-			b.wantRecords(0, 1, 2, 3, 4, 5)
 		})
 	}
 }

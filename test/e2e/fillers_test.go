@@ -161,9 +161,10 @@ func TestARepairRestoresALostCommitMarker(t *testing.T) {
 		brokertest.Produce(t, client, &kgo.Record{Topic: "t", Value: []byte("committed")})
 		noError(t, client.EndTransaction(bounded(t), kgo.TryCommit))
 	}
-	// repair corrupts the marker in a segment, and gives it up.
-	repair := func(dir string, base int64) {
-		path := segment.Path(filepath.Join(dir, "t-0"), base, ".log")
+	// repair corrupts the marker in the last segment, and gives it up.
+	repair := func(dir string) {
+		paths, _ := filepath.Glob(filepath.Join(dir, "t-0", "*.log"))
+		path := paths[len(paths)-1]
 		content, err := os.ReadFile(path)
 		noError(t, err)
 		for b, rest, err := record.Next(content); err == nil; b, rest, err = record.Next(rest) {
@@ -180,7 +181,7 @@ func TestARepairRestoresALostCommitMarker(t *testing.T) {
 	commit(b.Client(kgo.AllowAutoTopicCreation(), kgo.TransactionalID("x")))
 	commands(t, "-b", b.Kafka).Until(0, "consume t -e --isolation-level read_committed", "committed")
 	b.Stop()
-	repair(dir, 0)
+	repair(dir)
 	b.StartAndAwait()
 	commands(t, "-b", b.Kafka).Must(0, "backup "+backup)
 	commands(t).Must(0, "restore "+backup+" --data-dir "+restored)
@@ -190,7 +191,7 @@ func TestARepairRestoresALostCommitMarker(t *testing.T) {
 	commit(c.Client(kgo.TransactionalID("x")))
 	c.awaitRecords("0123456789", 0, 1)
 	c.Nodes[1].Stop()
-	repair(c.dirs[1], 7)
+	repair(c.dirs[1])
 	c.Start(1)
 	c.awaitRecords("0123456789", 0, 1)
 }

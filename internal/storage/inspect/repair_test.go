@@ -414,7 +414,7 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 	for _, c := range []struct {
 		log, lost string
 		from      int64
-		want      string // the markers after the repair; lower case for a guess
+		want      string // the markers after the repair; c is a commit with a guessed offset
 	}{
 		{"rCsD", ".x..", 0, "cD"},
 		{"rrCsD", ".xx..", 0, "cD"},
