@@ -178,8 +178,11 @@ func (v *verifier) abortUndecided(base, to int64) {
 	if len(open) == 0 || to <= v.next {
 		return
 	}
-	sums, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, engine.AbortSumsName)) // without it, endsMissing decides
-	if isComplete, isKnown := engine.HasAllAborted(sums, v.allEnds, v.next, to); isComplete || (!isKnown && !v.endsMissing) {
+	// A broker keeps checksums of the indexes if a log has several segments. Where they are missing, as
+	// after a healing, the indexes may be missing, too. Kafka's logs and small ones never have them.
+	needsSums := v.manifest != nil && len(v.out.Folder.Bases) > 1
+	sums, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, engine.AbortSumsName))
+	if isComplete, isKnown := engine.HasAllAborted(sums, v.allEnds, v.next, to); isComplete || (!isKnown && !v.endsMissing && !needsSums) {
 		return
 	}
 	var later engine.Replay

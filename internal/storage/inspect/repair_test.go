@@ -329,7 +329,9 @@ func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 	if err := write(m, name, b); err != nil {
 		t.Fatal(err)
 	}
-	if err := check(t, m, folder).Repair(t.Context(), m); err != nil {
+	checked := check(t, m, folder)
+	checked.RestoreCommits(0) // the aborted transaction must not get a commit marker either
+	if err := checked.Repair(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
 	ends := 0
@@ -456,6 +458,39 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 		if damages := check(t, m, folder).Damages; got != c.want || len(damages) > 0 || (c.from == 0 && len(replay.Open()) > 0) {
 			t.Errorf("%s, lost %s: markers %s, want %s; open from %v; damages %+v", c.log, c.lost, got, c.want, replay.Open(), damages)
 		}
+	}
+}
+
+// A healed log has no transaction indexes until a consumer needs them, and operators may remove them, too.
+func TestRepairAbortsIfTheIndexesMayBeMissing(t *testing.T) {
+	m := vfs.NewMem()
+	if err := Synth(m, "/logs", 3, nil); err != nil {
+		t.Fatal(err)
+	}
+	const folder = "/logs/transactional-0"
+	files := check(t, m, folder).Folder
+	base := files.Txns[0]
+	aborted, err := openTxns(m, segment.Path(folder, base, ".txnindex"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var marker [2]int64
+	path := segment.Path(folder, base, ".log")
+	_, err = Batches(t.Context(), m, path, base, math.MaxInt64, func(e *Entry) error {
+		if e.Header.BaseOffset() == aborted[0].LastOffset {
+			marker = [2]int64{e.Position, int64(len(e.Header))}
+		}
+		return nil
+	})
+	for _, base := range files.Txns {
+		err = errors.Join(err, m.Remove(segment.Path(folder, base, ".txnindex")))
+	}
+	if err := errors.Join(err, m.Remove(filepath.Join(folder, engine.AbortSumsName))); err != nil {
+		t.Fatal(err)
+	}
+	lose(t, m, path, [][2]int64{marker}, "x")
+	if got := check(t, m, folder).Aborted; !slices.Equal(got, []int64{aborted[0].FirstOffset}) {
+		t.Errorf("the repair aborts the transactions from %v, want %+v", got, aborted[0])
 	}
 }
 
