@@ -176,13 +176,14 @@ func TestARepairRestoresALostCommitMarker(t *testing.T) {
 		commands(t).Must(0, "log repair --yes "+dir, "1 checksum")
 	}
 
-	dir, backup, restored := t.TempDir(), t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	b := start(t, dir, 0)
 	commit(b.Client(kgo.AllowAutoTopicCreation(), kgo.TransactionalID("x")))
 	commands(t, "-b", b.Kafka).Until(0, "consume t -e --isolation-level read_committed", "committed")
 	b.Stop()
 	repair(dir)
 	b.StartAndAwait()
+	backup, restored := t.TempDir(), t.TempDir()
 	commands(t, "-b", b.Kafka).Must(0, "backup "+backup)
 	commands(t).Must(0, "restore "+backup+" --data-dir "+restored)
 	wantOutput(t, commands(t, "-b", start(t, restored, 0).Kafka), "committed\n", "consume", "t", "-e", "--isolation-level", "read_committed")
