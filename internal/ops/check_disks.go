@@ -17,6 +17,7 @@ type DiskProblem struct {
 	What   string `json:"what"`
 
 	headline       string
+	remedy         string // replaces diskRemedy
 	lastCopyRemedy string // set for a damaged replica without another one in sync
 }
 
@@ -24,6 +25,9 @@ const (
 	diskRemedy = "free some space on a full disk, or reduce the retention; the log of the broker tells about other problems"
 	lossRemedy = "no other replica is in sync: millrace cluster accept-loss shows lost records and gives them up; " +
 		"corruption needs a stop of the broker and millrace log repair"
+	// Replicas that lack the same records stay in sync, so this remedy covers a loss, too.
+	repairRemedy = "the broker fetches the records from another replica, and millrace cluster verify waits for that; " +
+		"if no replica has them, millrace cluster accept-loss gives up missing files, and millrace log repair corrupt batches"
 )
 
 // DiskProblems lists the problems of all log directories.
@@ -32,12 +36,13 @@ func (s *Snapshot) DiskProblems() (found []DiskProblem) {
 		damaged := slices.SortedFunc(maps.Keys(n.Damaged), client.PartitionName.Compare)
 		for _, d := range n.All {
 			add := func(what, headline string) {
-				found = append(found, DiskProblem{n.ID, d.Path, what, headline, ""})
+				found = append(found, DiskProblem{Broker: n.ID, Path: d.Path, What: what, headline: headline})
 			}
 			for _, name := range damaged {
 				if n.Replicas[name].Dir == d.Path {
 					add(fmt.Sprintf("has a damaged partition: %s-%d", name.Topic, name.Partition),
 						fmt.Sprintf("replica %s on broker %d is damaged", name, n.ID))
+					found[len(found)-1].remedy = repairRemedy
 					if s.isLastCopy(name, n.ID) {
 						found[len(found)-1].lastCopyRemedy = s.lastCopyRemedy(name)
 					}
@@ -62,7 +67,7 @@ func checkDisks(s *Snapshot) Result {
 		r.add(Finding{
 			Severity: Failing,
 			Text:     fmt.Sprintf("%s of broker %d %s", d.Path, d.Broker, d.What),
-			Remedy:   cmp.Or(d.lastCopyRemedy, diskRemedy),
+			Remedy:   cmp.Or(d.lastCopyRemedy, d.remedy, diskRemedy),
 			Headline: d.headline,
 			hint:     d.lastCopyRemedy,
 		})
