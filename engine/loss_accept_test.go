@@ -257,3 +257,28 @@ func TestLookingForReturnedFilesRemovesNoFileInUse(t *testing.T) {
 	CheckFiles(l)
 	must(t, l.Roll())
 }
+
+// The loss has two fillers, because a leader epoch begins inside it.
+func TestAScrubFindsAReturnedFileThatOverlapsAFiller(t *testing.T) {
+	w, c := memWorld(t).open(), Config{Alone: true}
+	l := w.writeLetters(c, "a|a")
+	w.mustAppend(l, batch(1, 10, w.now), 1)
+	w.succeed(l.Roll())
+	w.mustAppend(l, batch(1, 10, w.now), 1)
+	w.close()
+	content := w.contentOf("t-0/" + offsetName(1, logSuffix))
+	w.succeed(w.fs.Remove(segmentPath(1)))
+	w.succeed(FillLosses(w.openLog(c)))
+	w.close()
+	w.succeed(writeFile(w.fs, segmentPath(1), content))
+	l = w.openLog(c)
+	w.scrub(l)
+	if err := DamageOf(l).Examine(); err != nil || !l.Damaged() {
+		t.Errorf("the overlap is not reported: %v", err)
+	}
+	w.close()
+	w.succeed(w.fs.Remove(segmentPath(2)))
+	l = w.openLog(c)
+	w.scrub(l)
+	w.wantLetters(l, "rrrr")
+}

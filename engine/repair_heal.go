@@ -35,6 +35,8 @@ type Healing struct {
 	open map[int64]bool
 	// crosses means that a transaction has batches both inside and outside of the filler.
 	crosses bool
+	// hasTxns means that the records include transactional batches.
+	hasTxns bool
 }
 
 // NewHealing prepares the healing of the last filler or loss marker that begins below an offset. It
@@ -123,6 +125,7 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	if err := h.fillUpTo(b.BaseOffset()); err != nil {
 		return err
 	}
+	h.hasTxns = h.hasTxns || b.Transactional()
 	if b.Control() {
 		h.crosses = h.crosses || !h.open[b.ProducerID()]
 		delete(h.open, b.ProducerID())
@@ -206,8 +209,27 @@ func (h *Healing) Complete() (healed bool, err error) {
 	if err := h.install(); err != nil {
 		return false, err
 	}
+	if h.hasTxns {
+		_ = h.rebuildTxnIndexes() // after an error, the first reader that needs them tries again
+	}
 	l.files.logInfo("lost records are restored from another copy", "offset", h.found, "endOffset", h.need.To)
 	return true, nil
+}
+
+// rebuildTxnIndexes writes the indexes that install has left out or removed. A follower has no readers
+// that would do so, and offline tools need the files.
+func (h *Healing) rebuildTxnIndexes() error {
+	err := h.l.withOpened(func(o *opened) {
+		for i := o.list.findOrFirst(h.filler.BaseOffset()); i < len(o.list.txns); i++ {
+			if t := &o.list.txns[i]; h.crosses || o.list.segments[i].Base() < h.filler.NextOffset() {
+				t.wantCheck, t.wantFrom = t.unchecked, 0
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return h.l.checkTxns(false, nil)
 }
 
 // findMarkers returns an error if the marker of an open transaction may be among later lost records.

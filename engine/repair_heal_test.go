@@ -234,3 +234,16 @@ func TestAPieceWithAllRecordsHealsWhateverItsSourceHasRemoved(t *testing.T) {
 	w.succeed(err)
 	w.wantLetters(l, "rrrr")
 }
+
+func TestAHealingWritesTheTransactionIndexes(t *testing.T) {
+	for letters, base := range map[string]int64{"aTAa|a": 1, "aTa|aA|a": 3} {
+		ow := memWorld(t).open()
+		original := ow.writeLetters(Config{}, letters)
+		w, l := copyWithLosses(ow, original, Config{}, Loss{1, 3})
+		w.succeed(heal(l, original))
+		w.close()
+		if len(w.contentOf("t-0/"+offsetName(base, txnIndexSuffix))) == 0 {
+			t.Errorf("%s: the index of segment %d is empty", letters, base)
+		}
+	}
+}

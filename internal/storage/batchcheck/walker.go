@@ -17,7 +17,8 @@ const (
 	largeBatch = 4 << 20
 )
 
-var errNoBatch = errors.New("no whole batch begins here")
+// ErrNoBatch is the cause of damage whose bytes do not begin with a batch.
+var ErrNoBatch = errors.New("no whole batch begins here")
 
 // Walker reads the good batches of a log file in order, also those behind damage.
 type Walker struct {
@@ -76,10 +77,10 @@ func (w *Walker) read(s *Step, followsDamage bool) error {
 	w.inDoubt = false
 	h, size := w.header(w.Position)
 	if !h.Known || w.Position+size > w.Size {
-		return errNoBatch
+		return ErrNoBatch
 	}
 	if size > largeBatch && !w.isBoundary(w.Position+size) {
-		return errNoBatch
+		return ErrNoBatch
 	}
 	p := w.bytes(w.Position, size+record.HeaderSize)
 	after, _ := w.header(w.Position + size)
@@ -93,10 +94,10 @@ func (w *Walker) read(s *Step, followsDamage bool) error {
 	}
 	// A batch that leaves no offset for the damaged bytes may have lost its base offset with them.
 	if followsDamage && h.Base == w.before.Next && b.Magic() == 2 && h.Next != w.Offsets.To && h.Next != after.Base {
-		return errNoBatch
+		return ErrNoBatch
 	}
 	if inDoubt && after.Known && h.Next != after.Base {
-		return errNoBatch
+		return ErrNoBatch
 	}
 	h.Base = max(b.BaseOffset(), w.before.Next) // the header of an old entry has only its last offset
 	s.Header = h
