@@ -63,7 +63,7 @@ func (w *twins) compare(argument byte) {
 		w.failf("the log counts as damaged at %v, but its records are intact", engine.DamageOf(l).Ranges())
 	}
 	for offset := range got.refused {
-		if !w.faults.isNear(offset) {
+		if !w.faults.isNear(offset) && !(got.refused[offset+1] && w.isInGap(offset)) { // a read passes a gap, and meets the damage
 			w.failf("offset %d is refused, although its segment and the next one are intact", offset)
 		}
 	}

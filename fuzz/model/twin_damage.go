@@ -346,12 +346,16 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 		f.hasLostEnd = true
 		clear(w.versions) // appends may bring the previous segment back to the size of an older copy
 	}
-	previous := max(i-1, 0)
-	for previous > 0 && len(w.readFile(logs[previous])) == 0 { // a read passes the gap of an empty segment
-		previous--
-	}
-	f.nearby = append(f.nearby, batchcheck.Range{From: baseAt(logs, previous), To: baseAt(logs, i+1)})
+	f.nearby = append(f.nearby, batchcheck.Range{From: baseAt(logs, max(i-1, 0)), To: baseAt(logs, i+1)})
 	return true
+}
+
+// isInGap reports whether compaction may have removed an offset, and no log file of the subject has it.
+func (w *twins) isInGap(offset int64) bool {
+	return offset < w.appended.cleanedTo && !slices.ContainsFunc(w.files()[".log"], func(name string) bool {
+		batches, _ := secondreader.Split(w.readFile(name), 0)
+		return slices.ContainsFunc(batches, func(b secondreader.Batch) bool { return b.Base() <= offset && offset < b.End() })
+	})
 }
 
 // baseAt returns the base offset of the log file with index i, or MaxInt64 behind the last one.
