@@ -182,14 +182,21 @@ func (x *redo) end() int64 {
 	return x.Spans[len(x.Spans)-1].To
 }
 
-// addSegments adds the segments of the journal whose files did not get to the disk. A segment with
-// synced records was on the disk, so its absence is damage. x may be nil.
+// hadFile reports whether the segment of a span had synced records. Its absence is damage then.
+func hadFile(s journal.Span) bool { return s.Synced > s.Base }
+
+// mayHaveAdded reports whether a segment may come from addSegments. x may be nil.
+func (x *redo) mayHaveAdded(base int64) bool {
+	return x != nil && slices.ContainsFunc(x.Spans, func(s journal.Span) bool { return s.Base == base && !hadFile(s) })
+}
+
+// addSegments adds the segments of the journal whose files did not get to the disk. x may be nil.
 func (x *redo) addSegments(pf *partitionFiles, ls *listing) error {
 	if x == nil {
 		return nil
 	}
 	for _, s := range x.Spans {
-		if n := len(ls.bases); (n > 0 && s.Base <= ls.bases[n-1]) || s.Synced > s.Base {
+		if n := len(ls.bases); (n > 0 && s.Base <= ls.bases[n-1]) || hadFile(s) {
 			continue
 		}
 		f, err := pf.dir.fs.OpenFile(pf.path(offsetName(s.Base, logSuffix)), os.O_RDWR|os.O_CREATE, 0o644)

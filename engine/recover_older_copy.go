@@ -48,7 +48,7 @@ func (rc *recovery) adoptOlderCopy() (bool, error) {
 			return false, nil
 		}
 	}
-	if end <= first || end >= r.Written {
+	if end <= first || end >= r.Written || rc.redo.mayHaveAdded(last) {
 		return false, nil
 	}
 	m, _, err := rc.files.readManifest()

@@ -3,6 +3,7 @@ package model
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"slices"
@@ -92,11 +93,11 @@ func (w *world) removeFiles(dir string, bases []int64, argument byte) map[string
 }
 
 func (w *world) putBack(files map[string][]byte) {
-	for name, content := range files {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
 		_ = w.disk.Remove(name) // an empty file may have taken its place
 		f, err := w.disk.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
 		w.must(err)
-		_, err = f.WriteAt(content, 0)
+		_, err = f.WriteAt(files[name], 0)
 		w.must(errors.Join(err, f.Sync(), f.Close(), w.disk.SyncDir(path.Dir(name))))
 	}
 }

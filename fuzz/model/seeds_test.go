@@ -43,6 +43,7 @@ func durabilitySeeds() (s seeds) {
 	// Files are removed while the journal has the last records.
 	s.add(fsync, journaled+"a j a j !0 !1 r a j !1 !5 !2 !3", "")
 	s.add(fsync|tinySegments, "a j _0 a f B !5 !0", "")
+	s.add(fsync|tinySegments, "a0 a0 a50 !0 U50 a0 !0 d0 !21", "")
 	s.add(fsync, "n1 a j a j n0 !0", "")
 
 	// Other operations run between the submit of a write to the journal and its end.
