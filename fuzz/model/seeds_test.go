@@ -40,6 +40,9 @@ func durabilitySeeds() (s seeds) {
 	s.add(tinySegments|smallThresholds, "l8 v0 f l8 t60 l8 v0 f", "")
 	s.add(fsync|probesAlways|smallThresholds, journaled+"g2 j a j g2 j * a j a j k a j", "t100|v t100")
 
+	// The release of a slot fails to reach the disk, and the log is created again.
+	s.add(fsync|directWrites|twoDirectories|probesAlways, "b0 E3 D0 E3 b0", "")
+
 	// Files are removed while the journal has the last records.
 	s.add(fsync, journaled+"a j a j !0 !1 r a j !1 !5 !2 !3", "")
 	s.add(fsync|tinySegments, "a j _0 a f B !5 !0", "")
