@@ -40,6 +40,9 @@ func durabilitySeeds() (s seeds) {
 	s.add(tinySegments|smallThresholds, "l8 v0 f l8 t60 l8 v0 f", "")
 	s.add(fsync|probesAlways|smallThresholds, journaled+"g2 j a j g2 j * a j a j k a j", "t100|v t100")
 
+	// A reset is interrupted after it has removed the producers.
+	s.add(tinyThresholds|shortTimes|plainDisk|resumesMoves, "T0 _252 F193 Z21 _6 T0", "")
+
 	// The release of a slot fails to reach the disk, and the log is created again.
 	s.add(fsync|directWrites|twoDirectories|probesAlways, "b0 E3 D0 E3 b0", "")
 
