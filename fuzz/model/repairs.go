@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path"
+	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/storage/batchcheck"
@@ -16,6 +17,9 @@ import (
 func (w *world) damageAndRepair(p *partition, offset int64, argument byte) error {
 	if p.cleanedTo > 0 || w.hasGaps || w.wasFull || p.move != nil || offset >= p.end || p.batchBase(offset) < p.start {
 		return nil
+	}
+	if p.hasFillerInTransaction(offset) {
+		return nil // the filler might replace the marker, so such a replica needs a whole copy
 	}
 	w.plan = plan{}
 	w.disk.SetHook(nil)
@@ -46,6 +50,12 @@ func (w *world) damageAndRepair(p *partition, offset int64, argument byte) error
 	w.reach("a repair")
 	p.revision++
 	return w.check(p, p.log)
+}
+
+// hasFillerInTransaction reports whether an offset lies in a filler at which a transaction is open.
+func (p *partition) hasFillerInTransaction(offset int64) bool {
+	at := slices.IndexFunc(p.batches, func(b batch) bool { return b.bytes.NextOffset() > offset })
+	return at >= 0 && p.batches[at].bytes.IsFiller() && slices.ContainsFunc(p.markers()[:at], func(marker int) bool { return marker > at })
 }
 
 // flipBit durably changes a bit of the batch with a base offset. The argument selects the byte.
