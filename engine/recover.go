@@ -80,6 +80,9 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 			return nil, err
 		}
 		mark = max(least, m.End())
+		if end := rc.redo.end(); end > m.Start { // the journal continues a segment that was on the disk
+			mark = max(mark, end)
+		}
 		if mark > rc.offsets.logStart.Load() {
 			return nil, &segment.CorruptError{Path: rc.files.path(""), Err: fmt.Errorf("%w: no segment, synced up to offset %d", errGone, mark)}
 		}

@@ -50,6 +50,7 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync, journaled+"a j a j !0 !1 r a j !1 !5 !2 !3", "")
 	s.add(fsync|tinySegments, "a j _0 a f B !5 !0", "")
 	s.add(fsync|tinySegments, "a0 a0 a50 !0 U50 a0 !0 d0 !21", "")
+	s.add(fsync, "a0 j0 H255 d255 !1", "")
 	s.add(fsync, "n1 a j a j n0 !0", "")
 
 	// Other operations run between the submit of a write to the journal and its end.

@@ -2,6 +2,7 @@ package secondreader
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -83,8 +84,12 @@ func (d *Directory) Recover(topic Topic, partition int32) (*Log, error) {
 		if r.mark > r.log.Start {
 			return nil, damaged("it has no segment, but the mark is %d", r.mark)
 		}
-		if m := r.readManifest(); m != nil && m.end() > r.log.Start {
+		m := cmp.Or(r.readManifest(), &manifest{})
+		if m.end() > r.log.Start {
 			return nil, damaged("it has no segment, but a listed one ends at %d", m.end())
+		}
+		if n := len(r.redo); n > 0 && r.redo[n-1].to > max(r.log.Start, m.start) {
+			return nil, damaged("it has no segment, but the journal has records up to %d", r.redo[n-1].to)
 		}
 		return &Log{Start: r.log.Start, End: r.log.Start}, nil
 	}
