@@ -63,7 +63,8 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 	}
 	d.mu.redo = map[string]*redo{}
 	for _, dirName := range slices.Sorted(maps.Keys(old.Logs)) { // in a fixed order, so that a seed can be replayed
-		if x := (&redo{Redo: *old.Logs[dirName]}); d.needsRedo(dirName, x) {
+		// After an error the files must stay for the next start.
+		if x := (&redo{Redo: *old.Logs[dirName]}); d.needsRedo(dirName, x) || d.Err() != nil {
 			d.mu.redo[dirName] = x
 		} else {
 			delete(old.Logs, dirName)

@@ -40,6 +40,9 @@ func durabilitySeeds() (s seeds) {
 	s.add(tinySegments|smallThresholds, "l8 v0 f l8 t60 l8 v0 f", "")
 	s.add(fsync|probesAlways|smallThresholds, journaled+"g2 j a j g2 j * a j a j k a j", "t100|v t100")
 
+	// A start fails while it creates the directory of a log that is only in the journal.
+	s.add(fsync, "j a j * p", "E3|E4|E5|E6")
+
 	// A reset is interrupted after it has removed the producers.
 	s.add(tinyThresholds|shortTimes|plainDisk|resumesMoves, "T0 _252 F193 Z21 _6 T0", "")
 
