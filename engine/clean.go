@@ -197,11 +197,14 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	l.mu.Lock()
 	lastOf := o.lastBatches()
 	l.mu.Unlock()
-	if _, err := l.Flush(); err != nil {
+	if _, err := l.Sync(); err != nil {
 		return nil, err
 	}
-	// A recovery takes batches of the journal only above the mark in the table. So the mark must be
-	// durable before offsets below it disappear.
+	// Above the mark in the table, a recovery takes batches of the journal and expects no gap. So the
+	// mark must be durable before offsets below it disappear. NoteSync would ignore a full disk.
+	if err := l.note(noteForce); err != nil {
+		return nil, err
+	}
 	if err := l.files.dir.syncTable(); err != nil {
 		return nil, err
 	}

@@ -254,6 +254,7 @@ func (l *Log) note(why noteReason) error {
 	o.noteStateLocked()
 	l.mu.Unlock()
 	if err := l.slot.write(l.files.dir.table); err != nil {
+		l.slot.notedEnd = -1 // Tick tries again
 		return l.files.fail(err)
 	}
 	l.slot.notedEnd = inFile

@@ -354,6 +354,9 @@ func removalSeeds() (s seeds) {
 	s.add(compacted|smallThresholds, "L* a0 a1 r x5 a0 r x5 a65 a224 r a0 r H255 c c2 c18 c2 x10 c2 x100 c", "2|130")
 	s.add(compacted|tinySegments|smallThresholds, "L1 a0 r x20 a0 r a1 H255 c", "")
 
+	// A full disk has kept the mark of a roll from the table.
+	s.add(compacted|directWrites|tinySegments|twoDirectories|probesAlways|largeJournalFiles|largeSegments, "a0 H255 r0 c0 a3 a3 F195 a2 H255 c0", "")
+
 	// Three transactions are open, and the one in the middle ends first.
 	s.add(0, "T U + A1 * A0 = k r H255 P2 c", "|r")
 
