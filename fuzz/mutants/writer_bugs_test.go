@@ -12,7 +12,7 @@ var writerBugs = []bug{
 	{"a full table of keys marks the whole segment as clean", "engine/clean.go",
 		`p.done.Full = true`, `p.done.Full, keys.latest = true, next-1`, false},
 	{"the batch that makes another one obsolete is not flushed first", "engine/clean.go",
-		`l.Flush()`, `l.FlushedTo(), error(nil)`, false},
+		`l.Sync()`, `l.FlushedTo(), error(nil)`, false},
 	{"compaction begins before the table is synced", "engine/clean.go",
 		"l.files.dir.syncTable(); err != nil {\n\t\treturn nil, err", "error(nil); err != nil {\n\t\treturn nil, err", false},
 	{"compaction cleans a topic that is not compacted", "engine/clean.go",
