@@ -132,10 +132,14 @@ func (l *Log) decideStart(o *opened, start int64) error {
 	})
 }
 
-// beforeRoll makes sure that a log with several segments has a manifest. The caller holds work.
+// beforeRoll makes sure that a log with several segments has a manifest and a durable slot. Without
+// the slot, a start could take an unsynced first segment for a damaged one. The caller holds work.
 func (l *Log) beforeRoll(o *opened) error {
 	if len(o.list.segments) > 1 || l.LogStart() > 0 {
 		return nil
+	}
+	if err := l.files.dir.syncTable(); err != nil {
+		return err
 	}
 	// No earlier roll can be writing the file, so this one need not wait for slot.mu.
 	return l.files.writeManifest(&manifest.Manifest{})

@@ -43,6 +43,9 @@ func durabilitySeeds() (s seeds) {
 	// A start fails while it creates the directory of a log that is only in the journal.
 	s.add(fsync, "j a j * p", "E3|E4|E5|E6")
 
+	// The power fails in the first roll of a log, and the next process ends before it has recovered the log.
+	s.add(fsync|compacted|tinySegments|twoDirectories, "q246 k0 T0 U0 * V0", "h54|h58|h62|h66")
+
 	// A reset is interrupted after it has removed the producers.
 	s.add(tinyThresholds|shortTimes|plainDisk|resumesMoves, "T0 _252 F193 Z21 _6 T0", "")
 
