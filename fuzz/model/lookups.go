@@ -359,6 +359,8 @@ func (c complaints) Handle(_ context.Context, r slog.Record) error {
 	case has("no entries") && w.hasJointMarkers: // the second marker of a write gets no entry
 	case has("transaction index") && slices.ContainsFunc(w.partitions, func(p *partition) bool { return p.cleanedTo > 0 }):
 		// After a compaction, the batches may show an abort that the index does not need.
+	case has("transaction index") && w.hasGaps && slices.ContainsFunc(w.partitions, func(p *partition) bool { return p.start > 0 }):
+		// So they may if a replay has forgotten a transaction at a gap among deleted records.
 	case slices.ContainsFunc([]string{"rebuil", "ignored", "does not match", "does not fit", "damaged", "missing", "rewritten"}, has):
 		w.complaint = cmp.Or(w.complaint, text)
 	}
