@@ -313,9 +313,10 @@ func (d Damage) walk(offset int64, fn func(batchcheck.Step) bool) (next int64, e
 	return next, nil
 }
 
-// hasStrayEnd reports whether bytes follow the last record of a sealed segment. No record is missing, but
-// compaction and searches by time fail there, so it is worth a repair from another replica. Without one,
-// only whole batches count: their file was put back, and overlaps the next segment.
+// hasStrayEnd reports whether bytes follow the last record of a sealed segment. No record is
+// missing, but compaction and searches by time fail there, so it is worth a repair from another
+// replica. Without one, only whole batches count: their file was put back, and overlaps the next
+// segment.
 func (d Damage) hasStrayEnd(s batchcheck.Step, sealed bool) bool {
 	isStray := sealed && !s.Header.Known && s.DamagedBytes > 0 && s.Skipped.From == s.Skipped.To
 	return isStray && (!d.l.files.config.Load().Alone || !errors.Is(s.Cause, batchcheck.ErrNoBatch))

@@ -19,9 +19,9 @@ type verifiedScan struct {
 	onBatch  func(record.Batch) error
 	onDamage func(damagelist.Range) // is called between the batches around the range
 
-	// onDeletedGap is called for offsets without batches that begin below logStart. Nothing reports or
-	// repairs missing records there, so the marker of an open transaction may be gone for good. Such a
-	// transaction has only deleted records so far, and can be forgotten.
+	// onDeletedGap is called for offsets without batches that begin below logStart. Nothing reports
+	// or repairs missing records there, so the marker of an open transaction may be gone for good.
+	// Such a transaction has only deleted records so far, and can be forgotten.
 	onDeletedGap func(from int64)
 	logStart     int64
 }

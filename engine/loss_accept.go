@@ -173,8 +173,8 @@ func (l *Log) openWithoutEnd(damage error) error {
 	return l.open(false)
 }
 
-// isAboutMissingRecords reports whether a recovery has failed because a segment is gone or ends early,
-// and not because of invalid bytes.
+// isAboutMissingRecords reports whether a recovery has failed because a segment is gone or ends
+// early, and not because of invalid bytes.
 func (pf *partitionFiles) isAboutMissingRecords(damage error) bool {
 	if errors.Is(damage, errGone) {
 		return true
@@ -230,9 +230,10 @@ func (o *opened) planFills() (plans []fillPlan, isComplete bool, err error) {
 	return plans, isComplete, nil
 }
 
-// epochsFrom returns the leader epochs for fillers that begin at an offset. The log forgets its epochs
-// below LogStart, but a segment may still have batches there. Fillers then continue the epoch of the last
-// such batch, because a lower one would count as corruption. The caller holds work.
+// epochsFrom returns the leader epochs for fillers that begin at an offset. The log forgets its
+// epochs below LogStart, but a segment may still have batches there. Fillers then continue the
+// epoch of the last such batch, because a lower one would count as corruption. The caller holds
+// work.
 func (o *opened) epochsFrom(offset int64) (epochs logstate.Epochs, err error) {
 	o.mu.Lock()
 	known := o.epochs.Clone()

@@ -112,7 +112,8 @@ func (o *opened) loadState(ls listing, end, through, snapshot int64) (from int64
 	return o.replayedFrom, err
 }
 
-// passDeletedGap forgets the open transactions where a replay lacks deleted records; see verifiedScan.
+// passDeletedGap forgets the open transactions where a replay lacks deleted records; see
+// verifiedScan.
 func (o *opened) passDeletedGap(from int64) {
 	if len(o.producers.Open) > 0 {
 		o.producerFiles.noteProducer(from)

@@ -118,8 +118,8 @@ func (l *Log) noteLostJournal() {
 	}
 }
 
-// hasIndexOfActive reports whether the index of the active segment shows that segments behind the one at
-// last were removed. An older copy of the whole directory has no trace of them.
+// hasIndexOfActive reports whether the index of the active segment shows that segments behind the
+// one at last were removed. An older copy of the whole directory has no trace of them.
 func (pf *partitionFiles) hasIndexOfActive(last int64, r *logtable.Record) bool {
 	_, err := pf.dir.fs.Stat(pf.path(offsetName(r.ActiveBase, indexSuffix)))
 	return err == nil && r.ActiveBase > last
@@ -189,8 +189,9 @@ func (pf *partitionFiles) trimSegment(base, oldEnd int64) (end int64, err error)
 }
 
 // unlistLast prepares the manifest for continueAt. The last one of the given segments ends at
-// reached. It loses its entry, so the next open judges it by its batches. An entry that it contradicts
-// stays, because the file may be a copy from before a compaction. The caller holds slot.mu.
+// reached. It loses its entry, so the next open judges it by its batches. An entry that it
+// contradicts stays, because the file may be a copy from before a compaction. The caller holds
+// slot.mu.
 func (pf *partitionFiles) unlistLast(bases []int64, reached, logStart int64) error {
 	m, ok, err := pf.readManifest()
 	if err != nil {

@@ -19,9 +19,10 @@ import (
 
 // Repair writes a segment again, from its good batches and from pieces of other copies of the log.
 // Replicas have the same batches at the same offsets, but not the same segments, so a piece is a
-// range of offsets. Where the other copy has recorded a loss, this log takes the filler for its damaged
-// offsets only. The new files replace the old one in the steps of a compaction, and only when they are
-// complete. So a crash or a failed repair loses nothing. One goroutine at a time uses a Repair.
+// range of offsets. Where the other copy has recorded a loss, this log takes the filler for its
+// damaged offsets only. The new files replace the old one in the steps of a compaction, and only
+// when they are complete. So a crash or a failed repair loses nothing. One goroutine at a time uses
+// a Repair.
 type Repair struct {
 	l    *Log
 	need batchcheck.Range // the offsets that the next piece must begin with
@@ -301,8 +302,8 @@ func (r *Repair) checkCompaction() error {
 	return nil
 }
 
-// checkTransactions returns an error if a filler may have taken the place of a transaction's marker. The
-// source has then aborted the transaction at an offset where this log has a record.
+// checkTransactions returns an error if a filler may have taken the place of a transaction's
+// marker. The source has then aborted the transaction at an offset where this log has a record.
 func (r *Repair) checkTransactions() error {
 	l, g := r.l, &r.gap
 	if !g.hasFillers {
@@ -407,8 +408,8 @@ func (r *Repair) prepareSwap(next int64) (at int, err error) {
 	if err := l.files.dir.lowerCleaned(l.files.dirName, r.changesFrom); err != nil {
 		return 0, err
 	}
-	// After a crash, a compacted segment that differs from the manifest would count as missing. Missing
-	// records must stay so until the commit.
+	// After a crash, a compacted segment that differs from the manifest would count as missing.
+	// Missing records must stay so until the commit.
 	if old := (batchcheck.Range{From: r.old.Base(), To: r.end}); len(r.to.parts) > 1 && !l.files.isMissing(old) {
 		pending := manifest.Segment{Base: old.From, End: old.To, Size: manifest.AnySize}
 		if err := l.updateManifest(r.o, func(m *manifest.Manifest) { m.Pending = pending }); err != nil {
@@ -420,8 +421,8 @@ func (r *Repair) prepareSwap(next int64) (at int, err error) {
 	if err := r.o.sums.dropAbove(&l.files, r.old.Base()); err != nil {
 		return 0, err
 	}
-	// A replay may have written later indexes without the first batch of that transaction. No comparison
-	// with the batches of their own segments would show that.
+	// A replay may have written later indexes without the first batch of that transaction. No
+	// comparison with the batches of their own segments would show that.
 	if r.leavesTransactionOpen {
 		if err := r.o.distrustFrom(at + 1); err != nil {
 			return 0, err

@@ -16,8 +16,8 @@ import (
 // which that copy has no records stay filled. The log changes in one atomic step, in Complete. One
 // goroutine at a time uses a Healing.
 //
-// An error that wraps batchcheck.ErrUnfit means that the copy has records which this log must not take,
-// so the two stay different. Found then returns the first of them.
+// An error that wraps batchcheck.ErrUnfit means that the copy has records which this log must not
+// take, so the two stay different. Found then returns the first of them.
 type Healing struct {
 	l      *Log
 	filler record.Batch // a filler or a loss marker
@@ -28,8 +28,8 @@ type Healing struct {
 	to *replacement // nil until the first record arrives
 	// lacks means that the copy has lost or deleted some offsets between the last record and need.
 	lacks bool
-	// isCompacted means that the copy has removed records of the range, and mayLackRemovals that tombstones
-	// or markers may be among them.
+	// isCompacted means that the copy has removed records of the range, and mayLackRemovals that
+	// tombstones or markers may be among them.
 	isCompacted, mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
@@ -137,7 +137,8 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
 }
 
-// checkLoss returns an error if either log has changed since the loss in a way that the other would contradict.
+// checkLoss returns an error if either log has changed since the loss in a way that the other would
+// contradict.
 func (h *Healing) checkLoss() error {
 	if (h.isCompacted && h.mayLackRemovals) || h.l.compaction.current().RemovedTo > h.found {
 		return unfit("compaction has removed later tombstones or markers, so deleted records could return")
@@ -187,8 +188,8 @@ func (h *Healing) fillUpTo(offset int64) error {
 
 var errMarkerLost = unfit("the outcome of a transaction is lost")
 
-// Complete puts the records that have arrived in the place of the filler, also if Need is not empty. It
-// returns false if there were none. It blocks.
+// Complete puts the records that have arrived in the place of the filler, also if Need is not
+// empty. It returns false if there were none. It blocks.
 func (h *Healing) Complete() (healed bool, err error) {
 	l := h.l
 	if h.to == nil {
@@ -216,8 +217,8 @@ func (h *Healing) Complete() (healed bool, err error) {
 	return true, nil
 }
 
-// rebuildTxnIndexes writes the indexes that install has left out or removed. A follower has no readers
-// that would do so, and offline tools need the files.
+// rebuildTxnIndexes writes the indexes that install has left out or removed. A follower has no
+// readers that would do so, and offline tools need the files.
 func (h *Healing) rebuildTxnIndexes() error {
 	err := h.l.withOpened(func(o *opened) {
 		for i := o.list.findOrFirst(h.filler.BaseOffset()); i < len(o.list.txns); i++ {
@@ -313,8 +314,8 @@ func (h *Healing) install() error {
 	return l.deleteBelowStart()
 }
 
-// dropDerivedState durably removes the files that were derived without the new records. segments begin
-// with that of the filler. The files of the log are closed, and the caller holds slot.mu.
+// dropDerivedState durably removes the files that were derived without the new records. segments
+// begin with that of the filler. The files of the log are closed, and the caller holds slot.mu.
 func (h *Healing) dropDerivedState(segments []*segment.Segment) error {
 	l, pf := h.l, &h.l.files
 	if err := pf.unlink(AbortSumsName); err != nil {
@@ -349,8 +350,8 @@ func (h *Healing) Close() {
 	}
 }
 
-// splitFiller makes two fillers of one that has an offset inside. A truncation at that offset then keeps
-// the offsets below it, which may be committed. It blocks.
+// splitFiller makes two fillers of one that has an offset inside. A truncation at that offset then
+// keeps the offsets below it, which may be committed. It blocks.
 func (l *Log) splitFiller(offset int64) error {
 	v, i, err := SegmentsOf(l).find(offset)
 	if err != nil {

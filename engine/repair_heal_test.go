@@ -56,7 +56,8 @@ func heal(l, source *Log) (unfit error) {
 	}
 }
 
-// afterEachCut runs a change on a log, and then checks each state that a power failure could have left.
+// afterEachCut runs a change on a log, and then checks each state that a power failure could have
+// left.
 func (w *world) afterEachCut(c Config, prepare, change func(*Log), check func(*world, *Log)) {
 	var cuts []*vfs.Mem
 	disk, random := w.mem(), rand.New(rand.NewPCG(5, 6))
@@ -81,7 +82,8 @@ func (w *world) afterEachCut(c Config, prepare, change func(*Log), check func(*w
 	}
 }
 
-// wantLetters compares a log of single records with one letter for each offset: r is a record, and - is lost.
+// wantLetters compares a log of single records with one letter for each offset: r is a record, and
+// - is lost.
 func (w *world) wantLetters(l *Log, want ...string) {
 	w.t.Helper()
 	all, err := w.read(l, 0, l.LogEnd())

@@ -81,7 +81,8 @@ func (d Damage) Examine() error {
 			return err
 		}
 		s, end := v.segments[i], v.nextBase(i)
-		// Damage among deleted records does not count, so the suspicion stays if it hides the first record.
+		// Damage among deleted records does not count, so the suspicion stays if it hides the first
+		// record.
 		if first := d.firstChecked(); s.Base() < first && isCorrupt(s.CheckAt(first, true, readableEpochs(d))) {
 			continue
 		}
@@ -103,8 +104,8 @@ func (d Damage) Examine() error {
 	return nil
 }
 
-// readAsClient looks up each batch of a segment through its open file and its index, which a walk does
-// not use. It returns the first error. It blocks.
+// readAsClient looks up each batch of a segment through its open file and its index, which a walk
+// does not use. It returns the first error. It blocks.
 func (d Damage) readAsClient(s *segment.Segment, end int64) error {
 	epochs := readableEpochs(d)
 	failed := s.CheckAt(s.Base(), true, epochs)

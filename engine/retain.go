@@ -169,8 +169,8 @@ func (l *Log) retentionTimestamp(v *view, i int, wall int64, hasCopy bool) (int6
 	if isFuture {
 		return written.UnixMilli(), err
 	}
-	// The next segment may have a backfill with old timestamps. The missing records were appended before
-	// its last write, and other replicas may still have them.
+	// The next segment may have a backfill with old timestamps. The missing records were appended
+	// before its last write, and other replicas may still have them.
 	return max(timestamp, written.UnixMilli()), err
 }
 
@@ -265,8 +265,8 @@ func (l *Log) deleteSegments(o *opened, n int, now int64) error {
 	return nil
 }
 
-// DeleteBefore durably moves LogStart up to offset, and deletes the segments that lie wholly below it.
-// The other records below it can no longer be read. It blocks.
+// DeleteBefore durably moves LogStart up to offset, and deletes the segments that lie wholly below
+// it. The other records below it can no longer be read. It blocks.
 func (l *Log) DeleteBefore(offset int64) error {
 	l.work.Lock()
 	defer l.work.Unlock()

@@ -13,8 +13,9 @@ func (w *world) wantBases(l *Log, want ...int64) {
 	}
 }
 
-// trimAndStop moves the start, and stops the process with the deleted segments still in place. A crash
-// leaves that state, and so do Kafka and earlier releases until their next check of retention.
+// trimAndStop moves the start, and stops the process with the deleted segments still in place. A
+// crash leaves that state, and so do Kafka and earlier releases until their next check of
+// retention.
 func (w *world) trimAndStop(l *Log, offset int64, stop func(*world)) {
 	w.t.Helper()
 	deleted := map[int64][]byte{}

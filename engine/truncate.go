@@ -12,9 +12,10 @@ import (
 	"github.com/millrace/millrace/segment"
 )
 
-// TruncateTo cuts the log at offset, or at the base offset of the batch that contains it, unless that is
-// a filler. No append may run at the same time. The segment that is cut is copied into a new file, because
-// published bytes never change and readers may hold slices of the old file. It blocks.
+// TruncateTo cuts the log at offset, or at the base offset of the batch that contains it, unless
+// that is a filler. No append may run at the same time. The segment that is cut is copied into a
+// new file, because published bytes never change and readers may hold slices of the old file. It
+// blocks.
 func (l *Log) TruncateTo(offset int64) error {
 	if err := l.splitFiller(offset); err != nil {
 		return err

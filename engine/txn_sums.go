@@ -123,9 +123,9 @@ func parseAbortSums(b []byte) (list abortSums) {
 	return list
 }
 
-// HasAllAborted reports whether entries, which are ordered by marker, include all aborted transactions
-// with a marker between two offsets. sums is the content of millrace-aborts. isKnown is false if that
-// file does not tell.
+// HasAllAborted reports whether entries, which are ordered by marker, include all aborted
+// transactions with a marker between two offsets. sums is the content of millrace-aborts. isKnown
+// is false if that file does not tell.
 func HasAllAborted(sums []byte, entries []index.Aborted, from, to int64) (isComplete, isKnown bool) {
 	for _, sum := range parseAbortSums(sums) {
 		switch {

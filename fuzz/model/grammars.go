@@ -95,7 +95,8 @@ var moves = &swarm.Grammar{
 	Longest:   longestScript / 2,
 }
 
-// derivedState writes indexes, leader epochs and producer files, and reads them again or rebuilds them.
+// derivedState writes indexes, leader epochs and producer files, and reads them again or rebuilds
+// them.
 var derivedState = &swarm.Grammar{
 	Header:    randomOptions(0, 0),
 	Required:  []string{"y|I|i|T U V|T A|e y|T r A", "i|T|e a|U|V|g|a r", "t|Y|k|q|p|O|W|u|t i k|f t i k"},

@@ -23,9 +23,9 @@ const (
 	returnsFirstSegments // the files are put back while the broker runs
 )
 
-// probeRemovedFiles commits a batch, and checks what its only replica does if files are removed after a kill.
-// DamageTwin damages only settled files, whereas here the journal may have the last records. Bits 2 and 3 of
-// the argument select the number of segments.
+// probeRemovedFiles commits a batch, and checks what its only replica does if files are removed
+// after a kill. DamageTwin damages only settled files, whereas here the journal may have the last
+// records. Bits 2 and 3 of the argument select the number of segments.
 func (w *world) probeRemovedFiles(p *partition, argument byte) error {
 	if err := w.burst(p, 0); err != nil {
 		return err
@@ -102,7 +102,8 @@ func (w *world) putBack(files map[string][]byte) {
 	}
 }
 
-// openAlone opens a log that may be offline because of damage. in is the log directory that it was in.
+// openAlone opens a log that may be offline because of damage. in is the log directory that it was
+// in.
 func (w *world) openAlone(p *partition, in wire.UUID) *engine.Log {
 	l := w.dirs.Log(p.topic, p.id, p.number, p.config, in)
 	err := w.retry(func() error { _, err := l.Producers(); return err })
@@ -112,7 +113,8 @@ func (w *world) openAlone(p *partition, in wire.UUID) *engine.Log {
 	return l
 }
 
-// checkFilled checks that a log has its old start and end, and that each batch is served or listed as lost.
+// checkFilled checks that a log has its old start and end, and that each batch is served or listed
+// as lost.
 func (w *world) checkFilled(p *partition, l *engine.Log, start int64, mayHaveLost bool) {
 	if l.LogStart() != start || l.LogEnd() != p.end || l.Damaged() || len(engine.Losses(l)) > 0 {
 		w.failf("%v has the offsets %d to %d and lacks %v, want %d to %d", p, l.LogStart(), l.LogEnd(), engine.Losses(l), start, p.end)

@@ -43,7 +43,8 @@ func durabilitySeeds() (s seeds) {
 	// A start fails while it creates the directory of a log that is only in the journal.
 	s.add(fsync, "j a j * p", "E3|E4|E5|E6")
 
-	// The power fails in the first roll of a log, and the next process ends before it has recovered the log.
+	// The power fails in the first roll of a log, and the next process ends before it has recovered
+	// the log.
 	s.add(fsync|compacted|tinySegments|twoDirectories, "q246 k0 T0 U0 * V0", "h54|h58|h62|h66")
 
 	// A reset is interrupted after it has removed the producers.
@@ -64,16 +65,19 @@ func durabilitySeeds() (s seeds) {
 		"a|a f|a j|r a|t0 a|t200 a|Z200 a|D a|u a|x110|m1 a|M1 a|q4|k|p4|p8|v w|v t0 a|E0 w|E1 w|E0 f|F0 w|o0 w")
 	s.add(fsync|directWrites|probesAlways, "B B "+stream+"J * w a J w", "l3|l3 s|r a|t200 a|u a|k|p8|v w")
 
-	// A submitted write is refused, lost or cut short, and a shorter one or a void entry takes its place.
+	// A submitted write is refused, lost or cut short, and a shorter one or a void entry takes its
+	// place.
 	s.add(fsync|probesAlways|largeJournalFiles, "B B B z160 a n1 a z0 * a J w a j", "J3|J5 w|J7 w|J7 v w v j|J7 t0|J7 w D|J7 x110 w|J1 v w|J1 p8")
 
-	// The first journal write of a log fails while an operation that removes its records waits for it.
+	// The first journal write of a log fails while an operation that removes its records waits for
+	// it.
 	s.add(fsync, "B A J E1 *", "t0|Z9|D")
 
 	// A crash interrupts a truncation to the end of a listed segment that ends with a gap.
 	s.add(fsync, "g167 t85 A116 v t133", "")
 
-	// A power cut keeps the checkpoint with an epoch whose only batch it loses, and a clean stop follows.
+	// A power cut keeps the checkpoint with an epoch whose only batch it loses, and a clean stop
+	// follows.
 	s.add(fsync|largeJournalFiles|tinyThresholds|denseIndex|plainDisk, "B255 e186 a64 x110 p246 q171", "")
 
 	// A kill leaves a sealed segment that is not synced.
@@ -148,7 +152,8 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync|directWrites|largeSegments|smallThresholds, "z1 l9 j l159 j p", "")
 	s.add(fsync|directWrites|largeSegments|smallThresholds|tinyThresholds, "z1 l9 s l9 s p", "")
 
-	// The disk is behind. Logs change between the journal and their own files, and other work takes turns.
+	// The disk is behind. Logs change between the journal and their own files, and other work takes
+	// turns.
 	s.add(fsync|probesAlways|smallThresholds|otherDisk, "B B G1 z20 B B z3 B B z0 B B a j * G0 B B", "v j x110 v w|E1 B|o16 x110 w|p8")
 	s.add(fsync|directWrites|probesAlways|smallThresholds|startsBehind|otherDisk, "B B z40 B B z9 B B B * z0 B p B",
 		"v B|x110 v w|x110 E1 w|x110 F64 w|l9 v r|t200|r H255 P2 v c")
@@ -236,7 +241,8 @@ func durabilitySeeds() (s seeds) {
 	// Time and a full index end a segment.
 	s.add(smallThresholds|shortTimes, "T y9 r A y5 K H255 x30 R x20 w x60 w x60 w * a p", "Q|D x20 w|d255 R k x20 w x20 w")
 
-	// The engine refuses wrong sequences and old epochs, also after it has forgotten all about its files.
+	// The engine refuses wrong sequences and old epochs, also after it has forgotten all about its
+	// files.
 	s.add(smallThresholds, "T y5 r C2 T U e I1 y9 r A3 y9 r A * Q", "q|O|v O|H255 d20 O q")
 
 	// A truncation goes below the high watermark, or just below a producer file. The log grows again.
@@ -247,7 +253,8 @@ func durabilitySeeds() (s seeds) {
 	s.add(twoDirectories|shortTimes, "C62 x221 a26 r m254 y117 E* m47", "56|57|58")
 	s.add(twoDirectories|shortTimes, "C62 x221 a26 r m254 y117 E57 m46", "")
 
-	// A batch is damaged and repaired: the first one, one of a transaction, a marker, or the last one.
+	// A batch is damaged and repaired: the first one, one of a transaction, a marker, or the last
+	// one.
 	s.add(smallThresholds|probesAlways, "y3 e T4 A I1 r e y3 W* a q W200", "0|1|110|125|255")
 	s.add(fsync|tinySegments|tinyThresholds, journaled+"T j A j l5 j W* p a j", "40|130")
 
@@ -258,13 +265,15 @@ func durabilitySeeds() (s seeds) {
 	s.add(twoDirectories|smallThresholds|resumesMoves, "y9 T A r y9 m254 m251 * y2 m q", "m2 m20|y15 m4 m0|p|r y2 k t100")
 	s.add(fsync|twoDirectories|tinyThresholds|resumesMoves, "y9 T A r y9 m254 m251 * y2 m q", "y15 m4 m0|p|f p H255 d200 R|t40 y15 k")
 
-	// Two starts each discard a copy while the first one is not deleted yet. Both follow the same probes.
+	// Two starts each discard a copy while the first one is not deleted yet. Both follow the same
+	// probes.
 	s.add(twoDirectories|smallThresholds, "a f v1 E63 k1 m1 m254 v1 E63 k1", "")
 
 	// A follower appends fillers, also while only the journal has them.
 	s.add(fsync|probesAlways|smallThresholds|twoDirectories, journaled+"T j v _1 j _4 j e _255 j a j *", "v t40|q O|m1 p|H255 d40 u q")
 
-	// The sync of a clean stop fails. The next process must write the records again before it syncs them.
+	// The sync of a clean stop fails. The next process must write the records again before it syncs
+	// them.
 	s.add(smallThresholds, "a q a E3 q q", "")
 
 	// The file system cannot allocate space ahead.
@@ -418,7 +427,8 @@ func removalSeeds() (s seeds) {
 	s.add(0, "a160 r x30 a160 x10 a160 r x10 a H255 q R1 R1 R1 R1", "")
 	s.add(smallThresholds, "P2 a160 a160 r x30 a161 r x30 a162 r H255 c R x10 R1 R1", "")
 
-	// Compaction keeps fillers and their markers, and retention takes their age from the next segment.
+	// Compaction keeps fillers and their markers, and retention takes their age from the next
+	// segment.
 	s.add(compacted|smallThresholds, "a0 T1 _1 _4 a0 _24 a1 r H255 c a3 r H255 x100 c a3 r H255 x100 c u1 q", "")
 	s.add(smallThresholds, "* r x40 a r a H255 x20 u R q R1 R1", "_1|a _1 _4")
 
@@ -519,7 +529,8 @@ func removalSeeds() (s seeds) {
 // The low byte of the options is half of what a part has above 60 bytes.
 func uploadSeeds() (s seeds) {
 	for _, options := range []uint16{smallThresholds | 45, smallThresholds | tinyThresholds | 255} {
-		// Parts end at each distance from their limit, with timestamps that rise, fall or are missing.
+		// Parts end at each distance from their limit, with timestamps that rise, fall or are
+		// missing.
 		s.add(options, "a a a4 a97 e a130 a163 a28 a192 a1 r * a224 a225 r u a160 a r", "u|e|u R k|w9 e|d100|u d100|u d255|g1")
 		// Transactions end in their segment or in a later one.
 		s.add(options, "T U1 a r u * r u T A r u R q U", "A C1|C A1|A1 T r A|a r A2 A3|C r u A1|A T r u A1 r A|A A1 r u d60 k")

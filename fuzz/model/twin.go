@@ -195,8 +195,8 @@ func (w *twins) start(n *node) {
 	n.log = n.dir.Log("t", wire.UUID{1}, 0, n.config)
 }
 
-// touch sets the modification time of a log file, because the disk in memory has no clock. A spare file
-// has become the last segment by the time that it gets records.
+// touch sets the modification time of a log file, because the disk in memory has no clock. A spare
+// file has become the last segment by the time that it gets records.
 func (n *node) touch(name string, now int64) {
 	if path.Ext(name) == ".spare" {
 		name = n.lastLogFile()

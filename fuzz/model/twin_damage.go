@@ -127,7 +127,8 @@ func (w *twins) damage(op, argument byte) {
 			w.damageFile(names[r.IntN(len(names))], way, r)
 		}
 	})
-	// If only the last batch contradicts the checkpoint, either may be wrong, and the replica is copied.
+	// If only the last batch contradicts the checkpoint, either may be wrong, and the replica is
+	// copied.
 	list := w.appended.batches
 	if n := len(list); w.faults.hasChangedEpochs && (n <= 1 || list[n-2].bytes.LeaderEpoch() != list[n-1].bytes.LeaderEpoch() || w.appended.start > 0) {
 		if w.subject.call(func(*engine.Log) error { return nil }) == nil && engine.DamageOf(w.subject.log).Whole() {
@@ -267,8 +268,8 @@ func (w *twins) noteDamage(name string, before, after []byte) bool {
 	return true
 }
 
-// changesFirstOffset reports whether an entry of a transaction index differs in its first offset. Only
-// the hash of the index shows that if the transaction began in an earlier segment.
+// changesFirstOffset reports whether an entry of a transaction index differs in its first offset.
+// Only the hash of the index shows that if the transaction began in an earlier segment.
 func changesFirstOffset(before, after []byte) bool {
 	const entrySize = 34
 	const from, to = 10, 18
@@ -335,7 +336,8 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 	for _, base := range hidden {
 		f.hidesTimestamp[base] = true
 	}
-	// A preallocated copy may bring back the size in the manifest, with zeros for the removed headers.
+	// A preallocated copy may bring back the size in the manifest, with zeros for the removed
+	// headers.
 	if whole, err := w.twin.disk.Stat(name); err == nil && len(rest) > 0 && len(before) < len(after) && whole.Size() == int64(len(after)) {
 		maps.Copy(f.hidesTimestamp, f.removed)
 	}
@@ -350,7 +352,8 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 	return true
 }
 
-// isInGap reports whether compaction may have removed an offset, and no log file of the subject has it.
+// isInGap reports whether compaction may have removed an offset, and no log file of the subject has
+// it.
 func (w *twins) isInGap(offset int64) bool {
 	return offset < w.appended.cleanedTo && !slices.ContainsFunc(w.files()[".log"], func(name string) bool {
 		batches, _ := secondreader.Split(w.readFile(name), 0)

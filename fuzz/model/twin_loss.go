@@ -12,8 +12,9 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// acceptLoss gives up the missing records of a log without other replicas, and checks the result against
-// the batches that were appended. The script then continues with the fillers in place of the lost ones.
+// acceptLoss gives up the missing records of a log without other replicas, and checks the result
+// against the batches that were appended. The script then continues with the fillers in place of
+// the lost ones.
 func (w *twins) acceptLoss(argument byte) {
 	n := w.subject
 	if w.faults.hasChangedBytes || !w.scrub() {
@@ -50,8 +51,8 @@ func (w *twins) acceptLoss(argument byte) {
 	w.adoptSubject()
 }
 
-// lacksRoomForMarkers reports whether both transactional producers may need an abort marker where only one
-// offset was lost. The engine then refuses the acceptance.
+// lacksRoomForMarkers reports whether both transactional producers may need an abort marker where
+// only one offset was lost. The engine then refuses the acceptance.
 func (w *twins) lacksRoomForMarkers() bool {
 	return len(w.abortedByLoss) > 1 && slices.ContainsFunc(w.appended.batches, func(b batch) bool {
 		return w.isLost(b.bytes.BaseOffset()) && b.bytes.LastOffsetDelta() == 0
@@ -82,9 +83,9 @@ func (w *twins) adoptSubject() {
 	clear(w.versions)
 }
 
-// fillAndHeal gives up the missing records of one replica, and then takes them back from the twin. Bit 0 of
-// the argument makes the pieces single batches, and with bit 3 a first attempt loses its source after one
-// piece. The script goes on with a copy of the twin if fillers stay.
+// fillAndHeal gives up the missing records of one replica, and then takes them back from the twin.
+// Bit 0 of the argument makes the pieces single batches, and with bit 3 a first attempt loses its
+// source after one piece. The script goes on with a copy of the twin if fillers stay.
 func (w *twins) fillAndHeal(argument byte) {
 	n, p := w.subject, &w.appended
 	if n.config.Alone || !w.faults.allowErrors() || w.faults.hasChangedBytes {
@@ -163,8 +164,8 @@ func (w *twins) isAbortedByLoss(index, marker int) bool {
 	}) && slices.ContainsFunc(batches[index:min(marker+1, len(batches))], func(later batch) bool { return w.isLost(later.bytes.BaseOffset()) })
 }
 
-// compareLosses checks that no loss passes for a gap: each offset of a lost batch is refused or lies in a
-// filler, and each filler stays. compareRecords checks that fillers hide no record.
+// compareLosses checks that no loss passes for a gap: each offset of a lost batch is refused or
+// lies in a filler, and each filler stays. compareRecords checks that fillers hide no record.
 func (w *twins) compareLosses(got *reading) {
 	p, l := &w.appended, w.subject.log
 	var served []batch
@@ -174,7 +175,8 @@ func (w *twins) compareLosses(got *reading) {
 	slices.SortFunc(served, func(a, b batch) int { return cmp.Compare(a.bytes.BaseOffset(), b.bytes.BaseOffset()) })
 	filled := acceptedLosses(served, p.start)
 	for _, b := range p.batches {
-		// An older copy of a segment may have brought a batch back, and compaction may have removed it since.
+		// An older copy of a segment may have brought a batch back, and compaction may have removed
+		// it since.
 		isLost := w.isLost(b.bytes.BaseOffset()) && !w.faults.hasChangedBytes
 		if isLost && w.faults.hasPiecesOfTwin && p.cleanedTo > 0 {
 			isLost = w.read(w.twin, false, 1<<20).batches[b.bytes.BaseOffset()] != nil // otherwise the repair has brought a gap

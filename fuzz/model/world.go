@@ -563,7 +563,8 @@ func (w *world) restart(argument byte) error {
 func (w *world) start(syncsTail bool) error {
 	o := engine.DirOptions{FS: watchedDisk{w.disk, w.changed, w.examined, w.has(plainDisk)},
 		BootID: fmt.Sprint("boot ", w.boot), ClusterID: "model", JournalBytes: 24 << 10,
-		// A script can reset w.random, but the names that an earlier process has left must not repeat.
+		// A script can reset w.random, but the names that an earlier process has left must not
+		// repeat.
 		Rand: rand.New(rand.NewPCG(w.random.Uint64(), 1+w.lives)).Uint64,
 		Wall: func() int64 { return w.now },
 		Log:  slog.New(complaints{w}),

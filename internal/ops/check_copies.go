@@ -53,7 +53,8 @@ func checkTruncations(s *Snapshot) Result {
 	return r
 }
 
-// OfDifferences is the name of the check for records that a replica has given up and another copy has.
+// OfDifferences is the name of the check for records that a replica has given up and another copy
+// has.
 const OfDifferences = "differences between replicas"
 
 const differenceRemedy = "decide which copy counts (millrace cluster losses lists the offsets), run millrace cluster move to the brokers that have it, " +
@@ -117,7 +118,8 @@ func (s *Snapshot) absentReplicas(matches func(*client.PartitionState) bool) (id
 	return ids
 }
 
-// offlineRemedy names the brokers for which offline partitions wait, and the command that ends the wait.
+// offlineRemedy names the brokers for which offline partitions wait, and the command that ends the
+// wait.
 func (s *Snapshot) offlineRemedy(offline []client.PartitionName) (remedy, hint string) {
 	election := settingCommand(offline, "unclean.leader.election.enable=true") + " ends the wait and elects the best running replica, which can lose records"
 	if absent := s.absentReplicas((*client.PartitionState).Offline); absent != nil {
@@ -131,8 +133,8 @@ func (s *Snapshot) offlineRemedy(offline []client.PartitionName) (remedy, hint s
 	return remedy, doctorRemedy + "; if no replica is known to be complete, " + election
 }
 
-// minISRRemedy is offlineRemedy for partitions with too few replicas in sync. It is empty if all their
-// brokers run.
+// minISRRemedy is offlineRemedy for partitions with too few replicas in sync. It is empty if all
+// their brokers run.
 func (s *Snapshot) minISRRemedy(names []client.PartitionName) string {
 	absent := s.absentReplicas(func(p *client.PartitionState) bool { return !p.Offline() && p.UnderMinISR(s.MinISR[p.Topic]) })
 	if absent == nil {

@@ -27,8 +27,8 @@ func wantOutput(t *testing.T, m brokertest.Tool, want string, args ...string) {
 	}
 }
 
-// The log has a record, the largest filler, another record, and ends with such a filler. A reader that
-// works per offset would not end.
+// The log has a record, the largest filler, another record, and ends with such a filler. A reader
+// that works per offset would not end.
 func TestTheCommandsReadPastFillers(t *testing.T) {
 	t.Parallel()
 	const second = 1 + record.MaxFillerOffsets
@@ -74,8 +74,9 @@ func TestTheCommandsReadPastFillers(t *testing.T) {
 	m.Expect(0, "cluster verify", "no damage")
 }
 
-// The coordinators and the schema registry load their topics from the start, which a loss does not move.
-// They pass a removed directory, then its placeholder before the new records, and at last the fillers.
+// The coordinators and the schema registry load their topics from the start, which a loss does not
+// move. They pass a removed directory, then its placeholder before the new records, and at last the
+// fillers.
 func TestASingleNodeLoadsInternalTopicsThatHaveLostTheirBeginning(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -114,7 +115,8 @@ func TestASingleNodeLoadsInternalTopicsThatHaveLostTheirBeginning(t *testing.T) 
 	commands(t).Must(0, "log verify "+dir, meta.OffsetsTopic+"-0: accepted loss: 0-")
 }
 
-// The segments of a repair that was interrupted after its commit may overlap, so no command takes them for the log.
+// The segments of a repair that was interrupted after its commit may overlap, so no command takes
+// them for the log.
 func TestTheCommandsRefuseAPartialRepair(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -131,7 +133,8 @@ func TestTheCommandsRefuseAPartialRepair(t *testing.T) {
 	m.Expect(0, "log verify "+dir, "no damage")
 }
 
-// A repair raises the time for releases up to 0.6.0, unless the metadata shows that none can open the log.
+// A repair raises the time for releases up to 0.6.0, unless the metadata shows that none can open
+// the log.
 func TestARepairRecordsItsTimeOnlyBelowTheLevelOfFillers(t *testing.T) {
 	t.Parallel()
 	c := prepareThree(t).withoutDemotion()

@@ -18,9 +18,9 @@ import (
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
-// fill adds the pieces for the lost offsets up to to, which follow the batches of the segment with that
-// base. They get the leader epochs in the checkpoint, within the epochs of their neighbours; after is
-// the epoch of the next batch.
+// fill adds the pieces for the lost offsets up to to, which follow the batches of the segment with
+// that base. They get the leader epochs in the checkpoint, within the epochs of their neighbours;
+// after is the epoch of the next batch.
 func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	next := v.next
 	epochAt := func(offset int64) int32 {
@@ -178,8 +178,9 @@ func (v *verifier) abortUndecided(base, to int64) {
 	if len(open) == 0 || to <= v.next {
 		return
 	}
-	// A broker keeps checksums of the indexes if a log has several segments. Where they are missing, as
-	// after a healing, the indexes may be missing, too. Kafka's logs and small ones never have them.
+	// A broker keeps checksums of the indexes if a log has several segments. Where they are
+	// missing, as after a healing, the indexes may be missing, too. Kafka's logs and small ones
+	// never have them.
 	needsSums := v.manifest != nil && len(v.out.Folder.Bases) > 1
 	sums, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, engine.AbortSumsName))
 	if isComplete, isKnown := engine.HasAllAborted(sums, v.allEnds, v.next, to); isComplete || (!isKnown && !v.endsMissing && !needsSums) {

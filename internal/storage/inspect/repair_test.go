@@ -461,7 +461,8 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 	}
 }
 
-// A healed log has no transaction indexes until a consumer needs them, and operators may remove them, too.
+// A healed log has no transaction indexes until a consumer needs them, and operators may remove
+// them, too.
 func TestRepairAbortsIfTheIndexesMayBeMissing(t *testing.T) {
 	m := vfs.NewMem()
 	if err := Synth(m, "/logs", 3, nil); err != nil {

@@ -34,9 +34,11 @@ type Checked struct {
 	Next      int64 // one past the last good offset
 	// Open has the first offsets of the transactions that will have no end after Repair.
 	Open []int64
-	// Aborted has the first offsets of the transactions that Repair aborts, because their outcome is lost.
+	// Aborted has the first offsets of the transactions that Repair aborts, because their outcome
+	// is lost.
 	Aborted []int64
-	// Accepted has the losses that the log records with fillers and loss markers. They are not damage.
+	// Accepted has the losses that the log records with fillers and loss markers. They are not
+	// damage.
 	Accepted []Span
 	// Unread has the reasons why parts of the partition were not checked. Repair refuses then.
 	Unread []error
@@ -91,7 +93,8 @@ func addAccepted(list []Span, b record.Batch, start int64) []Span {
 	return addSpan(list, Span{max(b.BaseOffset(), start), b.NextOffset()})
 }
 
-// RecordsLoss reports whether a batch is a filler of any release, or a loss marker. It reads only the header.
+// RecordsLoss reports whether a batch is a filler of any release, or a loss marker. It reads only
+// the header.
 func RecordsLoss(b record.Batch) bool { return b.MarksLoss() || filler.OfAnyRelease(b) }
 
 // Unlinked reports whether a link leads nowhere in place of records. Repair does not change such a
@@ -415,8 +418,9 @@ func (v *verifier) readManifest() {
 	}
 }
 
-// contradictsManifest reports whether the offsets that are missing before the current segment are damage,
-// although compaction may leave such a gap. That is so if a segment was removed, emptied or truncated.
+// contradictsManifest reports whether the offsets that are missing before the current segment are
+// damage, although compaction may leave such a gap. That is so if a segment was removed, emptied or
+// truncated.
 func (v *verifier) contradictsManifest() bool {
 	m, before := v.manifest, &v.out.segments[len(v.out.segments)-1]
 	if m == nil || (m.Pending.Base < v.base && before.base < m.Pending.End) {

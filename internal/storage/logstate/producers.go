@@ -238,7 +238,8 @@ func (ps *Producers) Forget(old ...*Producer) {
 	}
 }
 
-// ForgetOpen ends the open transactions without an outcome. The next batch of such a producer begins one.
+// ForgetOpen ends the open transactions without an outcome. The next batch of such a producer
+// begins one.
 func (ps *Producers) ForgetOpen() {
 	for _, t := range ps.Open {
 		p := ps.byID[t.ProducerID]

@@ -66,8 +66,8 @@ func Open(fs vfs.FS, path string) (t *Table, h Header, records map[uint64]Found,
 	}
 	t = &Table{File: f, WithReserve: func(write func() error) error { return write() }}
 	h, records, sequences, known := Parse(b)
-	// After a failed sync the page cache may have slots that the disk lacks. They reach it with the next
-	// header. A full disk must not prevent the start.
+	// After a failed sync the page cache may have slots that the disk lacks. They reach it with the
+	// next header. A full disk must not prevent the start.
 	if h.Lost {
 		if _, err := f.WriteAt(b[SlotsAt:], SlotsAt); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 			return nil, h, nil, false, errors.Join(err, f.Close())
