@@ -41,7 +41,9 @@ func (vs *verifiedScan) run(v *view, i int) (failed error) {
 			step = vs.files.withoutOutdated(step, v.nextBase(i))
 		}
 		if r := step.Skipped; max(r.From, vs.from) < min(r.To, vs.to) {
-			if vs.files.isLost(r) {
+			// Corruption before a missing range may hide intact batches, which reads still find.
+			beginsCorrupt := step.DamagedBytes > 0 && !vs.files.isMissing(batchcheck.Range{From: r.From, To: r.From + 1})
+			if vs.files.isLost(r) && !beginsCorrupt {
 				vs.onDamage(damagelist.Range{Range: r, Kind: damagelist.Missing})
 			} else if step.DamagedBytes > 0 {
 				vs.onDamage(damagelist.Range{Range: r, Kind: damagelist.Changed})
