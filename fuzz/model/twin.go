@@ -321,6 +321,9 @@ func (w *twins) deleteBefore(offset int64) {
 	p := &w.appended
 	p.start = max(p.start, offset)
 	w.onBoth(func(l *engine.Log) error { return l.DeleteBefore(p.start) })
+	if w.faults.hasMovedBatch && w.beginsWithMisplacedBatch() { // only the deleted batch before it showed that
+		w.restartFromTwin()
+	}
 }
 
 // retain applies retention to the subject, and moves the start of the twin to the same offset.

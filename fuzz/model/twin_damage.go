@@ -384,6 +384,16 @@ func (w *twins) fitsBetweenNeighbours(b secondreader.Batch, all []secondreader.B
 	return from <= b.Base() && b.End() <= to && lowest <= b.LeaderEpoch() && b.LeaderEpoch() <= highest
 }
 
+// beginsWithMisplacedBatch reports whether the first batch in the subject's files has a changed header.
+func (w *twins) beginsWithMisplacedBatch() bool {
+	for _, name := range w.files()[".log"] {
+		if batches, _ := secondreader.Split(w.readFile(name), 0); len(batches) > 0 {
+			return w.isMisplaced(batches[0])
+		}
+	}
+	return false
+}
+
 // isMisplaced reports whether no appended batch has the place and the checksum field of b.
 func (w *twins) isMisplaced(b secondreader.Batch) bool {
 	return !slices.ContainsFunc(w.appended.batches, func(own batch) bool { return bytes.HasPrefix(b, own.bytes[:21]) })
