@@ -222,7 +222,8 @@ func (h *Healing) Complete() (healed bool, err error) {
 func (h *Healing) rebuildTxnIndexes() error {
 	err := h.l.withOpened(func(o *opened) {
 		for i := o.list.findOrFirst(h.filler.BaseOffset()); i < len(o.list.txns); i++ {
-			if t := &o.list.txns[i]; h.crosses || o.list.segments[i].Base() < h.filler.NextOffset() {
+			if h.crosses || o.list.segments[i].Base() < h.filler.NextOffset() {
+				t := &o.list.txns[i]
 				t.wantCheck, t.wantFrom = t.unchecked, 0
 			}
 		}
