@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// What an operator removes, in the low two bits of the argument of probeRemovedFiles.
+// The low two bits of the argument of probeRemovedFiles select the files that are removed.
 const (
 	removesDirectory = iota
 	removesLastSegments
