@@ -23,9 +23,8 @@ import (
 // AcceptedLoss is a range of offsets that fillers and loss markers have taken. To is exclusive.
 type AcceptedLoss struct {
 	From, To int64
-	// AbortsTransactions means that the range has abort markers. Consumers may have seen them, so the
-	// original records must not return.
-	AbortsTransactions bool
+	// HasMarkers means that the range has markers for transactions whose original markers are lost.
+	HasMarkers bool
 }
 
 // AcceptedLosses returns the recorded losses from LogStart on, in ascending order. Ranges that
@@ -53,7 +52,7 @@ func AcceptedLosses(l *Log) (list []AcceptedLoss, err error) {
 		}
 		last := &list[len(list)-1]
 		last.To = b.NextOffset()
-		last.AbortsTransactions = last.AbortsTransactions || b.Control()
+		last.HasMarkers = last.HasMarkers || b.Control()
 	}
 	return list, nil
 }

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/index"
@@ -39,6 +40,18 @@ func (o *opened) undecidedBy(lost batchcheck.Range) ([]undecidedTxn, error) {
 	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: o.list.findOrFirst(lost.To - 1), takesOutdated: true}
 	_, err := c.replay(lost.To)
 	return slices.DeleteFunc(c.found.undecided, func(u undecidedTxn) bool { return u.damage.To != lost.To }), err
+}
+
+// openProducersAt returns the producers whose transactions are open at an offset. The caller holds work.
+func (o *opened) openProducersAt(offset int64) (producers []int64, err error) {
+	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: o.list.findOrFirst(offset)}
+	if _, err := c.replay(offset); err != nil || c.isDamaged() {
+		return nil, cmp.Or(err, errChanged)
+	}
+	for _, t := range c.checker.replayed.Open {
+		producers = append(producers, t.ProducerID)
+	}
+	return producers, nil
 }
 
 // writeAbortMarker durably writes a segment with the abort marker for a transaction whose outcome is

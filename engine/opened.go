@@ -36,7 +36,7 @@ type opened struct {
 	namesSynced   int   // number of changes of file names that are durable
 	rootDirty     bool  // the name of the partition directory itself is not durable
 	mayAppendGaps bool  // the table durably says that offsets may be missing, also at the end
-	changed       bool  // something was appended since the log was opened
+	changed       bool  // something was appended or healed since the log was opened
 	isCut         bool  // a truncation has lowered the marks, so the table must not get the old end
 	unnoted       int64 // bytes appended since the record in the table was last written
 	aborts        int   // aborted transactions appended since the log was opened

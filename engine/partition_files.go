@@ -219,9 +219,9 @@ func (pf *partitionFiles) list() (ls listing, err error) {
 		return ls, err
 	}
 	if staging.IsCommitted(entries) {
-		pf.logInfo("finishing an interrupted offline repair")
+		pf.logInfo("finishing an interrupted repair")
 		if err := staging.Finish(pf.dir.fs, pf.path("")); err != nil {
-			return ls, fmt.Errorf("finish an offline repair: %w", err)
+			return ls, fmt.Errorf("finish a repair: %w", err)
 		}
 		return pf.list()
 	}

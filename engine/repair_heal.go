@@ -1,28 +1,30 @@
 package engine
 
 import (
-	"math"
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/filler"
-	"github.com/millrace/millrace/internal/storage/manifest"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Healing replaces one filler by the records that another copy of the log still has. The offsets for
-// which that copy has no records stay filled. The log changes in one atomic step, in Complete. One
-// goroutine at a time uses a Healing.
+// Healing replaces one loss by the records that another copy of the log still has. The loss consists
+// of adjacent fillers and loss markers of one leader epoch, because a batch of the copy may span
+// several of them. They stay at the offsets for which the copy has no records. The log changes in one
+// atomic step, in Complete. One goroutine at a time uses a Healing.
 //
 // An error that wraps batchcheck.ErrUnfit means that the copy has records which this log must not
 // take, so the two stay different. Found then returns the first of them.
 type Healing struct {
-	l      *Log
-	filler record.Batch // a filler or a loss marker
-	need   batchcheck.Range
-	found  int64
+	l     *Log
+	old   []record.Batch // the batches that record the loss
+	kept  []record.Batch // old, with the commit markers that the copy has in place of fillers
+	epoch int32
+	need  batchcheck.Range
+	found int64
 
 	o  *opened
 	to *replacement // nil until the first record arrives
@@ -33,15 +35,18 @@ type Healing struct {
 	isCompacted, mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
-	// crosses means that a transaction has batches both inside and outside of the filler.
+	// needsMarker has the producers whose committed transactions have lost their original markers, as
+	// far as the batches so far show. Records may displace a loss marker only if another one arrives.
+	needsMarker map[int64]bool
+	// crosses means that a transaction has batches both inside and outside of the loss.
 	crosses bool
 	// hasTxns means that the records include transactional batches.
 	hasTxns bool
 }
 
-// NewHealing prepares the healing of the last filler or loss marker that begins below an offset. It
-// returns nil if there is none from LogStart on. Callers go backwards through the log, because the
-// records of a transaction can only return after its marker. It blocks.
+// NewHealing prepares the healing of the last loss below an offset. It returns nil if there is none
+// from LogStart on. Callers go backwards through the log, because the records of a transaction can
+// only return after its marker. It blocks.
 func (d Damage) NewHealing(below int64) (*Healing, error) {
 	l := d.l
 	l.work.Lock()
@@ -50,19 +55,32 @@ func (d Damage) NewHealing(below int64) (*Healing, error) {
 	if o == nil {
 		return nil, err
 	}
+	var old []record.Batch
 	for _, s := range slices.Backward(o.list.segments) {
-		if b := s.Loss(); b != nil && b.BaseOffset() < below && b.NextOffset() > l.LogStart() {
-			return newHealing(l, b), nil
+		b := s.Loss()
+		isCandidate := b != nil && b.BaseOffset() < below && b.NextOffset() > l.LogStart()
+		if len(old) > 0 && (!isCandidate || b.NextOffset() != old[0].BaseOffset() || b.LeaderEpoch() != old[0].LeaderEpoch()) {
+			break
+		}
+		if isCandidate {
+			old = slices.Insert(old, 0, b)
 		}
 	}
-	return nil, nil
+	if old == nil {
+		return nil, nil
+	}
+	return newHealing(l, old...), nil
 }
 
-func newHealing(l *Log, b record.Batch) *Healing {
-	return &Healing{l: l, filler: b, need: batchcheck.Range{From: b.BaseOffset(), To: b.NextOffset()}, found: -1, open: map[int64]bool{}}
+func newHealing(l *Log, old ...record.Batch) *Healing {
+	return &Healing{
+		l: l, old: old, kept: slices.Clone(old), epoch: old[0].LeaderEpoch(), found: -1,
+		need: batchcheck.Range{From: old[0].BaseOffset(), To: old[len(old)-1].NextOffset()},
+		open: map[int64]bool{}, needsMarker: map[int64]bool{},
+	}
 }
 
-// Need returns the offsets of the filler for which no piece has arrived yet.
+// Need returns the offsets of the loss for which no piece has arrived yet.
 func (h *Healing) Need() batchcheck.Range { return h.need }
 
 // Found returns the offset of the first record that a piece has brought, or -1.
@@ -92,9 +110,14 @@ func (h *Healing) Add(p *batchcheck.Piece) error {
 		switch {
 		case b.BaseOffset() >= h.need.To:
 			rest = nil
+		case commitsLostTxn(b) && b.BaseOffset() >= max(h.need.From, h.l.LogStart()):
+			h.lacks = true
+			if err := h.takeMarker(b); err != nil {
+				return err
+			}
 		case b.MarksLoss() || filler.OfAnyRelease(b), b.BaseOffset() < h.need.From || b.NextOffset() > h.need.To, b.NextOffset() <= h.l.LogStart():
 			h.lacks = true
-		case p.Unconfirmed && b.LeaderEpoch() != h.filler.LeaderEpoch(): // these records were never committed
+		case p.Unconfirmed && b.LeaderEpoch() != h.epoch: // these records were never committed
 			h.lacks = true
 		default:
 			if err := h.take(b, raw); err != nil {
@@ -106,35 +129,112 @@ func (h *Healing) Add(p *batchcheck.Piece) error {
 	return nil
 }
 
+// commitsLostTxn reports whether a batch is a loss marker that commits a transaction. Only its offset
+// is a guess, so the original records do not contradict it.
+func commitsLostTxn(b record.Batch) bool {
+	if !b.MarksLoss() {
+		return false
+	}
+	m, err := record.ParseControl(b)
+	return err == nil && m.Commit
+}
+
+// takeMarker adds a commit marker of the copy if this log has a filler at its offset. The copy's records
+// may displace the marker that this log has for the same transaction. If this log has none, the marker
+// is worth a healing even without records.
+func (h *Healing) takeMarker(b record.Batch) error {
+	at := b.BaseOffset()
+	isNew := !h.hasCommitFrom(b.ProducerID(), 0)
+	if isNew && h.found < 0 {
+		h.found = at
+	}
+	i := slices.IndexFunc(h.kept, func(k record.Batch) bool { return k.IsFiller() && k.BaseOffset() <= at && at < k.NextOffset() })
+	if i < 0 && isNew {
+		return h.checkLoss() // this log may have aborted the transaction there
+	} else if i < 0 {
+		return nil
+	}
+	marker := slices.Clone(b)
+	marker.Stamp(at, h.epoch)
+	parts := []record.Batch{filler.Clip(h.kept[i], batchcheck.Range{To: at}), marker, filler.Clip(h.kept[i], batchcheck.Range{From: at + 1, To: h.need.To})}
+	h.kept = slices.Replace(h.kept, i, i+1, slices.DeleteFunc(parts, func(part record.Batch) bool { return part == nil })...)
+	if !isNew {
+		return nil
+	}
+	return h.prepare()
+}
+
+// prepare makes the checks and the files that the first new batch needs. Later calls do nothing.
+func (h *Healing) prepare() error {
+	if h.to != nil {
+		return nil
+	}
+	if err := h.checkLoss(); err != nil {
+		return err
+	}
+	if err := h.begin(); err != nil {
+		return err
+	}
+	return h.findLostCommits()
+}
+
 // take writes a batch with records.
 func (h *Healing) take(b record.Batch, raw []byte) error {
 	if h.found < 0 {
 		h.found = max(b.BaseOffset(), h.l.LogStart())
 	}
-	if epoch := b.LeaderEpoch(); epoch != h.filler.LeaderEpoch() && epoch != record.NoLeaderEpoch {
-		return unfit("the records have the leader epoch %d instead of %d", epoch, h.filler.LeaderEpoch())
+	if epoch := b.LeaderEpoch(); epoch != h.epoch && epoch != record.NoLeaderEpoch {
+		return unfit("the records have the leader epoch %d instead of %d", epoch, h.epoch)
 	}
-	if h.to == nil {
-		if err := h.checkLoss(); err != nil {
-			return err
-		}
-		if err := h.begin(); err != nil {
-			return err
-		}
+	if err := h.prepare(); err != nil {
+		return err
 	}
 	if err := h.fillUpTo(b.BaseOffset()); err != nil {
 		return err
 	}
+	h.isCompacted = h.isCompacted || int64(b.Count()) < b.NextOffset()-b.BaseOffset()
+	h.need.From = b.NextOffset()
+	return h.append(b, raw)
+}
+
+// append writes a batch, and follows the transactions.
+func (h *Healing) append(b record.Batch, raw []byte) error {
 	h.hasTxns = h.hasTxns || b.Transactional()
 	if b.Control() {
 		h.crosses = h.crosses || !h.open[b.ProducerID()]
 		delete(h.open, b.ProducerID())
+		delete(h.needsMarker, b.ProducerID())
 	} else if b.Transactional() {
 		h.open[b.ProducerID()] = true
 	}
-	h.isCompacted = h.isCompacted || int64(b.Count()) < b.NextOffset()-b.BaseOffset()
-	h.need.From = b.NextOffset()
 	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
+}
+
+// findLostCommits fills needsMarker with the transactions that are open where the loss begins, and that
+// its markers commit.
+func (h *Healing) findLostCommits() error {
+	if !slices.ContainsFunc(h.old, commitsLostTxn) {
+		return nil
+	}
+	h.l.work.Lock()
+	defer h.l.work.Unlock()
+	if h.l.mu.current() != h.o {
+		return errChanged
+	}
+	producers, err := h.o.openProducersAt(h.old[0].BaseOffset())
+	for _, id := range producers {
+		if h.hasCommitFrom(id, 0) {
+			h.needsMarker[id] = true
+		}
+	}
+	return err
+}
+
+// hasCommitFrom reports whether a loss marker from an offset on commits the transaction of a producer.
+func (h *Healing) hasCommitFrom(producer, offset int64) bool {
+	return slices.ContainsFunc(h.kept, func(b record.Batch) bool {
+		return b.ProducerID() == producer && b.BaseOffset() >= offset && commitsLostTxn(b)
+	})
 }
 
 // checkLoss returns an error if either log has changed since the loss in a way that the other would
@@ -144,51 +244,88 @@ func (h *Healing) checkLoss() error {
 		return unfit("compaction has removed later tombstones or markers, so deleted records could return")
 	}
 	losses, err := AcceptedLosses(h.l)
-	if slices.ContainsFunc(losses, func(a AcceptedLoss) bool { return a.AbortsTransactions && a.From <= h.found && h.found < a.To }) {
-		return unfit("transactions were aborted when the loss was accepted")
+	i := slices.IndexFunc(losses, func(a AcceptedLoss) bool { return a.From <= h.found && h.found < a.To })
+	v := h.l.view.Load()
+	if i < 0 || v == nil {
+		return cmp.Or(err, errChanged)
 	}
-	return err
+	for _, s := range v.segments[v.findOrFirst(losses[i].From) : v.findOrFirst(losses[i].To-1)+1] {
+		if b := s.Loss(); b != nil && b.Control() && !commitsLostTxn(b) { // consumers may have seen the abort
+			return unfit("transactions were aborted when the loss was accepted")
+		}
+	}
+	return nil
 }
 
-// begin ends the appends behind the filler, and creates the new files.
+// begin ends the appends behind the loss, and creates the new files.
 func (h *Healing) begin() error {
 	l := h.l
-	old, _, err := l.sealSegmentAt(h.filler.BaseOffset())
-	if err != nil {
+	if _, _, err := l.sealSegmentAt(h.old[len(h.old)-1].BaseOffset()); err != nil {
 		return err
 	}
 	h.o = l.mu.current()
-	if !slices.Equal(old.Loss(), h.filler) {
+	v := l.view.Load()
+	if h.o == nil || v == nil {
 		return errChanged
 	}
-	h.to, err = l.files.newReplacement(old.Base(), time.Time{})
+	i := h.findOld(v)
+	if i < 0 {
+		return errChanged
+	}
+	var err error
+	h.to, err = l.files.newReplacement(v.segments[i].Base(), time.Time{})
 	if err == nil {
-		h.to.next = h.filler.BaseOffset()
+		h.to.next = h.old[0].BaseOffset()
 	}
 	return err
 }
 
-// fillUpTo keeps the filler from the last record up to an offset, unless these offsets are a gap.
+// findOld returns the index of the first segment of the loss, or -1 unless all of them are still there
+// and sealed.
+func (h *Healing) findOld(v *view) int {
+	i := v.find(h.old[0].BaseOffset())
+	isSame := func(s *segment.Segment, b record.Batch) bool { return slices.Equal(s.Loss(), b) }
+	if i < 0 || i+len(h.old) >= len(v.segments) || !slices.EqualFunc(v.segments[i:i+len(h.old)], h.old, isSame) {
+		return -1
+	}
+	return i
+}
+
+// fillUpTo keeps the loss from the last record up to an offset, unless these offsets are a gap.
 func (h *Healing) fillUpTo(offset int64) error {
 	isGap := !h.lacks && h.l.mayHaveGaps()
 	h.lacks = false
-	rest := filler.Clip(h.filler, batchcheck.Range{From: h.to.next, To: offset})
-	if rest == nil {
+	rest := batchcheck.Range{From: h.to.next, To: offset}
+	if rest.From >= rest.To {
 		return nil
 	}
 	if isGap {
 		h.isCompacted = true
 		return nil
 	}
-	if len(h.open) > 0 {
-		return errMarkerLost
+	for _, b := range h.kept {
+		if b.NextOffset() <= rest.From || b.BaseOffset() >= rest.To {
+			continue
+		}
+		if b.IsFiller() {
+			b = filler.Clip(b, rest)
+		}
+		for id := range h.open {
+			if !h.hasCommitFrom(id, b.BaseOffset()) {
+				return errMarkerLost
+			}
+			h.needsMarker[id] = true
+		}
+		if err := h.append(b, b); err != nil {
+			return err
+		}
 	}
-	return h.to.append(rest, rest, math.MaxInt32)
+	return nil
 }
 
 var errMarkerLost = unfit("the outcome of a transaction is lost")
 
-// Complete puts the records that have arrived in the place of the filler, also if Need is not
+// Complete puts the records that have arrived in the place of the loss, also if Need is not
 // empty. It returns false if there were none. It blocks.
 func (h *Healing) Complete() (healed bool, err error) {
 	l := h.l
@@ -203,35 +340,22 @@ func (h *Healing) Complete() (healed bool, err error) {
 	if err := h.checkLoss(); err != nil { // also because the cleaner may have run before begin
 		return false, err
 	}
-	h.crosses = h.crosses || len(h.open) > 0
+	if len(h.needsMarker) > 0 {
+		return false, errMarkerLost
+	}
+	// Producer files between the old segments may now lie inside a batch.
+	h.crosses = h.crosses || len(h.open) > 0 || len(h.old) > 1
 	if err := h.findMarkers(); err != nil {
 		return false, err
 	}
 	if err := h.install(); err != nil {
 		return false, err
 	}
-	if h.hasTxns {
-		_ = h.rebuildTxnIndexes() // after an error, the first reader that needs them tries again
+	if h.hasTxns || h.crosses {
+		_ = h.rebuildDerivedState() // after an error, the first reader that needs them tries again
 	}
 	l.files.logInfo("lost records are restored from another copy", "offset", h.found, "endOffset", h.need.To)
 	return true, nil
-}
-
-// rebuildTxnIndexes writes the indexes that install has left out or removed. A follower has no
-// readers that would do so, and offline tools need the files.
-func (h *Healing) rebuildTxnIndexes() error {
-	err := h.l.withOpened(func(o *opened) {
-		for i := o.list.findOrFirst(h.filler.BaseOffset()); i < len(o.list.txns); i++ {
-			if h.crosses || o.list.segments[i].Base() < h.filler.NextOffset() {
-				t := &o.list.txns[i]
-				t.wantCheck, t.wantFrom = t.unchecked, 0
-			}
-		}
-	})
-	if err != nil {
-		return err
-	}
-	return h.l.checkTxns(false, nil)
 }
 
 // findMarkers returns an error if the marker of an open transaction may be among later lost records.
@@ -260,87 +384,6 @@ func (h *Healing) findMarkers() (err error) {
 		return errChanged
 	}
 	return nil
-}
-
-// install commits the new segments while the files of the log are closed. The open then installs them
-// as after a crash, and derives producers and transactions from them.
-func (h *Healing) install() error {
-	l, pf := h.l, &h.l.files
-	base := h.to.bases[0]
-	if err := h.to.finish(nil); err != nil {
-		return err
-	}
-	l.work.Lock()
-	defer l.work.Unlock()
-	if h.o == nil || l.mu.current() != h.o {
-		return errChanged
-	}
-	i := h.o.list.find(base)
-	if i < 0 || i+1 == len(h.o.list.segments) || !slices.Equal(h.o.list.segments[i].Loss(), h.filler) {
-		return errChanged
-	}
-	err := l.reopen(func() error {
-		// A recovery must not take the batches of the journal for those of the new files.
-		if err := pf.dir.syncTable(); err != nil {
-			return err
-		}
-		if err := pf.dir.lowerCleaned(pf.dirName, base); err != nil {
-			return err
-		}
-		l.slot.mu.Lock()
-		defer l.slot.mu.Unlock()
-		if err := h.dropDerivedState(h.o.list.segments[i:]); err != nil {
-			return pf.dir.failUnlessFull(err)
-		}
-		m, listed, err := pf.readManifest()
-		if listed {
-			m.Pending = manifest.Segment{Base: base, End: h.o.list.nextBase(i), Size: manifest.AnySize}
-			if entries := m.From(base); len(entries) > 0 && entries[0].Base == base {
-				entries[0].CheckEnd = false // an empty batch has the size of the filler, but may end earlier
-			}
-			err = pf.writeManifest(&m)
-		}
-		if err == nil {
-			err = h.to.commit()
-		}
-		if err == nil {
-			h.to = nil
-			pf.endRewrite()
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return l.deleteBelowStart()
-}
-
-// dropDerivedState durably removes the files that were derived without the new records. segments
-// begin with that of the filler. The files of the log are closed, and the caller holds slot.mu.
-func (h *Healing) dropDerivedState(segments []*segment.Segment) error {
-	l, pf := h.l, &h.l.files
-	if err := pf.unlink(AbortSumsName); err != nil {
-		return err
-	}
-	if !h.crosses {
-		return pf.syncDir()
-	}
-	l.slot.record.Through, l.slot.record.Snapshot = -1, -1 // the open looks for the newest usable file
-	if err := l.slot.write(pf.dir.table); err != nil {
-		return err
-	}
-	if err := pf.dir.syncTable(); err != nil {
-		return err
-	}
-	if _, err := h.o.producerFiles.dropOutside(0, segments[0].Base()); err != nil {
-		return err
-	}
-	for _, s := range segments {
-		if err := pf.unlink(offsetName(s.Base(), txnIndexSuffix)); err != nil {
-			return err
-		}
-	}
-	return pf.syncDir()
 }
 
 // Close removes the files of a healing that is not complete. It blocks.

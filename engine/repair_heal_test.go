@@ -169,6 +169,81 @@ func TestHealedTransactionsKeepTheirOutcome(t *testing.T) {
 	}
 }
 
+// copyWithCommits returns a follower of a log of single records, with one letter for each offset: r is
+// the original batch, - is lost, and c is the commit marker that an offline repair has written.
+func copyWithCommits(w *world, source *Log, letters string) (*world, *Log) {
+	all, err := w.read(source, 0, source.LogEnd())
+	w.succeed(err)
+	w = memWorld(w.t.(*testing.T)).open()
+	l := w.d.Log("t", testID, 0, Config{})
+	for _, b := range all {
+		switch at := b.BaseOffset(); letters[at] {
+		case '-':
+			b = record.AppendFiller(nil, at, int64(len(letters)-len(strings.TrimLeft(letters[at:], "-"))), 0)
+		case 'c':
+			_, b = record.AppendLossMarker(nil, record.Marker{Commit: true, ProducerID: 1, Timestamp: w.now})
+			b.Stamp(at, 0)
+		}
+		if b.BaseOffset() >= l.LogEnd() {
+			w.succeed(w.eventually(func() error { return l.AppendFollower(b, w.now) }))
+		}
+	}
+	w.flush(l)
+	w.pump()
+	return w, l
+}
+
+// The later transaction is aborted, so a log without a commit marker would hide the first one, too.
+func TestRecordsReplaceARestoredCommitMarker(t *testing.T) {
+	for _, test := range []struct{ ours, theirs, want, committed string }{
+		{"rr---crrr", "rrrrrrrrr", "rrrrrrrrr", "0 1 2 4 5 8"},
+		{"rr-c---rr", "rrrrrrrrr", "rrrrrrrrr", "0 1 2 4 5 8"},
+		{"rrrcrrrrr", "rrrrrrrrr", "rrrrrrrrr", "0 1 2 4 5 8"},
+		{"rrr-rcrrr", "rrrrrrrrr", "rrrrrrrrr", "0 1 2 4 5 8"}, // the first loss must heal first
+		{"rr---crrr", "rrrr--rrr", "rrrr--rrr", "0 1 2 8"},
+		{"r---crrrr", "rrr--crrr", "rrr--rrrr", "0 1 2 5 8"}, // our marker stays
+		{"rrr--crrr", "r---crrrr", "rrr--rrrr", "0 1 2 5 8"}, // their marker replaces ours
+		{"rr----rrr", "rr---crrr", "rr----rrr", "0 1 8"},     // they have only the marker
+		{"rrr-rcrrr", "rrrcrrrrr", "rrr-rrrrr", "0 1 2 4 5 8"},
+		{"rr---crrr", "rrr-rrrrr", "rr----rrr", "0 1 8"}, // they have no marker
+		{"r----crrr", "rrr-rrrrr", "r-----rrr", "0 8"},
+	} {
+		t.Run(test.ours+" "+test.theirs, func(t *testing.T) {
+			ow := memWorld(t).open()
+			original := ow.writeLetters(Config{}, "aTTCaaTAa")
+			_, source := copyWithCommits(ow, original, test.theirs)
+			w, _ := copyWithCommits(ow, original, test.ours)
+			healTwice := func(l *Log) {
+				for range 2 {
+					if err := heal(l, source); !errors.Is(err, batchcheck.ErrUnfit) {
+						must(t, err)
+					}
+				}
+			}
+			w.afterEachCut(Config{}, func(*Log) {}, healTwice, func(w *world, l *Log) {
+				healTwice(l)
+				w.wantLetters(l, test.want)
+				w.wantCommitted(l, test.committed)
+			})
+		})
+	}
+}
+
+func TestABatchReplacesSeveralFillers(t *testing.T) {
+	ow := memWorld(t).open()
+	original := ow.d.Log("t", testID, 0, Config{})
+	for _, count := range []int{1, 4, 1} {
+		ow.mustAppend(original, batch(count, 10, ow.now), 0)
+	}
+	w, l := copyWithLosses(ow, original, Config{}, Loss{1, 5})
+	w.succeed(l.splitFiller(3))
+	w.afterEachCut(Config{}, func(*Log) {}, func(l *Log) { must(t, heal(l, original)) }, func(w *world, l *Log) {
+		w.wantLetters(l, "r----r", "rrrrrr")
+		must(t, heal(l, original))
+		w.wantLetters(l, "rrrrrr")
+	})
+}
+
 func TestRecordsThatWouldContradictTheLogDoNotReturn(t *testing.T) {
 	refused := func(w *world, l, source *Log, reason string) {
 		t.Helper()
@@ -192,6 +267,8 @@ func TestRecordsThatWouldContradictTheLogDoNotReturn(t *testing.T) {
 	l := w.openLog(oneReplica)
 	must(t, FillLosses(l))
 	refused(w, l, original, "were aborted")
+	_, source := copyWithCommits(ow, original, "rr-cr")
+	refused(w, l, source, "were aborted")
 
 	w, l = copyWithLosses(ow, original, Config{}, Loss{0, 1})
 	other := ow.d.Log("u", testID, 1, Config{})
@@ -237,7 +314,7 @@ func TestAPieceWithAllRecordsHealsWhateverItsSourceHasRemoved(t *testing.T) {
 	w.wantLetters(l, "rrrr")
 }
 
-func TestAHealingWritesTheTransactionIndexes(t *testing.T) {
+func TestAHealingWritesTheDerivedFiles(t *testing.T) {
 	for letters, base := range map[string]int64{"aTAa|a": 1, "aTa|aA|a": 3} {
 		ow := memWorld(t).open()
 		original := ow.writeLetters(Config{}, letters)
@@ -246,6 +323,9 @@ func TestAHealingWritesTheTransactionIndexes(t *testing.T) {
 		w.close()
 		if len(w.contentOf("t-0/"+offsetName(base, txnIndexSuffix))) == 0 {
 			t.Errorf("%s: the index of segment %d is empty", letters, base)
+		}
+		if crosses := base > 1; crosses && len(w.contentOf("t-0/"+offsetName(original.LogEnd(), snapshotSuffix))) == 0 {
+			t.Errorf("%s: the producers are not stored", letters)
 		}
 	}
 }

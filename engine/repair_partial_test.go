@@ -50,7 +50,7 @@ func TestARepairKeepsThePartsThatASourceHas(t *testing.T) {
 			}
 			must(t, FillLosses(l))
 			w.wantLetters(l, want)
-			if losses, _ := AcceptedLosses(l); losses[0].AbortsTransactions != (lost.From == 2) {
+			if losses, _ := AcceptedLosses(l); losses[0].HasMarkers != (lost.From == 2) {
 				t.Fatalf("the losses are %+v", losses)
 			}
 		})

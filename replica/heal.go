@@ -167,6 +167,9 @@ func (r *repair) applyHealingPiece(a *answer) {
 		healed, err = h.work.Complete()
 	}
 	r.hasNewRecords = r.hasNewRecords || healed
+	if healed && len(h.found) > 0 { // these records may include the marker that a later loss was waiting for
+		HealSoon(r.p)
+	}
 	switch {
 	case errors.Is(err, batchcheck.ErrUnfit):
 		if source == keptDirs {

@@ -22,7 +22,7 @@ func (p *Partition) AcceptedLosses() (list []engine.AcceptedLoss, err error) {
 	add := func(loss engine.AcceptedLoss) {
 		if n := len(list); n > 0 && list[n-1].To == loss.From {
 			list[n-1].To = loss.To
-			list[n-1].AbortsTransactions = list[n-1].AbortsTransactions || loss.AbortsTransactions
+			list[n-1].HasMarkers = list[n-1].HasMarkers || loss.HasMarkers
 		} else if loss.From < loss.To {
 			list = append(list, loss)
 		}
@@ -30,7 +30,7 @@ func (p *Partition) AcceptedLosses() (list []engine.AcceptedLoss, err error) {
 	l := p.RemoteList()
 	for i := range l.Len() {
 		if s := l.At(i); remote.RecordsLoss(s) {
-			add(engine.AcceptedLoss{From: max(s.Base, l.Start), To: s.End, AbortsTransactions: remote.HasLossMarker(s)})
+			add(engine.AcceptedLoss{From: max(s.Base, l.Start), To: s.End, HasMarkers: remote.HasLossMarker(s)})
 		}
 	}
 	for _, loss := range local {

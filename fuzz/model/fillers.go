@@ -82,7 +82,7 @@ func acceptedLosses(batches []batch, start int64) (list []engine.AcceptedLoss) {
 		}
 		last := &list[len(list)-1]
 		last.To = b.bytes.NextOffset()
-		last.AbortsTransactions = last.AbortsTransactions || b.bytes.Control()
+		last.HasMarkers = last.HasMarkers || b.bytes.Control()
 	}
 	return list
 }

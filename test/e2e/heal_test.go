@@ -168,6 +168,51 @@ func TestHealthReportsRecordsThatCannotReturn(t *testing.T) {
 	c.awaitRecords("0123456789101112", 0, 1)
 }
 
+// The transaction has the offsets 8 and 9, and its marker ends the segment that begins at 9.
+func TestATransactionStaysCommittedAfterOfflineRepairs(t *testing.T) {
+	t.Parallel()
+	c := newHealing(t, prepareThree(t), 1, 2)
+	producer := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.TransactionalID("x"))
+	noError(t, producer.BeginTransaction())
+	for range 2 {
+		brokertest.Produce(t, producer, &kgo.Record{Topic: "t", Value: make([]byte, 600_000)})
+	}
+	noError(t, producer.EndTransaction(bounded(t), true))
+	producer.Close()
+	c.awaitRecords("012345678910", 0, 1)
+	producer = c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	brokertest.Produce(t, producer, &kgo.Record{Topic: "t", Value: make([]byte, 600_000)})
+	producer.Close()
+	repair := func(nodes ...int) {
+		brokertest.StopAll(c.Nodes...)
+		for _, node := range nodes {
+			noError(t, os.Truncate(c.segment(node, 9), 0))
+			commands(t).Must(0, "log repair --yes "+filepath.Join(c.dirs[node], "t-0"))
+		}
+		c.awaitRecords("012345678--11", nodes...)
+		c.Start(0, 1, 2)
+	}
+	repair(0)
+	c.awaitRecords("01234567891011", 0, 1)
+
+	repair(0, 1)
+	c.tool.Until(0, "cluster health")
+	c.tool.Must(0, "cluster move t --to 3") // the new replica gets only batches
+	c.tool.Until(0, "cluster losses", "on broker 3 has lost offsets 9 to 10 (accepted, with markers for lost transactions)")
+	client := c.Client()
+	defer client.Close()
+	wait.ForNoError(t, "the end of the transaction", func() error {
+		stable, err := kadm.NewClient(client).ListCommittedOffsets(bounded(t), "t")
+		if end, _ := stable.Lookup("t", 0); err == nil && end.Offset != 12 {
+			return fmt.Errorf("the last stable offset is %d", end.Offset)
+		}
+		return err
+	})
+	if n := committed(t, kgo.SeedBrokers(c.At.Clients...), kadm.NewClient(client), "t"); n != 10 {
+		t.Errorf("a consumer gets %d committed records, want 10", n)
+	}
+}
+
 // Node 2 has one of the records that node 1 has given up, and damage in place of the other one. With a
 // wrong leader epoch in its last batch, it also needs a whole copy.
 func TestADamagedFollowerKeepsItsRecordsBehindALeaderWithAFiller(t *testing.T) {

@@ -60,7 +60,7 @@ func printLossList(list *ops.LossList) error {
 	for _, p := range list.Partitions {
 		for _, a := range p.Accepted {
 			state := "accepted"
-			if a.AbortedTransactions {
+			if a.HasMarkers {
 				state += ", with markers for lost transactions"
 			}
 			lines = append(lines, fmt.Sprintf("%s (%s)", lossLine(&p, a.String()), state))

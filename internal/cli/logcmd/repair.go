@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -140,21 +139,11 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 				images[dir] = quorum.Look(vfs.OS, dir) // empty, at level 1, without a metadata log
 			}
 			c.KeepsFillers = images[dir].Level() >= meta.FillerLevel
-			c.RestoreCommits(onlyCopyFrom(images[dir], &c.Folder))
 			plan.Partitions = append(plan.Partitions, repairRow{c.Folder.Name, c.Counts,
 				client.EmptyIfNil(c.Lost()), client.EmptyIfNil(c.Logs()), client.EmptyIfNil(c.Caches()), client.EmptyIfNil(c.Open), c})
 		}
 	}
 	return plan, nil
-}
-
-// onlyCopyFrom returns the first offset that neither another replica nor the bucket can have.
-func onlyCopyFrom(im *meta.Image, f *engine.Folder) int64 {
-	t := im.TopicByID(f.ID)
-	if t == nil || t.Partition(f.Partition) == nil || len(t.Partition(f.Partition).Replicas) > 1 {
-		return math.MaxInt64
-	}
-	return im.RemoteList(f.ID, f.Partition).End()
 }
 
 func (p *repairPlan) run(ctx context.Context, output string, agreed *cli.Consent) error {

@@ -65,7 +65,7 @@ type Partition struct {
 // Accepted is a range of offsets whose records an operator has given up.
 type Accepted struct {
 	Range
-	AbortedTransactions bool `json:"aborted_transactions,omitempty"`
+	HasMarkers bool `json:"transaction_markers,omitempty"` // in place of lost ones
 }
 
 // Truncated is a range of records with the directory of their copy. Path is empty if the replica has

@@ -42,7 +42,7 @@ func awaitAccepted(ctx context.Context, p *replica.Partition) (list []lossapi.Ac
 		losses, err = p.AcceptedLosses()
 	}
 	for _, loss := range losses {
-		list = append(list, lossapi.Accepted{Range: lossapi.Range{From: loss.From, To: loss.To}, AbortedTransactions: loss.AbortsTransactions})
+		list = append(list, lossapi.Accepted{Range: lossapi.Range{From: loss.From, To: loss.To}, HasMarkers: loss.HasMarkers})
 	}
 	return list, err
 }

@@ -14,7 +14,8 @@ import (
 //   - An abort marker that the transaction index lists was at that very offset. It is an ordinary batch,
 //     so another replica may still bring back the records around it.
 //   - An abort marker for a transaction whose outcome is unknown (abortUndecided) is a guess.
-//   - A commit marker (commitBefore, RestoreCommits) has the right outcome, but its offset is a guess.
+//   - A commit marker (commitBefore, restoreCommits) has the right outcome, but its offset is a guess.
+//     The records of another replica may replace it later.
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
@@ -156,15 +157,11 @@ func (v *verifier) isAborted(t engine.AbortedTxn) bool {
 	})
 }
 
-// RestoreCommits makes Repair write the lost commit markers that only a producer snapshot reveals.
+// restoreCommits makes Repair write the lost commit markers that only a producer snapshot reveals.
 // Otherwise their transactions stay open in backups, links and new replicas, which get only batches.
-//
-// The offset of such a marker is a guess, so the lost records around it cannot be healed afterwards.
-// The caller therefore passes the first offset that neither another replica nor the bucket can have.
-func (c *Checked) RestoreCommits(from int64) {
+func (c *Checked) restoreCommits() {
 	lists := c.pieceLists()
 	for _, lost := range c.lostCommits {
-		lost.from = max(lost.from, from)
 		insertCommit(lists, lost)
 	}
 	c.lostCommits = nil

@@ -330,7 +330,6 @@ func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked := check(t, m, folder)
-	checked.RestoreCommits(0) // the aborted transaction must not get a commit marker either
 	if err := checked.Repair(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
@@ -415,26 +414,23 @@ func TestRepairAbortsAlthoughTheBeginDiffers(t *testing.T) {
 func TestRepairRestoresCommitMarkers(t *testing.T) {
 	for _, c := range []struct {
 		log, lost string
-		from      int64
 		want      string // the markers after the repair; c is a commit with a guessed offset
 	}{
-		{"rCsD", ".x..", 0, "cD"},
-		{"rrCsD", ".xx..", 0, "cD"},
-		{"rsCD", "..xx", 0, "cc"},
-		{"rsCDsD", "..xx..", 0, "cD"}, // the last marker commits both transactions of its producer
-		{"rCrCsD", ".x.x..", 0, "cD"},
-		{"rCsDrA", ".x....", 0, "cDA"},
-		{"rAsD", ".x..", 0, "AD"},
-		{"rrAsD", "x.x..", 0, "AD"},
-		{"rrCsD", ".x...", 0, "CD"},
-		{"rCsD", ".x..", math.MaxInt64, "D"},
+		{"rCsD", ".x..", "cD"},
+		{"rrCsD", ".xx..", "cD"},
+		{"rsCD", "..xx", "cc"},
+		{"rsCDsD", "..xx..", "cD"}, // the last marker commits both transactions of its producer
+		{"rCrCsD", ".x.x..", "cD"},
+		{"rCsDrA", ".x....", "cDA"},
+		{"rAsD", ".x..", "AD"},
+		{"rrAsD", "x.x..", "AD"},
+		{"rrCsD", ".x...", "CD"},
 	} {
 		m := vfs.NewMem()
 		places, _, _ := writeLog(t, m, c.log)
 		const folder = "/logs/t-0"
 		lose(t, m, segment.Path(folder, 0, ".log"), places, c.lost)
 		checked := check(t, m, folder)
-		checked.RestoreCommits(c.from)
 		if err := checked.Repair(t.Context(), m); err != nil {
 			t.Fatal(err)
 		}
@@ -455,7 +451,7 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		if damages := check(t, m, folder).Damages; got != c.want || len(damages) > 0 || (c.from == 0 && len(replay.Open()) > 0) {
+		if damages := check(t, m, folder).Damages; got != c.want || len(damages) > 0 || len(replay.Open()) > 0 {
 			t.Errorf("%s, lost %s: markers %s, want %s; open from %v; damages %+v", c.log, c.lost, got, c.want, replay.Open(), damages)
 		}
 	}

@@ -50,7 +50,7 @@ type Checked struct {
 	small    []smallFile
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
 	txnIndexes map[int64][]index.Aborted
-	// lostCommits has the markers for RestoreCommits.
+	// lostCommits has the markers for restoreCommits.
 	lostCommits []lostCommit
 	// noLogFile means that the first segments or all of them are gone. An empty one stands in their
 	// place in Folder.Bases and in segments, and Repair writes fillers for it.
@@ -181,6 +181,7 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 		v.end()
 	}
 	v.replaceTxnIndexes()
+	v.out.restoreCommits()
 	return v.out, nil
 }
 

@@ -20,6 +20,5 @@ func lossName(random uint64) uint64 { return lossTag<<32 | (random & math.MaxUin
 // RecordsLoss reports whether a segment consists of a filler or of a loss marker.
 func RecordsLoss(s meta.RemoteSegment) bool { return s.Name>>32 == lossTag && s.Bytes <= largestLoss }
 
-// HasLossMarker reports whether a segment consists of the abort marker for a transaction whose outcome
-// was lost.
+// HasLossMarker reports whether a segment consists of a marker that replaces a lost one.
 func HasLossMarker(s meta.RemoteSegment) bool { return RecordsLoss(s) && s.Bytes > record.HeaderSize }

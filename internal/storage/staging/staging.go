@@ -1,9 +1,9 @@
 // Package staging replaces several files of a partition directory at once.
 //
-// The offline repair splits a damaged segment into several, and a log with only some of them would lack
-// records or have them twice. So the new files are written under temporary names, and one more file
-// commits them. Before the commit, an open of the log removes them like any temporary file. After the
-// commit, an open or another repair calls Finish.
+// The offline repair splits a damaged segment into several, and a healing replaces several segments. A
+// log with only some of the new ones would lack records or have them twice. So the new files get
+// temporary names, and one more file commits them. Before the commit, an open of the log removes them
+// like any temporary file. After the commit, an open or another repair calls Finish.
 package staging
 
 import (
@@ -47,6 +47,12 @@ func Begin(fsys vfs.FS, dir string) (*Change, error) {
 func (c *Change) Write(name string, produce func(put func([]byte) error) error) error {
 	c.replace[name] = true
 	return writeFile(c.fs, filepath.Join(c.dir, name+suffix), produce)
+}
+
+// Move stages a durable file of the directory under another name.
+func (c *Change) Move(from, name string) error {
+	c.replace[name] = true
+	return c.fs.Rename(filepath.Join(c.dir, from), filepath.Join(c.dir, name+suffix))
 }
 
 // Remove stages the removal of a file, which need not exist. It has no effect on a file that the change writes.
