@@ -195,7 +195,7 @@ func (c *Cleaner) begin(l *Log, now, highWatermark int64) (*pass, error) {
 	// Some batches are removed because a newer batch of the same producer exists. That newer batch
 	// must be durable first.
 	l.mu.Lock()
-	lastOf := o.lastBatches()
+	lastOf := o.lastBatches(highWatermark)
 	l.mu.Unlock()
 	if _, err := l.Sync(); err != nil {
 		return nil, err

@@ -28,20 +28,23 @@ type sink struct {
 }
 
 // lastBatch identifies the batch by which a restart recognises a producer. Compaction keeps that
-// batch, even without records. If the log has only markers of the producer, it keeps those with the
-// current epoch.
+// batch, even without records. If no such batch is known, it keeps all batches and markers with the
+// producer's current epoch.
 type lastBatch struct {
 	offset int64 // -1: no batch
 	epoch  int16
 }
 
-// lastBatches returns the last batches of all active producers.
-func (o *opened) lastBatches() map[int64]lastBatch {
+// lastBatches returns the last batch below the high watermark for each active producer. A later one
+// does not count, because a truncation may remove it.
+func (o *opened) lastBatches(highWatermark int64) map[int64]lastBatch {
 	list := make(map[int64]lastBatch, o.producers.Len())
 	for id, p := range o.producers.All() {
 		b := lastBatch{-1, p.Epoch}
-		if last, ok := p.Last(); ok {
-			b.offset = last.LastOffset
+		for _, past := range p.Window() {
+			if past.LastOffset < highWatermark {
+				b.offset = past.LastOffset
+			}
 		}
 		list[id] = b
 	}
@@ -190,7 +193,7 @@ func (k *sink) lastOfProducer(b record.Batch) bool {
 	case last.offset >= 0:
 		return last.offset == b.LastOffset()
 	}
-	return b.Control() && b.ProducerEpoch() == last.epoch
+	return b.ProducerEpoch() == last.epoch
 }
 
 // stays reports whether a record is kept.
