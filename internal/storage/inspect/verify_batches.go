@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
+	"slices"
 
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -186,12 +188,57 @@ func (v *verifier) batch(b record.Batch, at int) {
 		v.fill(&v.pieces, v.base, b.BaseOffset(), b.LeaderEpoch())
 	}
 	v.endLostRange(b.BaseOffset())
-	if e := b.LeaderEpoch(); e < v.epoch || (e > v.epoch && afterEpoch == v.epoch && afterEpoch >= 0 && v.out.Batches > 0) {
-		fixed := binary.BigEndian.AppendUint32(nil, uint32(v.epoch))
-		v.reportMendable(BadEpoch, at, patch{epochAt, fixed}, fmt.Sprintf("leader epoch %d after %d", e, v.epoch))
+	if right := v.rightEpoch(b, afterEpoch); right != b.LeaderEpoch() {
+		fixed := binary.BigEndian.AppendUint32(nil, uint32(right))
+		v.reportMendable(BadEpoch, at, patch{epochAt, fixed}, fmt.Sprintf("leader epoch %d, but %d fits between its neighbours", b.LeaderEpoch(), right))
 		b = patched(b, patch{epochAt, fixed})
 	}
 	v.accept(b, at)
+}
+
+// rightEpoch returns the leader epoch of a batch, or a correction if it is out of order. No checksum covers
+// that field. If the next batch has a lower epoch, the checkpoint decides which of the two is wrong. after
+// is the epoch of the next batch in the segment, or -1.
+func (v *verifier) rightEpoch(b record.Batch, after int32) int32 {
+	own, listed := b.LeaderEpoch(), int32(-1)
+	if !v.epochsBad {
+		listed = v.epochs.At(b.BaseOffset())
+	}
+	if own == v.epoch || (own > v.epoch && own == listed) {
+		return own
+	}
+	if after < 0 {
+		after = v.epochOfNextSegment()
+	}
+	if after < max(v.epoch, 0) {
+		after = math.MaxInt32
+	}
+	switch {
+	case v.epoch < own && own <= after:
+		return own
+	case max(v.epoch, listed) < 0 && own > after: // the first batch of a log without a checkpoint
+		return after
+	}
+	return max(v.epoch, min(listed, after))
+}
+
+// epochOfNextSegment returns the leader epoch of the first batch behind the current segment, or -1.
+func (v *verifier) epochOfNextSegment() int32 {
+	bases := v.out.Folder.Bases
+	first, _ := slices.BinarySearch(bases, v.base+1)
+	for _, base := range bases[first:] {
+		f, err := v.fs.OpenFile(segment.Path(v.out.Folder.Path, base, ".log"), os.O_RDONLY, 0)
+		if err != nil {
+			continue // the check of that segment reports the error
+		}
+		h := make(record.Batch, record.HeaderSize)
+		n, _ := f.ReadAt(h, 0)
+		_ = f.Close() // it was only read
+		if n == len(h) && h.Magic() == 2 && h.BaseOffset() >= base {
+			return h.LeaderEpoch()
+		}
+	}
+	return -1
 }
 
 // old adds a whole entry of format 0 or 1 to the log. Such an entry has no leader epoch and shows
