@@ -201,6 +201,8 @@ func (v *verifier) indexRestored(base int64, a index.Aborted) {
 	}
 	if at, found := slices.BinarySearchFunc(list, a, byLastOffset); !found {
 		v.out.txnIndexes[base] = slices.Insert(list, at, a)
+	} else if list[at].ProducerID != a.ProducerID {
+		v.out.txnIndexes[base] = slices.Replace(list, at, at+1, a)
 	}
 }
 

@@ -43,7 +43,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		a := v.ends[0]
 		v.ends = v.ends[1:]
 		v.checkSnapshots(a.LastOffset)
-		if a.LastOffset < next || v.wrongEnds[a.LastOffset] || v.replay.Lost() {
+		if a.LastOffset < next || v.replay.Lost() {
 			continue
 		}
 		loseUpTo(a.LastOffset)

@@ -314,7 +314,7 @@ func lose(t *testing.T, m *vfs.Mem, path string, places [][2]int64, lost string)
 }
 
 // A damaged transaction index may name another producer. The batch at the begin of the transaction
-// shows that, and the committed records of that other producer stay committed.
+// shows that, so its own producer gets the abort marker, and the records of the other one stay committed.
 func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 	m := vfs.NewMem()
 	places, _, _ := writeLog(t, m, "rsAsDr")
@@ -337,12 +337,12 @@ func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 	if err := eachBatch(t, m, folder, func(e *Entry) error {
 		if end, err := record.ParseControl(e.Header); err == nil {
 			ends++
-			if !end.Commit {
-				t.Errorf("producer %d has an abort marker at offset %d", end.ProducerID, e.Header.BaseOffset())
+			if end.Commit != (end.ProducerID == 8) {
+				t.Errorf("producer %d has the wrong marker at offset %d", end.ProducerID, e.Header.BaseOffset())
 			}
 		}
 		return nil
-	}); err != nil || ends != 1 {
+	}); err != nil || ends != 2 {
 		t.Errorf("%d markers, %v", ends, err)
 	}
 }

@@ -127,7 +127,7 @@ func (c *Checked) Lost() (list []Span) {
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, guessedEnds: map[int64]bool{}, wrongEnds: map[int64]bool{}}
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, guessedEnds: map[int64]bool{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
@@ -252,9 +252,6 @@ type verifier struct {
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	// guessedEnds has the last offsets of the ends that no transaction index has; see abortUndecided.
 	guessedEnds map[int64]bool
-	// wrongEnds has the last offsets of the ends that the batches contradict: another producer has
-	// written the first record.
-	wrongEnds map[int64]bool
 	// endsMissing means that a transaction index is lost or damaged, so a transaction that is not in
 	// ends may have been aborted.
 	endsMissing bool

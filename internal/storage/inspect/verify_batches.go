@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -159,6 +160,8 @@ func (v *verifier) batch(b record.Batch, at int) {
 		after, afterEpoch = h.BaseOffset(), h.LeaderEpoch()
 	} else if !v.last() {
 		after = v.nextBase
+	} else if v.out.Folder.Durable > 0 {
+		after = v.out.Folder.Durable
 	}
 	size := int64(b.LastOffsetDelta()) + 1
 	// The batch fits between its neighbours if it gets the expected offset.
@@ -169,16 +172,10 @@ func (v *verifier) batch(b record.Batch, at int) {
 		v.reportMendable(BadOffset, at, patch{0, fixed}, fmt.Sprintf("the batch has offset %d, but offset %d fits between its neighbours", base, v.next))
 		b = patched(b, patch{0, fixed})
 	case base < v.next:
-		v.report(Damage{File: v.path, Position: int64(at), Class: DupOffset, From: v.next, To: v.next,
-			Detail: fmt.Sprintf("%s again, although the log is at offset %d", span(base, b.NextOffset()), v.next)})
-		v.offsets.skip(to)
-		v.patches = nil
+		v.dropMisplaced(at, to, fmt.Sprintf("%s again, although the log is at offset %d", span(base, b.NextOffset()), v.next))
 		return
 	case b.LastOffset() >= v.nextBase || b.LastOffset()-v.base > math.MaxInt32:
-		v.report(Damage{File: v.path, Position: int64(at), Class: DupOffset, From: v.next, To: v.next,
-			Detail: fmt.Sprintf("%s within the next segment, which begins at offset %d", span(base, b.NextOffset()), v.nextBase)})
-		v.offsets.skip(to)
-		v.patches = nil
+		v.dropMisplaced(at, to, fmt.Sprintf("%s within the next segment, which begins at offset %d", span(base, b.NextOffset()), v.nextBase))
 		return
 	case base > v.next && v.pending < 0 && !v.hasOffsetGaps():
 		v.report(Damage{File: v.path, Position: int64(at), Class: Hole, From: v.next, To: base, Detail: fmt.Sprintf("offset %d follows %d", base, v.next-1)})
@@ -194,6 +191,19 @@ func (v *verifier) batch(b record.Batch, at int) {
 		b = patched(b, patch{epochAt, fixed})
 	}
 	v.accept(b, at)
+}
+
+// dropMisplaced leaves out a whole batch whose offsets are taken. It may be a duplicate, or have a corrupt
+// base offset. In a log without gaps, the missing offsets then show its place. In any other log, all the
+// offsets up to the next good batch count as lost.
+func (v *verifier) dropMisplaced(from, to int, detail string) {
+	v.patches = nil
+	if v.hasOffsetGaps() {
+		v.reportDamaged(DupOffset, from, to, "%s", detail)
+		return
+	}
+	v.report(Damage{File: v.path, Position: int64(from), Class: DupOffset, From: v.next, To: v.next, Detail: detail})
+	v.offsets.skip(to)
 }
 
 // rightEpoch returns the leader epoch of a batch, or a correction if it is out of order. No checksum covers
@@ -315,7 +325,8 @@ func (v *verifier) accept(b record.Batch, at int) {
 	}
 	for ; len(v.starts) > 0 && v.starts[0].FirstOffset <= b.LastOffset(); v.starts = v.starts[1:] {
 		if a := v.starts[0]; a.FirstOffset >= b.BaseOffset() && a.ProducerID != b.ProducerID() {
-			v.wrongEnds[a.LastOffset] = true
+			v.ends = slices.DeleteFunc(v.ends, func(end index.Aborted) bool { return end == a }) // the entry is damaged
+			v.endsMissing = true
 		} else {
 			v.commitBefore(a)
 		}
