@@ -291,6 +291,11 @@ func (o *opened) writeDown(offsets *logOffsets, sync bool) error {
 	if err := o.saveSums(offsets); err != nil {
 		return err
 	}
+	if sync && o.changed && o.producers.HasTransactions() { // without it, an offline repair must abort if a marker is lost
+		if err := o.files.syncFile(AbortSumsName); err != nil {
+			return err
+		}
+	}
 	if sync && (o.changed || o.rootDirty || o.epochs.dirty || o.names != o.namesSynced) {
 		if err := o.files.syncDir(); err != nil {
 			return err

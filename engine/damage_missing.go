@@ -164,7 +164,7 @@ func missingFrom(m *manifest.Manifest, v *view, i int, gaps bool) (int64, error)
 	want, listed := m.Find(s.Base())
 	same := listed && want.Size == s.Size() && want.End == next
 	if p := m.Pending; !same && p.Base <= s.Base() && next <= p.End {
-		if p.Size == manifest.AnySize {
+		if p.Size == manifest.AnySize && gaps {
 			return next, nil
 		}
 		if p.Base == s.Base() && p.Size == s.Size() {

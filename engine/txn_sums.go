@@ -18,8 +18,8 @@ import (
 // docs/format.md has the layout under "Hashes of transaction indexes".
 //
 // A range is a segment, its first part, or several segments without aborted transactions. The file
-// is a cache, too, and is never synced. Offsets that it does not cover are compared with the
-// batches when a reader needs them (see txn_check.go).
+// is a cache, too, and is synced only at a close. Offsets that it does not cover are compared with
+// the batches when a reader needs them (see txn_check.go).
 const (
 	// AbortSumsName is the name of that file in a partition directory. A tool that changes segments
 	// or transaction indexes removes it.
@@ -29,8 +29,9 @@ const (
 	abortSumsHeader = 8
 	abortSumSize    = 24
 
-	// smallLog is the size below which a log of one segment gets no such file. Reading all its
-	// batches costs about as much as writing the file.
+	// smallLog is the size below which a log of one segment and without transactions gets no such
+	// file. Reading all its batches costs about as much as writing the file. With transactions, an
+	// offline repair needs the file to tell a lost commit marker from a lost abort marker.
 	smallLog = 256 << 10
 )
 
@@ -180,8 +181,9 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	o.sums.activeBase = o.list.active().Base()
 	o.sums.activeSize = o.list.active().Size()
 	o.sums.changed = false
+	isSmall := len(segments) == 1 && segments[0].Size() < threshold.Bytes(smallLog) && !o.producers.HasTransactions()
 	o.mu.Unlock()
-	if o.files.topic == metadataTopic || (len(segments) == 1 && segments[0].Size() < threshold.Bytes(smallLog)) {
+	if o.files.topic == metadataTopic || isSmall {
 		return nil
 	}
 	if err := o.saveEpochsSum(); err != nil {

@@ -356,9 +356,10 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 		return
 	}
 	if v.lacksHistory() {
-		// The index may know more than the remaining batches, but not less.
-		_, found := slices.BinarySearchFunc(c.list, a, byLastOffset)
-		if !found {
+		// The index may know more than the remaining batches, but not less. A broker that has skipped
+		// a damaged marker lists the next transaction with the first offset of the one before it.
+		at, found := slices.BinarySearchFunc(c.list, a, byLastOffset)
+		if restored, ok := v.restoredEnds[a.ProducerID]; !found || (ok && c.list[at].FirstOffset < restored) {
 			c.lacks(v, a)
 		}
 		return

@@ -38,11 +38,14 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 			}
 		}
 	}
+	v.checkSnapshots(next)
+	for ; len(v.snapshots) > 0 && v.snapshots[0].offset < to; v.snapshots = v.snapshots[1:] {
+		v.replace(v.snapshots[0].name, nil) // it describes the lost batches, and would contradict the new ones
+	}
 	v.abortUndecided(base, to)
 	for len(v.ends) > 0 && v.ends[0].LastOffset < to {
 		a := v.ends[0]
 		v.ends = v.ends[1:]
-		v.checkSnapshots(a.LastOffset)
 		if a.LastOffset < next || v.replay.Lost() {
 			continue
 		}
@@ -51,6 +54,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epochAt(a.LastOffset))
 		_, ended := v.replay.Apply(marker)
+		v.restoredEnds[a.ProducerID] = a.LastOffset
 		if pieces != &v.pieces { // an earlier segment
 			v.indexRestored(base, a)
 		} else if ended {
@@ -175,10 +179,9 @@ func (v *verifier) abortUndecided(base, to int64) {
 	if len(open) == 0 || to <= v.next {
 		return
 	}
-	// A broker keeps checksums of the indexes if a log has several segments. Where they are
-	// missing, as after a healing, the indexes may be missing, too. Kafka's logs and small ones
-	// never have them.
-	needsSums := v.manifest != nil && len(v.out.Folder.Bases) > 1
+	// Millrace keeps checksums of the indexes. Where they are missing, as after a healing, the
+	// indexes may be missing, too. Kafka's logs never have them.
+	needsSums := !v.out.Folder.ID.IsZero()
 	sums, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, engine.AbortSumsName))
 	if isComplete, isKnown := engine.HasAllAborted(sums, v.allEnds, v.next, to); isComplete || (!isKnown && !v.endsMissing && !needsSums) {
 		return
@@ -190,10 +193,14 @@ func (v *verifier) abortUndecided(base, to int64) {
 	}
 	stillOpen, offset := later.OpenTransactions(), v.next
 	for _, t := range open {
-		isListed := slices.ContainsFunc(v.ends, func(a index.Aborted) bool {
+		listedAt := slices.IndexFunc(v.ends, func(a index.Aborted) bool {
 			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && a.LastOffset >= v.next
 		})
-		for isPlaced := isListed || slices.Contains(stillOpen, t); !isPlaced && offset < to; offset++ {
+		// A broker that has skipped a lost marker lists the transaction with the next abort of its producer.
+		if listedAt >= 0 && v.ends[listedAt].LastOffset >= to && !slices.Contains(stillOpen, t) && !slices.Contains(v.out.Aborted, t.FirstOffset) {
+			v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
+		}
+		for isPlaced := listedAt >= 0 || slices.Contains(stillOpen, t); !isPlaced && offset < to; offset++ {
 			a := index.Aborted{ProducerID: t.ProducerID, FirstOffset: t.FirstOffset, LastOffset: offset}
 			at, isTaken := slices.BinarySearchFunc(v.ends, a, byLastOffset)
 			if !isTaken {

@@ -298,7 +298,8 @@ func (v *verifier) hasOffsetGaps() bool {
 					break
 				}
 				b := e.Header
-				v.compacted = e.Old != nil || b.DeleteHorizon() || (b.Count() >= 0 && !RecordsLoss(b) && int64(b.Count()) < int64(b.LastOffsetDelta())+1)
+				isThinned := b.Count() >= 0 && !RecordsLoss(b) && int64(b.Count()) < int64(b.LastOffsetDelta())+1
+				v.compacted = e.Old != nil || ((b.DeleteHorizon() || isThinned) && b.CheckSum() == nil)
 				rest = behind
 			}
 			return nil

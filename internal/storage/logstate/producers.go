@@ -150,6 +150,16 @@ func (ps *Producers) Len() int { return len(ps.byID) }
 // All returns the producers by their IDs, in no fixed order.
 func (ps *Producers) All() iter.Seq2[int64, *Producer] { return maps.All(ps.byID) }
 
+// HasTransactions reports whether a producer has an open transaction, or has ended one.
+func (ps *Producers) HasTransactions() bool {
+	for _, p := range ps.All() {
+		if p.TxnFirst >= 0 || p.CoordinatorEpoch != -1 {
+			return true
+		}
+	}
+	return false
+}
+
 // Apply updates the state after an appended batch, and cannot fail. Batches of clients were checked
 // before. Batches from a leader or from the own log are not checked, because they are already part
 // of the log. If the batch ended a transaction, Apply returns it.
