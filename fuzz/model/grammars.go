@@ -17,7 +17,7 @@ var grammars = map[string][]*swarm.Grammar{
 	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, bufferedWrites, ownFlushes, moves, derivedState, fillers, removedFiles},
 	"WriterRemovals":   {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions},
 	"WriterUploads":    {uploads},
-	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction},
+	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction, offlineRepairs},
 }
 
 // faultsInside are the modifiers of the writers. Most operations change the disk only a few times,
@@ -214,6 +214,16 @@ var healedLosses = &swarm.Grammar{
 	Required: []string{"a r|y|i r|e a r|e y", "T A0 r|T r C0 r|T U A C r|a a16 r|a", "M F|M M F|M V F|M h F|M y r F"},
 	Letters:  twinOperations,
 	Phrases:  "r c|r x c|x R|p|k|d|t a|V",
+	Longest:  longestScript / 2,
+}
+
+// offlineRepairs gives up damaged batches with millrace log repair, also the markers of transactions.
+var offlineRepairs = &swarm.Grammar{
+	Header:   randomOptions(0, alone|compacted),
+	Preludes: "y r y r a|T a C0 r a|T U C0 C1 r a|T C0 T A0 r a|i r e y r i",
+	Required: []string{"a|a r|y|i|e a", "T C0|T A0|T C0 r|T r C0 a r|T U A C|T a4 C0 a4 r", "L P|M P|L L P|L h P|D L P|M M P|L P32-63 L P0-31"},
+	Letters:  twinLetters,
+	Phrases:  "r c|r x c|x R|T|U|t a|q|L W|M F",
 	Longest:  longestScript / 2,
 }
 

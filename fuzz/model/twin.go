@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/testing/secondreader"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -20,6 +21,9 @@ import (
 
 // twinOperations are the letters of DamageTwin, which FUZZING.md explains.
 const twinOperations = "aFyiTUCAerrtdRcxukpqDLOMVSWh"
+
+// twinLetters has also the operations that only their own letters select.
+const twinLetters = twinOperations + "P"
 
 // alone are the options with which the damaged log has no other replica. DamageTwin shares fsync,
 // compacted, tinySegments, shortTimes and denseIndex with the other targets.
@@ -44,6 +48,9 @@ type twins struct {
 	crashAt       int                 // the next repair loses power after this many changes; 0: never
 	compactedAway map[int64]bool      // the offsets that both replicas have removed
 	abortedByLoss []engine.AbortedTxn // the transactions that the running acceptance aborts
+	leftOpen      []int64             // the first offsets of the transactions that an offline repair has left open
+	kept          []batchcheck.Range  // the truncated offsets of which the subject has copies
+	settledTo     int64               // the end of the log when its files last had all batches
 	acceptedTo    int64               // the end of the log at the last acceptance of a loss
 	sequences     map[int64]int32     // the next sequences of the producers when the model lost batches
 }
@@ -66,7 +73,7 @@ const (
 )
 
 func runTwins(t T, script []byte, reached map[string]int) {
-	options, list := parse(script, twinOperations, twinOperations)
+	options, list := parse(script, twinLetters, twinOperations)
 	if len(list) == 0 {
 		return
 	}
@@ -135,7 +142,11 @@ func (w *twins) do(op, argument byte) {
 		w.onBoth(func(l *engine.Log) error { return l.Roll() })
 	case 't':
 		if offset >= max(p.highWatermark, p.start) && offset < p.end && !subject.config.Alone {
+			if argument&1 != 0 {
+				w.keepFrom(offset)
+			}
 			p.endAt(offset)
+			w.settledTo = min(w.settledTo, offset)
 			p.leaderEpoch++
 			clear(w.versions) // they have batches of another history, with valid checksums
 			w.onBoth(func(l *engine.Log) error { return l.TruncateTo(offset) })
@@ -168,6 +179,8 @@ func (w *twins) do(op, argument byte) {
 		w.repair(argument)
 	case 'F':
 		w.fillAndHeal(argument)
+	case 'P':
+		w.repairOffline(argument)
 	}
 }
 
@@ -330,10 +343,11 @@ func (w *twins) deleteBefore(offset int64) {
 func (w *twins) retain() {
 	p := &w.appended
 	p.highWatermark = p.end
-	if !w.succeeds(w.subject.call(func(l *engine.Log) error { _, err := l.Retain(w.now, p.end); return err })) {
+	err := w.subject.call(func(l *engine.Log) error { _, err := l.Retain(w.now, p.end); return err })
+	start := w.subject.log.LogStart()
+	if !w.succeeds(err) && start <= p.start {
 		return
 	}
-	start := w.subject.log.LogStart()
 	for _, b := range p.batches {
 		base := b.bytes.BaseOffset()
 		dated := p.agesWith(base)

@@ -29,6 +29,8 @@ func (r *reading) has(offset int64) bool {
 // the consumer of committed records comes before any other reader has met the damage.
 func (w *twins) compare(argument byte) {
 	p, l := &w.appended, w.subject.log
+	w.compareKept()
+	w.compareClosedEpochs()
 	if !w.succeeds(w.subject.call(func(*engine.Log) error { return nil })) {
 		return
 	}
@@ -144,7 +146,7 @@ func (w *twins) compareRecords(got, want *reading) {
 	for i, b := range p.batches {
 		base := b.bytes.BaseOffset()
 		// A new filler may begin at a batch that compaction has removed.
-		if served := got.batches[base]; served != nil && !w.isLost(base) && (base >= p.cleanedTo || !record.Batch(served).MarksLoss()) {
+		if served := got.batches[base]; served != nil && !w.isLost(base) && (base >= p.cleanedTo || b.marksLoss() || !record.Batch(served).MarksLoss()) {
 			matched++
 			if served.End() != b.bytes.NextOffset() || served.LeaderEpoch() != b.bytes.LeaderEpoch() ||
 				(base >= p.cleanedTo && !bytes.Equal(served, want.batches[base])) {
@@ -173,7 +175,7 @@ func (w *twins) compareRecords(got, want *reading) {
 			}
 		}
 	}
-	if matched != len(got.batches) && !w.subject.config.Alone {
+	if matched != len(got.batches) && !w.mayLose() {
 		w.failf("the log has %d batches that were never appended", len(got.batches)-matched)
 	}
 	if len(staleAt) > 0 {
@@ -184,7 +186,7 @@ func (w *twins) compareRecords(got, want *reading) {
 // compareCommitted checks that a consumer of committed records gets exactly these, or an error.
 func (w *twins) compareCommitted(committed, all *reading) {
 	p := &w.appended
-	stable := w.twin.log.LastStable(p.end)
+	stable := slices.Min(append([]int64{w.twin.log.LastStable(p.end)}, w.leftOpen...))
 	for i, marker := range p.markers() {
 		b := &p.batches[i]
 		isCommitted := marker < len(p.batches) && !p.aborts(marker)
@@ -274,6 +276,31 @@ func (w *twins) compareEpochs(got *reading) {
 	}
 }
 
+// compareClosedEpochs checks the leader epochs that an intact log tells without opening its segments.
+func (w *twins) compareClosedEpochs() {
+	p, epochs := &w.appended, engine.EpochsOf(w.subject.log)
+	if w.faults.allowErrors() || w.faults.hasChangedEpochs || w.faults.lacksWitness || w.faults.hasGivenUp {
+		return
+	}
+	for _, b := range slices.Backward(p.batches) {
+		base, want := b.bytes.BaseOffset(), b.bytes.LeaderEpoch()
+		if base < max(p.start, p.cleanedTo, w.acceptedTo) {
+			return
+		}
+		var at, found int32
+		var end int64
+		w.must(w.subject.retry(func() (err error) { at, err = epochs.At(base); return err }))
+		w.must(w.subject.retry(func() (err error) { found, end, err = epochs.End(want); return err }))
+		wantEnd := p.end
+		if i := slices.IndexFunc(p.batches, func(later batch) bool { return later.bytes.LeaderEpoch() > want }); i >= 0 {
+			wantEnd = p.batches[i].bytes.BaseOffset()
+		}
+		if at != want || found != want || end != wantEnd {
+			w.failf("offset %d has the leader epoch %d, and %d ends at %d; want %d, which ends at %d", base, at, found, end, want, wantEnd)
+		}
+	}
+}
+
 // comparePieces checks that the subject would give another replica no batch that is damaged or
 // outdated, and would not pass off a missing batch as a gap.
 func (w *twins) comparePieces(got *reading) {
@@ -319,7 +346,7 @@ func (w *twins) compareProducers() {
 			w.failf("a retry of the batch at offset %d returns %+v", base, a)
 		}
 	}
-	hasAllBatches := p.start == 0 && (w.acceptedTo == 0 || !w.subject.config.Alone)
+	hasAllBatches := p.start == 0 && (w.acceptedTo == 0 || !w.mayLose())
 	if got, want := l.LastStable(p.end), w.twin.log.LastStable(p.end); got != want && hasAllBatches && !w.faults.allowErrors() {
 		w.failf("the last stable offset is %d, want %d", got, want)
 	}

@@ -30,6 +30,8 @@ type faults struct {
 	hasChangedEpochs bool               // leader-epoch-checkpoint was damaged, or a power cut may have lost it
 	hasMovedBatch    bool               // only its neighbours show that a batch has a wrong base offset or epoch
 	hasPiecesOfTwin  bool               // a crash has interrupted a repair, which may have replaced some segments
+	hasGivenUp       bool               // the log has fillers for the removed batches, although its twin has them
+	hasOlderCopy     bool               // a log file was replaced by an earlier version
 	hasLostEnd       bool               // the last log file was removed, which raises an alarm
 	lacksAbortHashes bool               // millrace-aborts was damaged
 	hasMovedAbort    bool               // an entry of a transaction index has another first offset
@@ -52,8 +54,11 @@ func (f *faults) forgetSegments() {
 	*f = faults{story: f.story, lacksWitness: f.lacksWitness, lacksAbortHashes: f.lacksAbortHashes}
 }
 
-// isLost reports whether a batch is gone from a log that has no other replica.
-func (w *twins) isLost(base int64) bool { return w.subject.config.Alone && w.faults.removed[base] }
+// mayLose reports whether the subject serves fillers for its removed batches.
+func (w *twins) mayLose() bool { return w.subject.config.Alone || w.faults.hasGivenUp }
+
+// isLost reports whether a batch is gone from such a log.
+func (w *twins) isLost(base int64) bool { return w.mayLose() && w.faults.removed[base] }
 
 // kindOf returns the suffix of a file with an offset in its name, and otherwise the name.
 func kindOf(name string) string { return strings.TrimLeft(path.Base(name), "0123456789") }
@@ -170,6 +175,7 @@ func (w *twins) settle() {
 	w.flush()
 	w.tick(w.subject)
 	w.must(w.subject.disk.SyncFS(twinDirectory))
+	w.settledTo = w.appended.end
 }
 
 func (w *twins) damageFile(name string, way int, r *rand.Rand) {
@@ -342,6 +348,7 @@ func (w *twins) noteSegmentDamage(name string, before, after []byte) bool {
 		maps.Copy(f.hidesTimestamp, f.removed)
 	}
 	f.hasChangedBytes = f.hasChangedBytes || len(rest) > 0 || !bytes.HasPrefix(before, after)
+	f.hasOlderCopy = f.hasOlderCopy || isOlderCopy
 	f.segments[name] = true
 	i := slices.Index(logs, name)
 	if i == len(logs)-1 && after == nil {

@@ -25,6 +25,9 @@ func (w *twins) acceptLoss(argument byte) {
 	if w.abortedByLoss, err = n.log.LostTransactions(); !w.succeeds(err) {
 		return
 	}
+	if argument&16 != 0 {
+		w.fillSkipped(argument)
+	}
 	fill := func() { err = n.retry(func() error { return engine.FillLosses(n.log) }) }
 	if w.mayCrashIn(argument, fill) {
 		w.reach("a crash during an acceptance")
@@ -51,6 +54,21 @@ func (w *twins) acceptLoss(argument byte) {
 	w.adoptSubject()
 }
 
+// fillSkipped writes the fillers that readers have got, as a log does before it is copied to a new replica.
+// That must leave no damage, and must not end the alarm.
+func (w *twins) fillSkipped(argument byte) {
+	n := w.subject
+	var isFilled bool
+	if !w.succeeds(n.retry(func() (err error) { isFilled, err = engine.FillSkipped(n.log); return err })) || !isFilled {
+		return
+	}
+	w.reach("a log fills the offsets that readers skip")
+	if refused := w.read(n, true, 1<<20).refused; len(refused) > 0 || len(engine.Losses(n.log)) == 0 {
+		w.failf("after filling, the log refuses the offsets %v, and reports %v", refused, engine.Losses(n.log))
+	}
+	w.compare(argument)
+}
+
 // lacksRoomForMarkers reports whether both transactional producers may need an abort marker where
 // only one offset was lost. The engine then refuses the acceptance.
 func (w *twins) lacksRoomForMarkers() bool {
@@ -75,28 +93,45 @@ func (w *twins) adoptSubject() {
 			delete(w.compactedAway, base) // an abort marker may have taken that offset
 		}
 	}
+	for _, k := range engine.KeptIn(w.subject.dir) {
+		_, err := engine.AcceptKept(w.subject.dir, k.TopicID, k.Partition)
+		w.must(errors.Join(err, w.subject.disk.RemoveAll(k.Path)))
+	}
+	w.kept = nil
 	w.settle()
 	w.twin.disk, w.twin.boot = w.subject.disk.CrashClone(w.random, 100), w.subject.boot
 	w.start(w.twin)
 	w.faults.forgetSegments()
-	w.abortedByLoss = nil
+	w.abortedByLoss, w.leftOpen = nil, nil
 	clear(w.versions)
 }
 
 // fillAndHeal gives up the missing records of one replica, and then takes them back from the twin.
-// Bit 0 of the argument makes the pieces single batches, and with bit 3 a first attempt loses its
-// source after one piece. The script goes on with a copy of the twin if fillers stay.
 func (w *twins) fillAndHeal(argument byte) {
-	n, p := w.subject, &w.appended
+	n := w.subject
 	if n.config.Alone || !w.faults.allowErrors() || w.faults.hasChangedBytes {
 		return
 	}
 	w.dropDeletedSegments()
-	if !w.scrub() || !w.succeeds(n.retry(func() error { return engine.FillLosses(n.log) })) {
+	if !w.scrub() {
 		return
 	}
+	aborted, err := n.log.LostTransactions()
+	if !w.succeeds(err) || !w.succeeds(n.retry(func() error { return engine.FillLosses(n.log) })) {
+		return
+	}
+	w.abortedByLoss = aborted
+	w.heal(argument)
+}
+
+// heal replaces the fillers of the subject by the records of the twin. Bit 0 of the argument makes the
+// pieces single batches, and with bit 3 a first attempt loses its source after one piece. The script goes
+// on with a copy of the twin unless the subject has all the batches of the twin afterwards.
+func (w *twins) heal(argument byte) {
+	n, p := w.subject, &w.appended
+	hasLosses := slices.ContainsFunc(p.batches, batch.marksLoss)
 	// The engine refuses records that contradict a compaction, a leader epoch or an abort marker.
-	mayNotFit := p.cleanedTo > 0 || p.start > 0 || w.faults.hasChangedEpochs || w.hasTransactions()
+	mayNotFit := p.cleanedTo > 0 || p.start > 0 || w.faults.hasChangedEpochs || len(w.abortedByLoss) > 0 || hasLosses
 	pieceBytes := [2]int{1 << 20, 1}[argument&1]
 	if argument&8 != 0 {
 		w.healFillers(pieceBytes, 1)
@@ -106,17 +141,24 @@ func (w *twins) fillAndHeal(argument byte) {
 		w.reach("a crash during a healing")
 		heal()
 	}
+	heal() // an earlier loss may have had the marker that a later one needs
 	var left []engine.AcceptedLoss
 	w.must(n.retry(func() (err error) { left, err = engine.AcceptedLosses(n.log); return err }))
 	if len(left) > 0 && !mayNotFit {
 		w.failf("the twin has all records, but the losses %+v stay", left)
-	} else if len(left) > 0 {
-		w.restartFromTwin()
+	}
+	w.faults.hasPiecesOfTwin = true
+	w.noteGivenUp()
+	if len(left) == 0 {
+		w.abortedByLoss, w.leftOpen = nil, nil
+	}
+	w.compare(argument)
+	if len(left) > 0 || hasLosses || slices.ContainsFunc(p.batches, func(b batch) bool { return b.bytes.Control() && w.isLost(b.bytes.BaseOffset()) }) {
+		w.restartFromTwin() // an abort marker that an offline repair has restored has another timestamp
 		return
 	}
 	_ = n.disk.SyncDir(twinPartition) // as after a repair
 	w.faults.forgetSegments()
-	w.acceptedTo = p.end // the producers may have been stored without the lost batches
 	clear(w.versions)
 	w.compare(argument)
 }

@@ -33,8 +33,8 @@ func (w *twins) scrub() bool {
 }
 
 // repair heals the subject as a broker does: with pieces of the twin, or else with a whole copy.
-// Bit 0 of the argument makes the pieces single batches. A log without other replicas accepts its loss
-// instead.
+// Bit 0 of the argument makes the pieces single batches, and with bit 4 a first attempt loses its source
+// after one of them. A log without other replicas accepts its loss instead.
 func (w *twins) repair(argument byte) {
 	n := w.subject
 	if n.config.Alone && w.faults.allowErrors() && !w.takesFillersOfTwin(argument) {
@@ -42,6 +42,9 @@ func (w *twins) repair(argument byte) {
 		return
 	}
 	w.dropDeletedSegments()
+	if argument&16 != 0 && !n.config.Alone {
+		w.repairPartly(argument)
+	}
 	isRepaired, hadMovedBatch := false, w.faults.hasMovedBatch
 	hasCrashed := w.mayCrashIn(argument, func() { isRepaired = w.scrub() && w.repairRanges([2]int{1 << 20, 1}[argument&1]) })
 	switch {
@@ -58,6 +61,28 @@ func (w *twins) repair(argument byte) {
 	w.compare(argument)
 	if hadMovedBatch && !w.faults.allowErrors() && w.hasMisplacedDeletedBatch() {
 		w.restartFromTwin()
+	}
+}
+
+// repairPartly keeps the first batch that the twin sends for the first damaged range. With bit 5 of the
+// argument, the rest of the range is then divided, as if another source had its second half.
+func (w *twins) repairPartly(argument byte) {
+	damage := engine.DamageOf(w.subject.log)
+	if !w.scrub() || len(damage.Ranges()) == 0 {
+		return
+	}
+	repair := damage.NewRepair(damage.Ranges()[0])
+	isDone := false
+	err := w.offerPiece(repair.Need(), 1, func(piece *batchcheck.Piece) (err error) { isDone, err = repair.Add(piece); return err })
+	if need := repair.Need(); err == nil && !isDone {
+		w.reach("a partial repair")
+		resume := w.appended.batchBase(need.From + (need.To-need.From)/2*int64(argument>>5&1))
+		err = w.subject.retry(func() error { return engine.KeepPartial(repair, resume) })
+	}
+	repair.Close()
+	if !errors.Is(err, batchcheck.ErrUnfit) && w.succeeds(err) {
+		w.faults.hasPiecesOfTwin = true
+		w.compare(argument)
 	}
 }
 
@@ -161,9 +186,13 @@ func (w *twins) offerPiece(r batchcheck.Range, maxBytes int, add func(*batchchec
 func (w *twins) copyTwin() {
 	n := w.subject
 	w.reach("a copy of the whole log")
+	hasAllFiles := len(w.files()[".log.torn"]) == 0
 	w.must(n.log.Renew())
 	if n.log.LogEnd() != 0 || n.log.Damaged() {
 		w.failf("a log that needs a copy does not start again")
+	}
+	if hasAllFiles {
+		w.compareSalvage()
 	}
 	w.restartFromTwin()
 }
@@ -173,5 +202,6 @@ func (w *twins) restartFromTwin() {
 	n.disk, n.boot = w.twin.disk.CrashClone(w.random, 100), w.twin.boot
 	w.start(n)
 	w.faults = faults{story: w.faults.story}
+	w.kept, w.abortedByLoss, w.leftOpen, w.settledTo = nil, nil, nil, 0
 	clear(w.versions)
 }

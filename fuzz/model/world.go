@@ -643,7 +643,9 @@ func (w *world) open(p *partition) error {
 	}
 	if p.start == math.MaxInt64 { // the records of an interrupted removal may return until the next flush
 		_ = w.disk.SyncDir(path.Join(l.Dir().Path(), p.String())) // the partition directory may be missing
-		_ = w.disk.SyncDir(l.Dir().Path())
+		for _, d := range w.dirs {
+			_ = w.disk.SyncDir(d.Path())
+		}
 		// The log may or may not remember their sequences, so the producers begin new epochs.
 		for id := 1; id < len(p.producerEpochs); id++ {
 			p.producerEpochs[id]++

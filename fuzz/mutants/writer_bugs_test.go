@@ -42,7 +42,7 @@ var writerBugs = []bug{
 	{"the last batch of a producer is removed", "engine/clean_group.go",
 		`last.offset == b.LastOffset()`, `last.offset == b.BaseOffset() && b.Count() > 0`, false},
 	{"the last marker of a producer is removed", "engine/clean_group.go",
-		`b.Control() && b.ProducerEpoch() == last.epoch`, `b.Control() && b.ProducerEpoch() > last.epoch`, false},
+		`return b.ProducerEpoch() == last.epoch`, `return b.ProducerEpoch() > last.epoch`, false},
 	{"a tombstone behind the table of keys is removed", "engine/clean_group.go",
 		`offset > p.c.keys.latest`, `offset > p.c.keys.latest && hasValue`, false},
 	{"an empty key counts as none", "engine/clean_group.go",
