@@ -356,10 +356,9 @@ func (c *txnCursor) see(v *verifier, a index.Aborted) {
 		return
 	}
 	if v.lacksHistory() {
-		// The index may know more than the remaining batches, but not less. A broker that has skipped
-		// a damaged marker lists the next transaction with the first offset of the one before it.
-		at, found := slices.BinarySearchFunc(c.list, a, byLastOffset)
-		if restored, ok := v.restoredEnds[a.ProducerID]; !found || (ok && c.list[at].FirstOffset < restored) {
+		// The index may know more than the remaining batches, but not less.
+		_, found := slices.BinarySearchFunc(c.list, a, byLastOffset)
+		if !found {
 			c.lacks(v, a)
 		}
 		return
@@ -382,8 +381,19 @@ func (c *txnCursor) lacks(v *verifier, a index.Aborted) {
 }
 
 func (c *txnCursor) end(v *verifier) error {
-	if c.failed || c.wrong != nil || v.lacksHistory() {
+	if c.failed || c.wrong != nil {
 		return c.wrong
+	}
+	// A broker that has skipped a damaged marker lists the next abort with the earlier first offset.
+	for _, a := range c.list {
+		restored := v.restoredEnds[a.ProducerID]
+		if i, _ := slices.BinarySearch(restored, a.FirstOffset); i < len(restored) && restored[i] < a.LastOffset {
+			return fmt.Errorf("the index has one transaction of producer %d from offset %d to %d, but it has ended at %d",
+				a.ProducerID, a.FirstOffset, a.LastOffset, restored[i])
+		}
+	}
+	if v.lacksHistory() {
+		return nil
 	}
 	for _, a := range c.list[min(c.at, len(c.list)):] {
 		// The markers of later transactions were lost with the end of the log.

@@ -54,7 +54,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epochAt(a.LastOffset))
 		_, ended := v.replay.Apply(marker)
-		v.restoredEnds[a.ProducerID] = a.LastOffset
+		v.restoredEnds[a.ProducerID] = append(v.restoredEnds[a.ProducerID], a.LastOffset)
 		if pieces != &v.pieces { // an earlier segment
 			v.indexRestored(base, a)
 		} else if ended {
@@ -85,6 +85,10 @@ func guessed(marker record.Batch) piece {
 func (v *verifier) commitBefore(a index.Aborted) {
 	marker, after, ok := v.replay.Commit(a)
 	if !ok || v.endsMissing {
+		return
+	}
+	isListed := func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID && v.isAborted(t) }
+	if slices.ContainsFunc(v.replay.OpenTransactions(), isListed) { // an acceptance has aborted it behind the lost offsets
 		return
 	}
 	lists := append(v.out.pieceLists(), &v.pieces)
@@ -192,6 +196,10 @@ func (v *verifier) abortUndecided(base, to int64) {
 		later.Load(v.snapshots[i].name, content)
 	}
 	stillOpen, offset := later.OpenTransactions(), v.next
+	firstEnd, _ := slices.BinarySearchFunc(v.ends, index.Aborted{LastOffset: v.next}, byLastOffset)
+	if lastEnd, _ := slices.BinarySearchFunc(v.ends, index.Aborted{LastOffset: to}, byLastOffset); int64(lastEnd-firstEnd) >= to-v.next {
+		return // all lost batches are known markers
+	}
 	for _, t := range open {
 		listedAt := slices.IndexFunc(v.ends, func(a index.Aborted) bool {
 			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && a.LastOffset >= v.next

@@ -127,7 +127,7 @@ func (c *Checked) Lost() (list []Span) {
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, guessedEnds: map[int64]bool{}, restoredEnds: map[int64]int64{}}
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, guessedEnds: map[int64]bool{}, restoredEnds: map[int64][]int64{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
@@ -252,8 +252,8 @@ type verifier struct {
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	// guessedEnds has the last offsets of the ends that no transaction index has; see abortUndecided.
 	guessedEnds map[int64]bool
-	// restoredEnds has the offset of the last restored abort marker of each producer.
-	restoredEnds map[int64]int64
+	// restoredEnds has the offsets of the restored abort markers of each producer, in ascending order.
+	restoredEnds map[int64][]int64
 	// endsMissing means that a transaction index is lost or damaged, so a transaction that is not in
 	// ends may have been aborted.
 	endsMissing bool
