@@ -149,11 +149,12 @@ func (w *twins) heal(argument byte) {
 	}
 	w.faults.hasPiecesOfTwin = true
 	w.noteGivenUp()
-	if len(left) == 0 {
+	isWhole := len(left) == 0 && (p.start == 0 || len(w.leftOpen) == 0) // a deleted marker does not return
+	if isWhole {
 		w.abortedByLoss, w.leftOpen = nil, nil
 	}
 	w.compare(argument)
-	if len(left) > 0 || hasLosses || slices.ContainsFunc(p.batches, func(b batch) bool { return b.bytes.Control() && w.isLost(b.bytes.BaseOffset()) }) {
+	if !isWhole || hasLosses || slices.ContainsFunc(p.batches, func(b batch) bool { return b.bytes.Control() && w.isLost(b.bytes.BaseOffset()) }) {
 		w.restartFromTwin() // an abort marker that an offline repair has restored has another timestamp
 		return
 	}

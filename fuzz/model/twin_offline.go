@@ -26,9 +26,16 @@ func (w *twins) repairOffline(argument byte) {
 		return
 	}
 	w.reach("an offline repair")
-	for _, b := range p.batches {
-		if slices.Contains(checked.Aborted, b.bytes.BaseOffset()) {
-			w.abortedByLoss = append(w.abortedByLoss, engine.AbortedTxn{ProducerID: b.bytes.ProducerID(), FirstOffset: b.bytes.BaseOffset()})
+	if w.faults.allowErrors() && checked.Folder.Durable < p.end { // the log was offline, so its last records look like an incomplete write
+		w.restartFromTwin()
+		return
+	}
+	for _, first := range checked.Aborted {
+		for producer := int64(1); producer < idempotent; producer++ {
+			isOfOther := func(b batch) bool { return b.bytes.BaseOffset() == first && !b.marksLoss() && b.bytes.ProducerID() != producer }
+			if !slices.ContainsFunc(p.batches, isOfOther) {
+				w.abortedByLoss = append(w.abortedByLoss, engine.AbortedTxn{ProducerID: producer, FirstOffset: first})
+			}
 		}
 	}
 	w.leftOpen = checked.Open

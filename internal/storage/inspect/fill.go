@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"math"
 	"path/filepath"
 	"slices"
 
@@ -84,11 +85,8 @@ func guessed(marker record.Batch) piece {
 // in place of both. The marker gets the last lost offset between the two.
 func (v *verifier) commitBefore(a index.Aborted) {
 	marker, after, ok := v.replay.Commit(a)
-	if !ok || v.endsMissing {
-		return
-	}
-	isListed := func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID && v.isAborted(t) }
-	if slices.ContainsFunc(v.replay.OpenTransactions(), isListed) { // an acceptance has aborted it behind the lost offsets
+	isAborted := func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID && v.isAborted(t, math.MaxInt64) }
+	if !ok || slices.ContainsFunc(v.replay.OpenTransactions(), isAborted) { // an acceptance may have aborted it at a later offset
 		return
 	}
 	lists := append(v.out.pieceLists(), &v.pieces)
@@ -143,7 +141,7 @@ func (v *verifier) loadSnapshot(s named, content []byte) {
 	later.Load(s.name, content)
 	stillOpen := later.OpenTransactions()
 	for _, t := range v.replay.OpenTransactions() {
-		if v.replay.Lost() || slices.Contains(stillOpen, t) || v.isAborted(t) {
+		if v.replay.Lost() || slices.Contains(stillOpen, t) || v.isAborted(t, s.offset) {
 			continue
 		}
 		next := index.Aborted{ProducerID: t.ProducerID, FirstOffset: s.offset}
@@ -157,11 +155,13 @@ func (v *verifier) loadSnapshot(s named, content []byte) {
 	v.replay.Load(s.name, content)
 }
 
-// isAborted reports whether Repair aborts a transaction, or an index lists it. The entry may have a
-// damaged producer id, or an earlier first offset if the first records are lost.
-func (v *verifier) isAborted(t engine.AbortedTxn) bool {
+// isAborted reports whether Repair aborts a transaction, or an index lists it with a marker below an
+// offset. The entry may have a damaged producer id, or an earlier first offset if the first records
+// are lost.
+func (v *verifier) isAborted(t engine.AbortedTxn, below int64) bool {
 	return slices.Contains(v.out.Aborted, t.FirstOffset) || slices.ContainsFunc(v.allEnds, func(a index.Aborted) bool {
-		return a.FirstOffset == t.FirstOffset || (a.ProducerID == t.ProducerID && a.FirstOffset < t.FirstOffset && t.FirstOffset < a.LastOffset)
+		includes := a.FirstOffset == t.FirstOffset || (a.ProducerID == t.ProducerID && a.FirstOffset < t.FirstOffset && t.FirstOffset < a.LastOffset)
+		return includes && a.LastOffset < below
 	})
 }
 
@@ -191,9 +191,11 @@ func (v *verifier) abortUndecided(base, to int64) {
 		return
 	}
 	var later engine.Replay
+	laterAt := int64(math.MaxInt64)
 	if i := slices.IndexFunc(v.snapshots, func(s named) bool { return s.offset >= to }); i >= 0 {
 		content, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, v.snapshots[i].name)) // checkSnapshots reports an error
 		later.Load(v.snapshots[i].name, content)
+		laterAt = v.snapshots[i].offset
 	}
 	stillOpen, offset := later.OpenTransactions(), v.next
 	firstEnd, _ := slices.BinarySearchFunc(v.ends, index.Aborted{LastOffset: v.next}, byLastOffset)
@@ -202,7 +204,7 @@ func (v *verifier) abortUndecided(base, to int64) {
 	}
 	for _, t := range open {
 		listedAt := slices.IndexFunc(v.ends, func(a index.Aborted) bool {
-			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && a.LastOffset >= v.next
+			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && v.next <= a.LastOffset && a.LastOffset < laterAt
 		})
 		// A broker that has skipped a lost marker lists the transaction with the next abort of its producer.
 		if listedAt >= 0 && v.ends[listedAt].LastOffset >= to && !slices.Contains(stillOpen, t) && !slices.Contains(v.out.Aborted, t.FirstOffset) {

@@ -402,6 +402,11 @@ func (v *verifier) walk(m *mapped) error {
 	}); err != nil {
 		return err
 	}
+	if used < len(m.b) && v.next == v.nextBase && v.pending < 0 && v.nextBase <= v.out.Folder.Durable && !v.out.Folder.Unclean {
+		v.report(Damage{File: v.path, Position: int64(used), Class: Zeros, From: v.next, To: v.next, Mendable: true,
+			Detail: fmt.Sprintf("%d zero bytes behind the last batch of a sealed segment", len(m.b)-used)})
+		used = len(m.b)
+	}
 	v.finishCursors()
 	v.out.segments = append(v.out.segments, checkedSegment{
 		base: v.base, pieces: v.pieces, rest: v.lastWhole != used, size: int64(v.lastWhole), fileSize: int64(len(m.b)), reindex: v.reindex,

@@ -42,6 +42,11 @@ func (v *verifier) step(at int) (to int, done bool) {
 	size := len(b)
 	if to = at + size; size == 0 || (to < len(v.b) && !v.begins(to, 0) && !zeros(v.b[to:])) {
 		to = v.resume(at + 1)
+	} else if next := v.resume(at + 1); next != to {
+		// A corrupt length may happen to end in free space, or at bytes that look like a header.
+		if _, _, ok := mendHeader(v.b[at:next]); ok {
+			to = next
+		}
 	}
 	if to == len(v.b) && zeros(v.b[at:]) {
 		v.out.Allocated += int64(len(v.b) - at)
@@ -173,6 +178,9 @@ func (v *verifier) batch(b record.Batch, at int) {
 		b = patched(b, patch{0, fixed})
 	case base < v.next:
 		v.dropMisplaced(at, to, fmt.Sprintf("%s again, although the log is at offset %d", span(base, b.NextOffset()), v.next))
+		return
+	case base == v.next && v.pending >= 0 && b.NextOffset() < after && !v.hasOffsetGaps():
+		v.dropMisplaced(at, to, fmt.Sprintf("%s directly behind damage, but the log continues at offset %d", span(base, b.NextOffset()), after))
 		return
 	case b.LastOffset() >= v.nextBase || b.LastOffset()-v.base > math.MaxInt32:
 		v.dropMisplaced(at, to, fmt.Sprintf("%s within the next segment, which begins at offset %d", span(base, b.NextOffset()), v.nextBase))
