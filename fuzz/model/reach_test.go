@@ -156,7 +156,9 @@ func TestGeneratedScriptsReachEachKindOfRepair(t *testing.T) {
 	reached := map[string]int{}
 	situations := []string{"a repair with pieces", "a crash during a repair", "a copy of the whole log", "damage of .log", "damage of .timeindex",
 		"damage of .txnindex", "damage of leader-epoch-checkpoint", "damage of millrace-segments",
-		"an accepted loss aborts a transaction", "a crash during an acceptance", "a second acceptance", "a healing", "a crash during a healing"}
+		"an accepted loss aborts a transaction", "a crash during an acceptance", "a second acceptance", "a healing", "a crash during a healing",
+		"an offline repair", "a crash during an offline repair", "a partial repair", "a log fills the offsets that readers skip",
+		"a copy of truncated records", "a piece from a replaced directory"}
 	for i := 0; i < 1000 && len(situations) > 0; i++ {
 		runTwins(t, Expand("DamageTwin", fmt.Append([]byte(swarm.Marker), i)), reached)
 		situations = slices.DeleteFunc(situations, func(s string) bool { return reached[s] > 0 })

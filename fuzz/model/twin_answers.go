@@ -159,7 +159,7 @@ func (w *twins) compareRecords(got, want *reading) {
 			isNeeded := r.Offset >= p.cleanedTo || (isData && !isReplaced && r.Value != nil)
 			isExcused := r.Offset < p.start || got.refused[r.Offset] || w.isLost(base)
 			switch {
-			case isExcused:
+			case isExcused, got.filled[r.Offset] && !isNeeded:
 			case got.has(r.Offset) && w.compactedAway[r.Offset]:
 				w.failf("offset %d has returned after both replicas had removed it", r.Offset)
 			case got.has(r.Offset) && !sameRecord(got.records[r.Offset], r):
@@ -246,7 +246,7 @@ func (w *twins) compareTimes(answers map[int64]stamp, got *reading) {
 				if timestamp < 0 {
 					isBetter = r.Timestamp > answer.timestamp
 				}
-				exists := got.has(r.Offset) || (r.Offset >= p.cleanedTo && !w.faults.hidesTimestamp[base] && !w.faults.hasChangedLength)
+				exists := (got.has(r.Offset) && !got.filled[r.Offset]) || (r.Offset >= p.cleanedTo && !w.faults.hidesTimestamp[base] && !w.faults.hasChangedLength)
 				if isBetter && exists && r.Offset >= p.start && !w.isLost(base) {
 					w.failf("the time %d is at %+v, but offset %d has the time %d", timestamp, answer, r.Offset, r.Timestamp)
 				}

@@ -42,6 +42,7 @@ func (w *twins) repairOffline(argument byte) {
 	if w.faults.hasLostEnd && n.config.Alone { // only the operator ends the alarm
 		w.must(n.retry(func() error { return engine.FillLosses(n.log) }))
 	}
+	w.dropDeletedSegments()
 	w.noteGivenUp()
 	w.compare(argument)
 	if n.config.Alone || argument&32 != 0 {

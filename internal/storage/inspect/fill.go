@@ -203,14 +203,14 @@ func (v *verifier) abortUndecided(base, to int64) {
 		return // all lost batches are known markers
 	}
 	for _, t := range open {
-		listedAt := slices.IndexFunc(v.ends, func(a index.Aborted) bool {
+		isListed := slices.ContainsFunc(v.ends, func(a index.Aborted) bool {
 			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && v.next <= a.LastOffset && a.LastOffset < laterAt
 		})
 		// A broker that has skipped a lost marker lists the transaction with the next abort of its producer.
-		if listedAt >= 0 && v.ends[listedAt].LastOffset >= to && !slices.Contains(stillOpen, t) && !slices.Contains(v.out.Aborted, t.FirstOffset) {
+		if isListed && !slices.Contains(stillOpen, t) && !slices.Contains(v.out.Aborted, t.FirstOffset) {
 			v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
 		}
-		for isPlaced := listedAt >= 0 || slices.Contains(stillOpen, t); !isPlaced && offset < to; offset++ {
+		for isPlaced := isListed || slices.Contains(stillOpen, t); !isPlaced && offset < to; offset++ {
 			a := index.Aborted{ProducerID: t.ProducerID, FirstOffset: t.FirstOffset, LastOffset: offset}
 			at, isTaken := slices.BinarySearchFunc(v.ends, a, byLastOffset)
 			if !isTaken {

@@ -179,7 +179,7 @@ func (v *verifier) batch(b record.Batch, at int) {
 	case base < v.next:
 		v.dropMisplaced(at, to, fmt.Sprintf("%s again, although the log is at offset %d", span(base, b.NextOffset()), v.next))
 		return
-	case base == v.next && v.pending >= 0 && b.NextOffset() < after && !v.hasOffsetGaps():
+	case base == v.next && v.pending >= 0 && at > 0 && b.NextOffset() < after && !v.hasOffsetGaps():
 		v.dropMisplaced(at, to, fmt.Sprintf("%s directly behind damage, but the log continues at offset %d", span(base, b.NextOffset()), after))
 		return
 	case b.LastOffset() >= v.nextBase || b.LastOffset()-v.base > math.MaxInt32:
@@ -307,7 +307,11 @@ func (v *verifier) hasOffsetGaps() bool {
 				}
 				b := e.Header
 				isThinned := b.Count() >= 0 && !RecordsLoss(b) && int64(b.Count()) < int64(b.LastOffsetDelta())+1
-				v.compacted = e.Old != nil || ((b.DeleteHorizon() || isThinned) && b.CheckSum() == nil)
+				if e.Old != nil {
+					v.compacted = e.Old.CheckSum() == nil
+				} else if b.DeleteHorizon() || isThinned {
+					v.compacted = b.CheckSum() == nil
+				}
 				rest = behind
 			}
 			return nil
