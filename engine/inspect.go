@@ -40,6 +40,8 @@ type Folder struct {
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
+	// EndedBelow means that all transactions which begin below it have ended below Durable. 0: unknown.
+	EndedBelow int64
 	// Unclean means that the log was open when its broker crashed, or is open now. Its transaction
 	// indexes may lag behind the batches from Durable on, and the next start completes them.
 	Unclean bool
@@ -246,6 +248,9 @@ func (m marks) tell(f *Folder) {
 		f.Holes = f.Holes || r.HasOffsetGaps
 		if r.Boot != 0 && r.Boot == m.boot { // the page cache still has the written records
 			f.Durable = r.Written
+		}
+		if f.Durable == r.Written {
+			f.EndedBelow = min(r.Unstable, f.Durable)
 		}
 		// Retention writes the slot before it renames files, but a power cut may lose that write.
 		f.StartIsExact = (m.stopped && r.Clean) || (r.Boot != 0 && r.Boot == m.boot)

@@ -35,6 +35,8 @@ type Healing struct {
 	isCompacted, mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
+	// openBefore has the producers whose transactions are open where the loss begins. It is nil until needed.
+	openBefore map[int64]bool
 	// needsMarker has the producers whose committed transactions have lost their original markers, as
 	// far as the batches so far show. Records may displace a loss marker only if another one arrives.
 	needsMarker map[int64]bool
@@ -175,7 +177,10 @@ func (h *Healing) prepare() error {
 	if err := h.begin(); err != nil {
 		return err
 	}
-	return h.findLostCommits()
+	if slices.ContainsFunc(h.old, commitsLostTxn) {
+		return h.findOpenBefore()
+	}
+	return nil
 }
 
 // take writes a batch with records.
@@ -199,9 +204,14 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 
 // append writes a batch, and follows the transactions.
 func (h *Healing) append(b record.Batch, raw []byte) error {
-	h.hasTxns = h.hasTxns || b.Transactional()
+	if b.Transactional() {
+		h.hasTxns = true
+		if err := h.findOpenBefore(); err != nil {
+			return err
+		}
+	}
 	if b.Control() {
-		h.crosses = h.crosses || !h.open[b.ProducerID()]
+		h.crosses = h.crosses || !h.open[b.ProducerID()] || h.openBefore[b.ProducerID()]
 		delete(h.open, b.ProducerID())
 		delete(h.needsMarker, b.ProducerID())
 	} else if b.Transactional() {
@@ -210,10 +220,10 @@ func (h *Healing) append(b record.Batch, raw []byte) error {
 	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
 }
 
-// findLostCommits fills needsMarker with the transactions that are open where the loss begins, and that
-// its markers commit.
-func (h *Healing) findLostCommits() error {
-	if !slices.ContainsFunc(h.old, commitsLostTxn) {
+// findOpenBefore fills openBefore, and adds the transactions that the markers of the loss commit to
+// needsMarker. Later calls do nothing.
+func (h *Healing) findOpenBefore() error {
+	if h.openBefore != nil {
 		return nil
 	}
 	h.l.work.Lock()
@@ -222,12 +232,17 @@ func (h *Healing) findLostCommits() error {
 		return errChanged
 	}
 	producers, err := h.o.openProducersAt(h.old[0].BaseOffset())
+	if err != nil {
+		return err
+	}
+	h.openBefore = map[int64]bool{}
 	for _, id := range producers {
+		h.openBefore[id] = true
 		if h.hasCommitFrom(id, 0) {
 			h.needsMarker[id] = true
 		}
 	}
-	return err
+	return nil
 }
 
 // hasCommitFrom reports whether a loss marker from an offset on commits the transaction of a producer.

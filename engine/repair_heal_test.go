@@ -314,6 +314,19 @@ func TestAPieceWithAllRecordsHealsWhateverItsSourceHasRemoved(t *testing.T) {
 	w.wantLetters(l, "rrrr")
 }
 
+// An offline repair needs the sums to tell that a lost marker was a commit.
+func TestTheSumsFromBeforeTheDamageStay(t *testing.T) {
+	w := memWorld(t).open()
+	w.writeLetters(oneReplica, "aT|aCa|a|a")
+	w.close()
+	must(t, w.fs.Remove(segmentPath(2)))
+	w.wantCommitted(w.openLog(oneReplica), "0 error")
+	w.close()
+	if isComplete, _ := HasAllAborted([]byte(w.contentOf("t-0/"+AbortSumsName)), nil, 2, 5); !isComplete {
+		t.Error("the sums do not cover the missing segment")
+	}
+}
+
 func TestAHealingWritesTheDerivedFiles(t *testing.T) {
 	for letters, base := range map[string]int64{"aTAa|a": 1, "aTa|aA|a": 3} {
 		ow := memWorld(t).open()

@@ -82,6 +82,14 @@ func (r *Replay) marker(producer int64, commit bool) record.Batch {
 	return b
 }
 
+// ProducerEpoch returns the epoch of a producer, or -1 if the producer is unknown.
+func (r *Replay) ProducerEpoch(id int64) int16 {
+	if p := r.o.producers.Find(id); p != nil {
+		return p.Epoch
+	}
+	return -1
+}
+
 // Lost reports whether the log had too many open transactions. Then nothing is known about
 // producers and transactions.
 func (r *Replay) Lost() bool { return r.lost }

@@ -88,6 +88,17 @@ func (list abortSums) add(sum abortSum) abortSums {
 	return list
 }
 
+// below returns a copy of the ranges up to the base offset of a segment.
+func (list abortSums) below(base int64) (kept abortSums) {
+	for _, sum := range list {
+		if sum.to <= base || (sum.from < base && sum.hash == 0) {
+			sum.to = min(sum.to, base)
+			kept = append(kept, sum)
+		}
+	}
+	return kept
+}
+
 // end returns the first offset above all ranges.
 func (list abortSums) end() int64 {
 	if len(list) == 0 {
@@ -181,6 +192,7 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	o.sums.activeBase = o.list.active().Base()
 	o.sums.activeSize = o.list.active().Size()
 	o.sums.changed = false
+	hasSkipped := len(o.provisional.skipped) > 0
 	isSmall := len(segments) == 1 && segments[0].Size() < threshold.Bytes(smallLog) && !o.producers.HasTransactions()
 	o.mu.Unlock()
 	if o.files.topic == metadataTopic || isSmall {
@@ -190,7 +202,15 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 		return err
 	}
 	var list abortSums
+	if hasSkipped || len(o.files.damage()) > 0 {
+		// The sums from before the damage stay right, and tell an offline repair which markers were commits.
+		known := view{segments}
+		list = o.sums.list.below(segments[known.findOrFirst(o.sums.list.end())].Base())
+	}
 	for i, t := range txns {
+		if segments[i].Base() < list.end() {
+			continue
+		}
 		next := end
 		if i+1 < len(segments) {
 			next = segments[i+1].Base()

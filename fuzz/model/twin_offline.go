@@ -26,7 +26,8 @@ func (w *twins) repairOffline(argument byte) {
 		return
 	}
 	w.reach("an offline repair")
-	if w.faults.allowErrors() && checked.Folder.Durable < p.end { // the log was offline, so its last records look like an incomplete write
+	// The last records of a log that was offline look like an incomplete write.
+	if (w.faults.allowErrors() && checked.Folder.Durable < p.end) || len(checked.Unmarked) > 0 {
 		w.restartFromTwin()
 		return
 	}

@@ -119,7 +119,11 @@ func reportLosses(losses *ops.Losses, output string, force bool) (err error) {
 			*ops.Losses
 		}{"millrace.cluster.accept-loss/v1", losses})
 	case losses.Accepted:
-		err = cli.PrintLine("accepted the loss of " + cli.Counted(len(losses.Partitions), "partition"))
+		names := map[lossapi.Name]bool{} // the list has an entry for each replica
+		for _, p := range losses.Partitions {
+			names[p.Name] = true
+		}
+		err = cli.PrintLine("accepted the loss of " + cli.Counted(len(names), "partition"))
 	case len(losses.Partitions) == 0 && len(losses.Unseen) == 0:
 		err = cli.PrintLine("there is no loss to accept")
 	}

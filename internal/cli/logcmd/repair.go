@@ -58,8 +58,9 @@ and consumers skip them. Each filler has a segment of its own, so a damaged segm
 incomplete write at the end. The number of its records is unknown, and the log continues at 984. The damaged logs are kept beside
 the new ones, as *` + inspect.DamagedSuffix + `. The command writes indexes and other derived files again. If it is interrupted, run it again.
 
-If the end of a transaction is lost, the transaction stays open, unless another file has its result. Consumers of committed
-records then stop before it. The command lists partitions with such transactions.
+If the marker of a transaction is lost, the command writes a new one. It commits the transaction if the files beside the log
+prove that outcome, and otherwise aborts it. A transaction stays open if nothing shows that it has ended, and consumers of committed
+records then stop before it. The command lists partitions with aborted and open transactions.
 
 The command does not read a bucket. If it gives up records of a tiered topic that were uploaded before, the broker fetches them
 from there after its start.
@@ -282,6 +283,10 @@ func (p *repairPlan) print() error {
 		if aborted := r.checked.Aborted; len(aborted) > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s has lost the outcome of %s, the first one from offset %d on; the repair aborts them\n",
 				r.Partition, cli.Counted(len(aborted), "transaction"), aborted[0])
+		}
+		if unmarked := r.checked.Unmarked; len(unmarked) > 0 {
+			fmt.Fprintf(os.Stderr, "note: %s may also have lost the outcome of %s, the first one from offset %d on; "+
+				"no offset is left for an abort marker, so the next marker of the same producer decides\n", r.Partition, cli.Counted(len(unmarked), "transaction"), unmarked[0])
 		}
 		if n := len(r.Open); n > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n",

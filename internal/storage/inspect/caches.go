@@ -51,6 +51,7 @@ func (v *verifier) small() {
 		v.endsMissing = v.endsMissing || err != nil
 		v.ends = append(v.ends, list...)
 	}
+	v.abortSums, _ = readSmall(v.fs, filepath.Join(f.Path, engine.AbortSumsName)) // without it, no index is known to be complete
 	v.allEnds, v.starts = slices.Clone(v.ends), slices.Clone(v.ends)
 	slices.SortFunc(v.starts, func(a, b index.Aborted) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	for _, offset := range f.Snapshots {

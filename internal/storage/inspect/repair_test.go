@@ -457,6 +457,32 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 	}
 }
 
+// One lost offset can take only one marker, so the later batches must show which transaction has ended.
+func TestRepairAbortsTheTransactionThatHasLostItsMarker(t *testing.T) {
+	for _, c := range []struct {
+		log, lost         string
+		aborted, unmarked int // indexes of the first batches
+	}{
+		{"srArCD", "..x...", 1, 0},
+		{"rsArCD", "..x...", 0, 1},
+		{"srAsD", "..x..", 1, 0},
+	} {
+		m := vfs.NewMem()
+		places, _, _ := writeLog(t, m, c.log)
+		const folder = "/logs/t-0"
+		var bases []int64
+		err := eachBatch(t, m, folder, func(e *Entry) error { bases = append(bases, e.Header.BaseOffset()); return nil })
+		if err := errors.Join(err, m.Remove(segment.Path(folder, 0, ".txnindex"))); err != nil {
+			t.Fatal(err)
+		}
+		lose(t, m, segment.Path(folder, 0, ".log"), places, c.lost)
+		got := check(t, m, folder)
+		if !slices.Equal(got.Aborted, bases[c.aborted:][:1]) || !slices.Equal(got.Unmarked, bases[c.unmarked:][:1]) {
+			t.Errorf("%s with the offsets %v: aborted from %v, unmarked from %v", c.log, bases, got.Aborted, got.Unmarked)
+		}
+	}
+}
+
 // A healed log has no transaction indexes until a consumer needs them, and operators may remove
 // them, too.
 func TestRepairAbortsIfTheIndexesMayBeMissing(t *testing.T) {
@@ -491,8 +517,8 @@ func TestRepairAbortsIfTheIndexesMayBeMissing(t *testing.T) {
 	}
 }
 
-// If the end of a transaction is lost, the producer snapshots may still show that there was one.
-// Otherwise the transaction stays open. Verify reports it as a broker will see it.
+// If the end of a transaction is lost, the producer snapshots or the table of logs may still show that
+// there was one. Otherwise the transaction stays open. Verify reports it as a broker will see it.
 func TestTransactionWithoutItsEnd(t *testing.T) {
 	const folder = "/logs/lost-tail-0"
 	for _, known := range []bool{true, false} {
@@ -512,6 +538,14 @@ func TestTransactionWithoutItsEnd(t *testing.T) {
 			}
 		}
 		c := check(t, m, folder)
+		if len(c.Open) > 0 {
+			t.Errorf("files of producers %v: with the table, open from offsets %v", known, c.Open)
+		}
+		c.Folder.EndedBelow = 0
+		c, err = Verify(t.Context(), m, &c.Folder, nobody)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if known != (len(c.Open) == 0) {
 			t.Errorf("files of producers %v: open from offsets %v", known, c.Open)
 		}

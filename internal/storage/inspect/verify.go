@@ -37,6 +37,9 @@ type Checked struct {
 	// Aborted has the first offsets of the transactions that Repair aborts, because their outcome
 	// is lost.
 	Aborted []int64
+	// Unmarked has the first offsets of the transactions whose outcome may be lost, too, but for whose
+	// abort markers no lost offset is left. The next marker of their producer decides about them.
+	Unmarked []int64
 	// Accepted has the losses that the log records with fillers and loss markers. They are not
 	// damage.
 	Accepted []Span
@@ -250,6 +253,7 @@ type verifier struct {
 	ends      []index.Aborted // the ends of aborted transactions in the transaction indexes
 	allEnds   []index.Aborted // ends, with those that the verifier has passed
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
+	abortSums []byte          // the content of millrace-aborts
 	// guessedEnds has the last offsets of the ends that no transaction index has; see abortUndecided.
 	guessedEnds map[int64]bool
 	// restoredEnds has the offsets of the restored abort markers of each producer, in ascending order.
@@ -277,6 +281,7 @@ type verifier struct {
 	patches   []patch // patches for the batch that is being read
 	aborted   []index.Aborted
 	reindex   bool
+	position  int // of the batch that is being read
 	lastWhole int // the position behind the last good batch
 }
 
@@ -358,7 +363,7 @@ func (v *verifier) walk(m *mapped) error {
 	v.pieces = nil
 	v.aborted = nil
 	v.reindex = false
-	v.lastWhole = 0
+	v.position, v.lastWhole = 0, 0
 	v.resyncLeft = 4*int64(len(m.b)) + maxMended
 	if err := v.openCursors(); err != nil {
 		return err
@@ -452,6 +457,7 @@ func (v *verifier) end() {
 	if n := len(v.out.segments); n > 0 {
 		v.fill(&v.out.segments[n-1].pieces, v.base, durable, v.epochs.Latest())
 	}
+	v.commitSettled()
 	v.out.Open = v.replay.Open()
 	v.checkSnapshots(math.MaxInt64)
 	if v.epochsBad {

@@ -19,6 +19,7 @@ import (
 // step reads the batch at a position and returns the position of the next one. done means that no
 // batch follows.
 func (v *verifier) step(at int) (to int, done bool) {
+	v.position = at
 	b, _, err := record.Next(v.b[at:])
 	if err == nil {
 		err = readable(b)
@@ -344,6 +345,7 @@ func (v *verifier) accept(b record.Batch, at int) {
 			v.commitBefore(a)
 		}
 	}
+	v.commitBeforeEmptyAbort(b)
 	aborted, ended := v.replay.Apply(b)
 	v.offsets.see(b, at)
 	v.times.see(b)

@@ -1,0 +1,146 @@
+package inspect
+
+import (
+	"cmp"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
+
+// Among lost offsets, Repair restores three kinds of transaction markers:
+//
+//   - An abort marker that the transaction index lists was at that very offset. It is an ordinary batch,
+//     so another replica may still bring back the records around it.
+//   - An abort marker for a transaction whose outcome is unknown (abortUndecided) is a guess.
+//   - A commit marker (commitBefore, restoreCommits) has the right outcome, but its offset is a guess.
+//     The records of another replica may replace it later.
+//
+// A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
+
+// abortUndecided adds ends for the transactions whose markers may be among the lost offsets up to
+// to, in the segment with that base. A transaction that a complete index does not list was committed.
+// If the index is lost, too, the outcome is unknown, and readers must not take it for a commit.
+func (v *verifier) abortUndecided(base, to int64) {
+	open := v.replay.OpenTransactions()
+	if len(open) == 0 || to <= v.next || v.hasAllAborted(v.next, to) {
+		return
+	}
+	free := v.freeOffsets(to, len(open))
+	if len(free) == 0 {
+		return // all lost batches are known markers
+	}
+	stillOpen, snapshotAt := v.openAtNextSnapshot(to)
+	open = slices.DeleteFunc(open, func(t engine.AbortedTxn) bool {
+		if slices.Contains(stillOpen, t) {
+			return true
+		}
+		isListed := slices.ContainsFunc(v.ends, func(a index.Aborted) bool {
+			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && v.next <= a.LastOffset && a.LastOffset < snapshotAt
+		})
+		// A broker that has skipped a lost marker lists the transaction with the next abort of its producer.
+		if isListed && !slices.Contains(v.out.Aborted, t.FirstOffset) {
+			v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
+		}
+		return isListed
+	})
+	if len(open) > len(free) {
+		v.sortByEvidence(open)
+	}
+	for i, t := range open {
+		if i >= len(free) {
+			v.out.Unmarked = append(v.out.Unmarked, t.FirstOffset)
+			continue
+		}
+		a := index.Aborted{ProducerID: t.ProducerID, FirstOffset: t.FirstOffset, LastOffset: free[i]}
+		at, _ := slices.BinarySearchFunc(v.ends, a, byLastOffset)
+		v.ends = slices.Insert(v.ends, at, a)
+		v.guessedEnds[a.LastOffset] = true
+		v.indexRestored(base, a)
+		v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
+	}
+}
+
+// hasAllAborted reports whether the transaction indexes list all abort markers in a range of offsets.
+// Millrace keeps checksums of its indexes. Where they are missing, as after a healing, the indexes may
+// be missing, too. Kafka's logs never have checksums.
+func (v *verifier) hasAllAborted(from, to int64) bool {
+	isComplete, isKnown := engine.HasAllAborted(v.abortSums, v.allEnds, from, to)
+	return isComplete || (!isKnown && !v.endsMissing && v.out.Folder.ID.IsZero())
+}
+
+// freeOffsets returns up to limit of the lost offsets below to at which no index has a marker.
+func (v *verifier) freeOffsets(to int64, limit int) (free []int64) {
+	for offset := v.next; offset < to && len(free) < limit; offset++ {
+		if _, isTaken := slices.BinarySearchFunc(v.ends, index.Aborted{LastOffset: offset}, byLastOffset); !isTaken {
+			free = append(free, offset)
+		}
+	}
+	return free
+}
+
+// openAtNextSnapshot returns the open transactions in the first snapshot from an offset on, and the
+// offset of that snapshot, or MaxInt64.
+func (v *verifier) openAtNextSnapshot(from int64) (open []engine.AbortedTxn, offset int64) {
+	i := slices.IndexFunc(v.snapshots, func(s named) bool { return s.offset >= from })
+	if i < 0 {
+		return nil, math.MaxInt64
+	}
+	content, _ := readSmall(v.fs, filepath.Join(v.out.Folder.Path, v.snapshots[i].name)) // checkSnapshots reports an error
+	var later engine.Replay
+	later.Load(v.snapshots[i].name, content)
+	return later.OpenTransactions(), v.snapshots[i].offset
+}
+
+// evidence tells how likely the next batch of a producer makes it that its transaction has ended in
+// the lost offsets. The most likely case comes first.
+type evidence int
+
+const (
+	nextEpoch     evidence = iota // records with a new epoch cannot belong to the transaction
+	noBatch                       // the transaction may also be still open
+	sameEpoch                     // the records may continue the transaction, or begin another one
+	markerFollows                 // the marker ends this transaction, unless it ends an empty one
+)
+
+// sortByEvidence decides between transactions if fewer offsets are lost than transactions are open. Only
+// some of them can have ended there, and those come first. It reads the batches behind the damage.
+func (v *verifier) sortByEvidence(open []engine.AbortedTxn) {
+	found := map[int64]evidence{}
+	see := func(b record.Batch) {
+		id := b.ProducerID()
+		if _, isKnown := found[id]; isKnown || !slices.ContainsFunc(open, func(t engine.AbortedTxn) bool { return t.ProducerID == id }) {
+			return
+		}
+		switch {
+		case b.Control():
+			found[id] = markerFollows
+		case b.ProducerEpoch() == v.replay.ProducerEpoch(id):
+			found[id] = sameEpoch
+		default:
+			found[id] = nextEpoch
+		}
+	}
+	bases, position := v.out.Folder.Bases, v.position
+	for i, _ := slices.BinarySearch(bases, v.base); i < len(bases) && len(found) < len(open); i++ {
+		// The check of that segment reports an error.
+		_ = Content(v.fs, segment.Path(v.out.Folder.Path, bases[i], ".log"), func(content []byte) error {
+			for b, rest, err := record.Next(content[min(position, len(content)):]); err == nil && len(found) < len(open); b, rest, err = record.Next(rest) {
+				see(b)
+			}
+			return nil
+		})
+		position = 0
+	}
+	evidenceOf := func(t engine.AbortedTxn) evidence {
+		if e, ok := found[t.ProducerID]; ok {
+			return e
+		}
+		return noBatch
+	}
+	slices.SortStableFunc(open, func(a, b engine.AbortedTxn) int { return cmp.Compare(evidenceOf(a), evidenceOf(b)) })
+}
