@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
@@ -12,9 +13,9 @@ import (
 )
 
 // Healing replaces one loss by the records that another copy of the log still has. The loss consists
-// of adjacent fillers and loss markers of one leader epoch, because a batch of the copy may span
-// several of them. They stay at the offsets for which the copy has no records. The log changes in one
-// atomic step, in Complete. One goroutine at a time uses a Healing.
+// of adjacent fillers and loss markers, because a batch or a transaction of the copy may span several
+// of them. They stay at the offsets for which the copy has no records. The log changes in one atomic
+// step, in Complete. One goroutine at a time uses a Healing.
 //
 // An error that wraps batchcheck.ErrUnfit means that the copy has records which this log must not
 // take, so the two stay different. Found then returns the first of them.
@@ -22,7 +23,6 @@ type Healing struct {
 	l     *Log
 	old   []record.Batch // the batches that record the loss
 	kept  []record.Batch // old, with the commit markers that the copy has in place of fillers
-	epoch int32
 	need  batchcheck.Range
 	found int64
 
@@ -61,7 +61,7 @@ func (d Damage) NewHealing(below int64) (*Healing, error) {
 	for _, s := range slices.Backward(o.list.segments) {
 		b := s.Loss()
 		isCandidate := b != nil && b.BaseOffset() < below && b.NextOffset() > l.LogStart()
-		if len(old) > 0 && (!isCandidate || b.NextOffset() != old[0].BaseOffset() || b.LeaderEpoch() != old[0].LeaderEpoch()) {
+		if len(old) > 0 && (!isCandidate || b.NextOffset() != old[0].BaseOffset()) {
 			break
 		}
 		if isCandidate {
@@ -76,7 +76,7 @@ func (d Damage) NewHealing(below int64) (*Healing, error) {
 
 func newHealing(l *Log, old ...record.Batch) *Healing {
 	return &Healing{
-		l: l, old: old, kept: slices.Clone(old), epoch: old[0].LeaderEpoch(), found: -1,
+		l: l, old: old, kept: slices.Clone(old), found: -1,
 		need: batchcheck.Range{From: old[0].BaseOffset(), To: old[len(old)-1].NextOffset()},
 		open: map[int64]bool{}, needsMarker: map[int64]bool{},
 	}
@@ -119,7 +119,7 @@ func (h *Healing) Add(p *batchcheck.Piece) error {
 			}
 		case b.MarksLoss() || filler.OfAnyRelease(b), b.BaseOffset() < h.need.From || b.NextOffset() > h.need.To, b.NextOffset() <= h.l.LogStart():
 			h.lacks = true
-		case p.Unconfirmed && b.LeaderEpoch() != h.epoch: // these records were never committed
+		case p.Unconfirmed && b.LeaderEpoch() != h.epochAt(b.LastOffset()): // these records were never committed
 			h.lacks = true
 		default:
 			if err := h.take(b, raw); err != nil {
@@ -129,6 +129,11 @@ func (h *Healing) Add(p *batchcheck.Piece) error {
 	}
 	h.need.From = max(h.need.From, min(p.To, h.need.To))
 	return nil
+}
+
+// epochAt returns the leader epoch that this log has for an offset of the loss.
+func (h *Healing) epochAt(offset int64) int32 {
+	return h.old[sort.Search(len(h.old)-1, func(i int) bool { return offset < h.old[i].NextOffset() })].LeaderEpoch()
 }
 
 // commitsLostTxn reports whether a batch is a loss marker that commits a transaction. Only its offset
@@ -157,7 +162,7 @@ func (h *Healing) takeMarker(b record.Batch) error {
 		return nil
 	}
 	marker := slices.Clone(b)
-	marker.Stamp(at, h.epoch)
+	marker.Stamp(at, h.epochAt(at))
 	parts := []record.Batch{filler.Clip(h.kept[i], batchcheck.Range{To: at}), marker, filler.Clip(h.kept[i], batchcheck.Range{From: at + 1, To: h.need.To})}
 	h.kept = slices.Replace(h.kept, i, i+1, slices.DeleteFunc(parts, func(part record.Batch) bool { return part == nil })...)
 	if !isNew {
@@ -188,8 +193,10 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	if h.found < 0 {
 		h.found = max(b.BaseOffset(), h.l.LogStart())
 	}
-	if epoch := b.LeaderEpoch(); epoch != h.epoch && epoch != record.NoLeaderEpoch {
-		return unfit("the records have the leader epoch %d instead of %d", epoch, h.epoch)
+	for _, offset := range []int64{b.BaseOffset(), b.LastOffset()} {
+		if epoch := b.LeaderEpoch(); epoch != h.epochAt(offset) && epoch != record.NoLeaderEpoch {
+			return unfit("the records have the leader epoch %d instead of %d", epoch, h.epochAt(offset))
+		}
 	}
 	if err := h.prepare(); err != nil {
 		return err

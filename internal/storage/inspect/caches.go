@@ -209,9 +209,23 @@ func (v *verifier) indexRestored(base int64, a index.Aborted) {
 
 // replaceTxnIndexes hands the mended transaction indexes to the repair.
 func (v *verifier) replaceTxnIndexes() {
+	for _, base := range v.out.Folder.Txns {
+		if _, isMended := v.out.txnIndexes[base]; !isMended && len(v.correctedEnds) > 0 {
+			v.out.txnIndexes[base], _ = openTxns(v.fs, segment.Path(v.out.Folder.Path, base, ".txnindex")) // an unreadable one is mended
+		}
+	}
 	for _, base := range slices.Sorted(maps.Keys(v.out.txnIndexes)) {
-		var content []byte
+		var list []index.Aborted
 		for _, a := range v.out.txnIndexes[base] {
+			if corrected, ok := v.correctedEnds[a.LastOffset]; ok {
+				list = append(list, corrected...)
+			} else {
+				list = append(list, a)
+			}
+		}
+		v.out.txnIndexes[base] = list
+		var content []byte
+		for _, a := range list {
 			content = a.Append(content)
 		}
 		v.replace(filepath.Base(segment.Path("", base, ".txnindex")), content)
@@ -382,19 +396,8 @@ func (c *txnCursor) lacks(v *verifier, a index.Aborted) {
 }
 
 func (c *txnCursor) end(v *verifier) error {
-	if c.failed || c.wrong != nil {
+	if c.failed || c.wrong != nil || v.lacksHistory() {
 		return c.wrong
-	}
-	// A broker that has skipped a damaged marker lists the next abort with the earlier first offset.
-	for _, a := range c.list {
-		restored := v.restoredEnds[a.ProducerID]
-		if i, _ := slices.BinarySearch(restored, a.FirstOffset); i < len(restored) && restored[i] < a.LastOffset {
-			return fmt.Errorf("the index has one transaction of producer %d from offset %d to %d, but it has ended at %d",
-				a.ProducerID, a.FirstOffset, a.LastOffset, restored[i])
-		}
-	}
-	if v.lacksHistory() {
-		return nil
 	}
 	for _, a := range c.list[min(c.at, len(c.list)):] {
 		// The markers of later transactions were lost with the end of the log.

@@ -36,8 +36,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		v.commitBefore(a)
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epochAt(a.LastOffset))
-		_, ended := v.replay.Apply(marker)
-		v.restoredEnds[a.ProducerID] = append(v.restoredEnds[a.ProducerID], a.LastOffset)
+		_, ended := v.apply(marker)
 		if pieces != &v.pieces { // an earlier segment
 			v.indexRestored(base, a)
 		} else if ended {
@@ -45,6 +44,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		}
 		if v.guessedEnds[a.LastOffset] {
 			*pieces = append(*pieces, guessed(marker))
+			v.dropLastProducers(a.LastOffset)
 		} else {
 			*pieces = append(*pieces, piece{batch: marker})
 		}
@@ -52,6 +52,15 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	}
 	loseUpTo(to)
 	v.checkSnapshots(to)
+}
+
+// dropLastProducers removes the newest producers file of a broker if it lies before a guessed marker. The
+// table of logs may state that the batches behind that file do not change the producers, and a start
+// would then skip the marker. Kafka's snapshot or an earlier file takes its place.
+func (v *verifier) dropLastProducers(marker int64) {
+	if list := v.out.Folder.Sidecars; len(list) > 0 && list[len(list)-1] <= marker {
+		v.replace(fileName(list[len(list)-1], ".producers"), nil)
+	}
 }
 
 // guessed returns the piece with the loss marker for a stamped marker.

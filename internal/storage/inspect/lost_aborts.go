@@ -27,26 +27,25 @@ import (
 // If the index is lost, too, the outcome is unknown, and readers must not take it for a commit.
 func (v *verifier) abortUndecided(base, to int64) {
 	open := v.replay.OpenTransactions()
-	if len(open) == 0 || to <= v.next || v.hasAllAborted(v.next, to) {
+	if len(open) == 0 || to <= v.next {
 		return
 	}
 	free := v.freeOffsets(to, len(open))
+	stillOpen, snapshotAt := v.openAtNextSnapshot(to)
+	open = slices.DeleteFunc(open, func(t engine.AbortedTxn) bool { return slices.Contains(stillOpen, t) })
 	if len(free) == 0 {
 		return // all lost batches are known markers
 	}
-	stillOpen, snapshotAt := v.openAtNextSnapshot(to)
+	for _, t := range open {
+		v.spansLoss[t.FirstOffset] = true
+	}
+	if v.hasAllAborted(v.next, to) {
+		return
+	}
 	open = slices.DeleteFunc(open, func(t engine.AbortedTxn) bool {
-		if slices.Contains(stillOpen, t) {
-			return true
-		}
-		isListed := slices.ContainsFunc(v.ends, func(a index.Aborted) bool {
+		return slices.ContainsFunc(v.ends, func(a index.Aborted) bool {
 			return a.ProducerID == t.ProducerID && a.FirstOffset <= t.FirstOffset && v.next <= a.LastOffset && a.LastOffset < snapshotAt
 		})
-		// A broker that has skipped a lost marker lists the transaction with the next abort of its producer.
-		if isListed && !slices.Contains(v.out.Aborted, t.FirstOffset) {
-			v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
-		}
-		return isListed
 	})
 	if len(open) > len(free) {
 		v.sortByEvidence(open)
@@ -61,8 +60,40 @@ func (v *verifier) abortUndecided(base, to int64) {
 		v.ends = slices.Insert(v.ends, at, a)
 		v.guessedEnds[a.LastOffset] = true
 		v.indexRestored(base, a)
-		v.out.Aborted = append(v.out.Aborted, t.FirstOffset)
+		v.noteAborted(t.FirstOffset)
 	}
+}
+
+func (v *verifier) noteAborted(firstOffset int64) {
+	if !slices.Contains(v.out.Aborted, firstOffset) {
+		v.out.Aborted = append(v.out.Aborted, firstOffset)
+	}
+}
+
+// apply passes a batch of the repaired log to the replay, and returns the transaction that it aborts.
+//
+// A broker that has skipped a damaged marker lists the next abort of that producer with the first offset
+// of the earlier transaction. If the repaired log has that marker, the entry is corrected. Otherwise both
+// transactions count as aborted, and only a verified index shows that this is no guess.
+func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
+	aborted, ended = v.replay.Apply(b)
+	if !b.Control() || len(v.out.Damages) == 0 {
+		return aborted, ended
+	}
+	at := b.BaseOffset()
+	if i, isListed := slices.BinarySearchFunc(v.allEnds, index.Aborted{LastOffset: at}, byLastOffset); isListed {
+		if previous, ok := v.lastMarkers[b.ProducerID()]; ok && v.allEnds[i].FirstOffset < previous {
+			v.correctedEnds[at] = nil
+			if ended {
+				v.correctedEnds[at] = []index.Aborted{aborted}
+			}
+		}
+	}
+	v.lastMarkers[b.ProducerID()] = at
+	if ended && v.spansLoss[aborted.FirstOffset] && !v.hasAllAborted(at, at+1) {
+		v.noteAborted(aborted.FirstOffset)
+	}
+	return aborted, ended
 }
 
 // hasAllAborted reports whether the transaction indexes list all abort markers in a range of offsets.

@@ -20,7 +20,7 @@ func (v *verifier) commitBefore(a index.Aborted) {
 	}
 	lists := append(v.out.pieceLists(), &v.pieces)
 	if insertCommit(lists, lostCommit{marker, after + 1, a.FirstOffset}) {
-		v.replay.Apply(marker)
+		v.apply(marker)
 	}
 }
 
@@ -104,6 +104,9 @@ func (v *verifier) loadSnapshot(s named, content []byte) {
 			next.FirstOffset = stillOpen[i].FirstOffset // the marker precedes the next transaction
 		}
 		if marker, after, ok := v.replay.Commit(next); ok {
+			if after >= next.FirstOffset { // the replay has taken the records of both transactions for one
+				after = t.FirstOffset
+			}
 			v.out.lostCommits = append(v.out.lostCommits, lostCommit{marker, after + 1, next.FirstOffset})
 		}
 	}

@@ -130,7 +130,8 @@ func (c *Checked) Lost() (list []Span) {
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, guessedEnds: map[int64]bool{}, restoredEnds: map[int64][]int64{}}
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1,
+		guessedEnds: map[int64]bool{}, spansLoss: map[int64]bool{}, lastMarkers: map[int64]int64{}, correctedEnds: map[int64][]index.Aborted{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
@@ -256,8 +257,12 @@ type verifier struct {
 	abortSums []byte          // the content of millrace-aborts
 	// guessedEnds has the last offsets of the ends that no transaction index has; see abortUndecided.
 	guessedEnds map[int64]bool
-	// restoredEnds has the offsets of the restored abort markers of each producer, in ascending order.
-	restoredEnds map[int64][]int64
+	// spansLoss has the first offsets of the transactions that may have ended in lost offsets.
+	spansLoss map[int64]bool
+	// lastMarkers has the offset of each producer's last marker since the first damage.
+	lastMarkers map[int64]int64
+	// correctedEnds has one entry or none in place of a wrong one, by last offset.
+	correctedEnds map[int64][]index.Aborted
 	// endsMissing means that a transaction index is lost or damaged, so a transaction that is not in
 	// ends may have been aborted.
 	endsMissing bool

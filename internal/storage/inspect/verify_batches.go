@@ -338,7 +338,7 @@ func (v *verifier) accept(b record.Batch, at int) {
 		v.reportSmall("leader-epoch-checkpoint", BadCheckpoint, fmt.Errorf("leader epoch %d at offset %d, the log has %d", e, b.BaseOffset(), v.epoch))
 	}
 	for ; len(v.starts) > 0 && v.starts[0].FirstOffset <= b.LastOffset(); v.starts = v.starts[1:] {
-		if a := v.starts[0]; a.FirstOffset >= b.BaseOffset() && a.ProducerID != b.ProducerID() {
+		if a := v.starts[0]; a.FirstOffset >= b.BaseOffset() && a.ProducerID != b.ProducerID() && !RecordsLoss(b) {
 			v.ends = slices.DeleteFunc(v.ends, func(end index.Aborted) bool { return end == a }) // the entry is damaged
 			v.endsMissing = true
 		} else {
@@ -346,7 +346,7 @@ func (v *verifier) accept(b record.Batch, at int) {
 		}
 	}
 	v.commitBeforeEmptyAbort(b)
-	aborted, ended := v.replay.Apply(b)
+	aborted, ended := v.apply(b)
 	v.offsets.see(b, at)
 	v.times.see(b)
 	if ended {
