@@ -86,15 +86,21 @@ func (o *opened) lostRanges() (list []batchcheck.Range) {
 }
 
 // distrustLostRanges runs when a log that is being opened knows its missing ranges. They may have
-// had transaction markers, so the transaction indexes of their segments are checked again.
+// had transaction markers, so the transaction indexes of their segments are checked again. So is a
+// later index with a transaction that the replay has followed across such a range.
 func (o *opened) distrustLostRanges() {
 	for _, r := range o.lostRanges() {
-		if r.To > o.replayedFrom || (r.To == o.replayedFrom && o.producerFiles.beganEmpty) {
+		isReplayed := r.To > o.replayedFrom || (r.To == o.replayedFrom && o.producerFiles.beganEmpty)
+		if isReplayed {
 			o.skipInProducers(r)
 			o.provisional.noteUndecided(o.files, r, &o.producers)
 		}
-		for i := o.list.findOrFirst(r.From); i+1 < len(o.list.segments) && o.list.segments[i].Base() < r.To; i++ {
-			o.list.txns[i] = o.list.txns[i].distrusted(o.list.segments[i].Base(), o.list.nextBase(i))
+		spansRange := func(a index.Aborted) bool { return a.FirstOffset < r.To }
+		for i := o.list.findOrFirst(r.From); i < len(o.list.segments); i++ {
+			base, t := o.list.segments[i].Base(), o.list.txns[i]
+			if (base < r.To && i+1 < len(o.list.segments)) || (isReplayed && slices.ContainsFunc(t.entries(), spansRange)) {
+				o.list.txns[i] = t.distrusted(base, o.list.nextBase(i))
+			}
 		}
 	}
 }

@@ -45,6 +45,9 @@ func (w *twins) repairOffline(argument byte) {
 	}
 	w.dropDeletedSegments()
 	w.noteGivenUp()
+	if stable := n.log.LastStable(p.end); p.start > 0 && stable <= p.start { // the repair knows no transaction whose records are deleted
+		w.leftOpen = append(w.leftOpen, stable)
+	}
 	w.compare(argument)
 	if n.config.Alone || argument&32 != 0 {
 		w.adoptSubject()

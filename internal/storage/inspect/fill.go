@@ -1,6 +1,13 @@
 package inspect
 
-import "github.com/millrace/millrace/wire/record"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/index"
+	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
+)
 
 // fill adds the pieces for the lost offsets up to to, which follow the batches of the segment with
 // that base. They get the leader epochs in the checkpoint, within the epochs of their neighbours;
@@ -42,7 +49,8 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		} else if ended {
 			v.aborted = append(v.aborted, a) // the index knows the begin, the batches may not
 		}
-		if v.guessedEnds[a.LastOffset] {
+		if v.isGuess(a) {
+			v.noteAborted(a.FirstOffset)
 			*pieces = append(*pieces, guessed(marker))
 			v.dropLastProducers(a.LastOffset)
 		} else {
@@ -54,12 +62,30 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	v.checkSnapshots(to)
 }
 
+// isGuess reports whether the lost batch at the end of a transaction may have been another one than its
+// abort marker. An index that contradicts its checksum may name the wrong producer, and the manifest shows
+// a loss marker that is lost again.
+func (v *verifier) isGuess(a index.Aborted) bool {
+	isComplete, isKnown := engine.HasAllAborted(v.abortSums, v.allEnds, a.LastOffset, a.LastOffset+1)
+	wasLoss := false
+	if v.manifest != nil {
+		s, isListed := v.manifest.Find(a.LastOffset)
+		wasLoss = isListed && s.CheckEnd && segment.MayRecordLoss(s.Size)
+	}
+	return v.guessedEnds[a.LastOffset] || (isKnown && !isComplete) || wasLoss
+}
+
 // dropLastProducers removes the newest producers file of a broker if it lies before a guessed marker. The
 // table of logs may state that the batches behind that file do not change the producers, and a start
 // would then skip the marker. Kafka's snapshot or an earlier file takes its place.
 func (v *verifier) dropLastProducers(marker int64) {
-	if list := v.out.Folder.Sidecars; len(list) > 0 && list[len(list)-1] <= marker {
-		v.replace(fileName(list[len(list)-1], ".producers"), nil)
+	list := v.out.Folder.Sidecars
+	if len(list) == 0 || list[len(list)-1] > marker {
+		return
+	}
+	name := fileName(list[len(list)-1], ".producers")
+	if !slices.ContainsFunc(v.out.small, func(f smallFile) bool { return f.name == name }) {
+		v.replace(name, nil)
 	}
 }
 

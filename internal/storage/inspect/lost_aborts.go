@@ -77,12 +77,13 @@ func (v *verifier) noteAborted(firstOffset int64) {
 // transactions count as aborted, and only a verified index shows that this is no guess.
 func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	aborted, ended = v.replay.Apply(b)
-	if !b.Control() || len(v.out.Damages) == 0 {
+	if !b.Control() || (!v.incomplete && len(v.out.Damages) == 0) {
 		return aborted, ended
 	}
 	at := b.BaseOffset()
 	if i, isListed := slices.BinarySearchFunc(v.allEnds, index.Aborted{LastOffset: at}, byLastOffset); isListed {
-		if previous, ok := v.lastMarkers[b.ProducerID()]; ok && v.allEnds[i].FirstOffset < previous {
+		previous, hasPrevious := v.lastMarkers[b.ProducerID()]
+		if first := v.allEnds[i].FirstOffset; (hasPrevious && first < previous) || (ended && first > aborted.FirstOffset) {
 			v.correctedEnds[at] = nil
 			if ended {
 				v.correctedEnds[at] = []index.Aborted{aborted}

@@ -45,7 +45,7 @@ func (v *verifier) commitSettled() {
 	f := &v.out.Folder
 	for _, t := range v.replay.OpenTransactions() {
 		if t.FirstOffset < f.EndedBelow && !slices.Contains(v.out.Unmarked, t.FirstOffset) {
-			v.commitBefore(index.Aborted{ProducerID: t.ProducerID, FirstOffset: f.Durable})
+			v.commitBefore(index.Aborted{ProducerID: t.ProducerID, FirstOffset: f.EndedBelow})
 		}
 	}
 }
