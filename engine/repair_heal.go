@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 	"time"
@@ -40,6 +39,8 @@ type Healing struct {
 	// needsMarker has the producers whose committed transactions have lost their original markers, as
 	// far as the batches so far show. Records may displace a loss marker only if another one arrives.
 	needsMarker map[int64]bool
+	// aborts has the abort markers of the loss that the copy has not confirmed.
+	aborts []record.Batch
 	// crosses means that a transaction has batches both inside and outside of the loss.
 	crosses bool
 	// hasTxns means that the records include transactional batches.
@@ -61,22 +62,24 @@ func (d Damage) NewHealing(below int64) (*Healing, error) {
 	for _, s := range slices.Backward(o.list.segments) {
 		b := s.Loss()
 		isCandidate := b != nil && b.BaseOffset() < below && b.NextOffset() > l.LogStart()
-		if len(old) > 0 && (!isCandidate || b.NextOffset() != old[0].BaseOffset()) {
+		if len(old) > 0 && (!isCandidate || b.NextOffset() != old[len(old)-1].BaseOffset()) {
 			break
 		}
 		if isCandidate {
-			old = slices.Insert(old, 0, b)
+			old = append(old, b)
 		}
 	}
 	if old == nil {
 		return nil, nil
 	}
+	slices.Reverse(old)
 	return newHealing(l, old...), nil
 }
 
 func newHealing(l *Log, old ...record.Batch) *Healing {
+	aborts := slices.DeleteFunc(slices.Clone(old), func(b record.Batch) bool { return !b.Control() || commitsLostTxn(b) })
 	return &Healing{
-		l: l, old: old, kept: slices.Clone(old), found: -1,
+		l: l, aborts: aborts, old: old, kept: slices.Clone(old), found: -1,
 		need: batchcheck.Range{From: old[0].BaseOffset(), To: old[len(old)-1].NextOffset()},
 		open: map[int64]bool{}, needsMarker: map[int64]bool{},
 	}
@@ -136,41 +139,6 @@ func (h *Healing) epochAt(offset int64) int32 {
 	return h.old[sort.Search(len(h.old)-1, func(i int) bool { return offset < h.old[i].NextOffset() })].LeaderEpoch()
 }
 
-// commitsLostTxn reports whether a batch is a loss marker that commits a transaction. Only its offset
-// is a guess, so the original records do not contradict it.
-func commitsLostTxn(b record.Batch) bool {
-	if !b.MarksLoss() {
-		return false
-	}
-	m, err := record.ParseControl(b)
-	return err == nil && m.Commit
-}
-
-// takeMarker adds a commit marker of the copy if this log has a filler at its offset. The copy's records
-// may displace the marker that this log has for the same transaction. If this log has none, the marker
-// is worth a healing even without records.
-func (h *Healing) takeMarker(b record.Batch) error {
-	at := b.BaseOffset()
-	isNew := !h.hasCommitFrom(b.ProducerID(), 0)
-	if isNew && h.found < 0 {
-		h.found = at
-	}
-	i := slices.IndexFunc(h.kept, func(k record.Batch) bool { return k.IsFiller() && k.BaseOffset() <= at && at < k.NextOffset() })
-	if i < 0 && isNew {
-		return h.checkLoss() // this log may have aborted the transaction there
-	} else if i < 0 {
-		return nil
-	}
-	marker := slices.Clone(b)
-	marker.Stamp(at, h.epochAt(at))
-	parts := []record.Batch{filler.Clip(h.kept[i], batchcheck.Range{To: at}), marker, filler.Clip(h.kept[i], batchcheck.Range{From: at + 1, To: h.need.To})}
-	h.kept = slices.Replace(h.kept, i, i+1, slices.DeleteFunc(parts, func(part record.Batch) bool { return part == nil })...)
-	if !isNew {
-		return nil
-	}
-	return h.prepare()
-}
-
 // prepare makes the checks and the files that the first new batch needs. Later calls do nothing.
 func (h *Healing) prepare() error {
 	if h.to != nil {
@@ -204,59 +172,12 @@ func (h *Healing) take(b record.Batch, raw []byte) error {
 	if err := h.fillUpTo(b.BaseOffset()); err != nil {
 		return err
 	}
+	if m, err := record.ParseControl(b); err == nil && !m.Commit {
+		h.aborts = slices.DeleteFunc(h.aborts, func(a record.Batch) bool { return a.BaseOffset() == b.BaseOffset() && a.ProducerID() == m.ProducerID })
+	}
 	h.isCompacted = h.isCompacted || int64(b.Count()) < b.NextOffset()-b.BaseOffset()
 	h.need.From = b.NextOffset()
 	return h.append(b, raw)
-}
-
-// append writes a batch, and follows the transactions.
-func (h *Healing) append(b record.Batch, raw []byte) error {
-	if b.Transactional() {
-		h.hasTxns = true
-		if err := h.findOpenBefore(); err != nil {
-			return err
-		}
-	}
-	if b.Control() {
-		h.crosses = h.crosses || !h.open[b.ProducerID()] || h.openBefore[b.ProducerID()]
-		delete(h.open, b.ProducerID())
-		delete(h.needsMarker, b.ProducerID())
-	} else if b.Transactional() {
-		h.open[b.ProducerID()] = true
-	}
-	return h.to.append(b, raw, int64(h.l.files.config.Load().SegmentBytes))
-}
-
-// findOpenBefore fills openBefore, and adds the transactions that the markers of the loss commit to
-// needsMarker. Later calls do nothing.
-func (h *Healing) findOpenBefore() error {
-	if h.openBefore != nil {
-		return nil
-	}
-	h.l.work.Lock()
-	defer h.l.work.Unlock()
-	if h.l.mu.current() != h.o {
-		return errChanged
-	}
-	producers, err := h.o.openProducersAt(h.old[0].BaseOffset())
-	if err != nil {
-		return err
-	}
-	h.openBefore = map[int64]bool{}
-	for _, id := range producers {
-		h.openBefore[id] = true
-		if h.hasCommitFrom(id, 0) {
-			h.needsMarker[id] = true
-		}
-	}
-	return nil
-}
-
-// hasCommitFrom reports whether a loss marker from an offset on commits the transaction of a producer.
-func (h *Healing) hasCommitFrom(producer, offset int64) bool {
-	return slices.ContainsFunc(h.kept, func(b record.Batch) bool {
-		return b.ProducerID() == producer && b.BaseOffset() >= offset && commitsLostTxn(b)
-	})
 }
 
 // checkLoss returns an error if either log has changed since the loss in a way that the other would
@@ -264,17 +185,6 @@ func (h *Healing) hasCommitFrom(producer, offset int64) bool {
 func (h *Healing) checkLoss() error {
 	if (h.isCompacted && h.mayLackRemovals) || h.l.compaction.current().RemovedTo > h.found {
 		return unfit("compaction has removed later tombstones or markers, so deleted records could return")
-	}
-	losses, err := AcceptedLosses(h.l)
-	i := slices.IndexFunc(losses, func(a AcceptedLoss) bool { return a.From <= h.found && h.found < a.To })
-	v := h.l.view.Load()
-	if i < 0 || v == nil {
-		return cmp.Or(err, errChanged)
-	}
-	for _, s := range v.segments[v.findOrFirst(losses[i].From) : v.findOrFirst(losses[i].To-1)+1] {
-		if b := s.Loss(); b != nil && b.Control() && !commitsLostTxn(b) { // consumers may have seen the abort
-			return unfit("transactions were aborted when the loss was accepted")
-		}
 	}
 	return nil
 }
@@ -345,14 +255,15 @@ func (h *Healing) fillUpTo(offset int64) error {
 	return nil
 }
 
-var errMarkerLost = unfit("the outcome of a transaction is lost")
-
 // Complete puts the records that have arrived in the place of the loss, also if Need is not
 // empty. It returns false if there were none. It blocks.
 func (h *Healing) Complete() (healed bool, err error) {
 	l := h.l
 	if h.to == nil {
 		return false, nil
+	}
+	if err := h.checkAborts(); err != nil {
+		return false, err
 	}
 	// Releases up to 0.6.0 record a loss as a gap at the end of a segment.
 	h.lacks = h.lacks || h.need.From < h.need.To || GivenUp(l) > 0
@@ -378,34 +289,6 @@ func (h *Healing) Complete() (healed bool, err error) {
 	}
 	l.files.logInfo("lost records are restored from another copy", "offset", h.found, "endOffset", h.need.To)
 	return true, nil
-}
-
-// findMarkers returns an error if the marker of an open transaction may be among later lost records.
-func (h *Healing) findMarkers() (err error) {
-	meetsLoss := false
-	for at, next := int64(-1), h.need.To; len(h.open) > 0 && !meetsLoss && next > at; {
-		at = next
-		next, err = DamageOf(h.l).walk(at, func(s batchcheck.Step) bool {
-			h.l.files.noteUse()
-			if s.Header.Known {
-				meetsLoss = s.Batch.MarksLoss()
-				if s.Batch.Control() && !meetsLoss {
-					delete(h.open, s.Batch.ProducerID())
-				}
-			}
-			return len(h.open) > 0 && !meetsLoss
-		})
-		if err != nil {
-			return err
-		}
-	}
-	if meetsLoss {
-		return errMarkerLost
-	}
-	if h.l.Damaged() {
-		return errChanged
-	}
-	return nil
 }
 
 // Close removes the files of a healing that is not complete. It blocks.

@@ -266,9 +266,13 @@ func TestRecordsThatWouldContradictTheLogDoNotReturn(t *testing.T) {
 	must(t, w.fs.Remove(segmentPath(2)))
 	l := w.openLog(oneReplica)
 	must(t, FillLosses(l))
-	refused(w, l, original, "were aborted")
+	cw := memWorld(t).open()
+	refused(w, l, cw.writeLetters(Config{}, "aTaCa"), "were aborted")
 	_, source := copyWithCommits(ow, original, "rr-cr")
 	refused(w, l, source, "were aborted")
+	w.succeed(heal(l, original)) // it has the abort at the same offset
+	w.wantAccepted(l)
+	w.wantCommitted(l, "0 2 4")
 
 	w, l = copyWithLosses(ow, original, Config{}, Loss{0, 1})
 	other := ow.d.Log("u", testID, 1, Config{})

@@ -246,7 +246,8 @@ func (w *twins) compareTimes(answers map[int64]stamp, got *reading) {
 				if timestamp < 0 {
 					isBetter = r.Timestamp > answer.timestamp
 				}
-				exists := (got.has(r.Offset) && !got.filled[r.Offset]) || (r.Offset >= p.cleanedTo && !w.faults.hidesTimestamp[base] && !w.faults.hasChangedLength)
+				isServed := got.has(r.Offset) && !got.filled[r.Offset]
+				exists := isServed || (r.Offset >= p.cleanedTo && !w.faults.hidesTimestamp[base] && !w.faults.hasChangedLength)
 				if isBetter && exists && r.Offset >= p.start && !w.isLost(base) {
 					w.failf("the time %d is at %+v, but offset %d has the time %d", timestamp, answer, r.Offset, r.Timestamp)
 				}

@@ -16,7 +16,8 @@ import (
 // Otherwise the subject takes the records back from the twin.
 func (w *twins) repairOffline(argument byte) {
 	n, p := w.subject, &w.appended
-	if p.end == 0 || (w.faults.hasOlderCopy && p.cleanedTo > 0) { // the repair keeps the deleted keys of such a copy
+	// The repair keeps the deleted keys of an older copy, and only the checkpoint has the right epoch of a batch.
+	if f := &w.faults; p.end == 0 || (f.hasOlderCopy && p.cleanedTo > 0) || (f.hasMovedBatch && f.hasChangedEpochs) {
 		return
 	}
 	w.settle()
@@ -33,7 +34,9 @@ func (w *twins) repairOffline(argument byte) {
 	}
 	for _, first := range checked.Aborted {
 		for producer := int64(1); producer < idempotent; producer++ {
-			isOfOther := func(b batch) bool { return b.bytes.BaseOffset() == first && !b.marksLoss() && b.bytes.ProducerID() != producer }
+			isOfOther := func(b batch) bool {
+				return b.bytes.BaseOffset() == first && !b.marksLoss() && b.bytes.ProducerID() != producer
+			}
 			if !slices.ContainsFunc(p.batches, isOfOther) {
 				w.abortedByLoss = append(w.abortedByLoss, engine.AbortedTxn{ProducerID: producer, FirstOffset: first})
 			}
@@ -115,7 +118,8 @@ func (w *twins) noteGivenUp() {
 	if f.removed == nil {
 		f.removed, f.hidesTimestamp = map[int64]bool{}, map[int64]bool{}
 	}
-	f.segments, f.hasChangedBytes, f.hasGivenUp = nil, false, true
+	f.segments, f.hasChangedBytes = nil, false
+	f.hasGivenUp = true
 	w.acceptedTo = p.end
 	got := w.read(w.subject, false, 1<<20)
 	for _, b := range p.batches {

@@ -74,7 +74,8 @@ func (w *twins) repairPartly(argument byte) {
 	repair := damage.NewRepair(damage.Ranges()[0])
 	isDone := false
 	err := w.offerPiece(repair.Need(), 1, func(piece *batchcheck.Piece) (err error) { isDone, err = repair.Add(piece); return err })
-	if need := repair.Need(); err == nil && !isDone {
+	if err == nil && !isDone {
+		need := repair.Need()
 		w.reach("a partial repair")
 		resume := w.appended.batchBase(need.From + (need.To-need.From)/2*int64(argument>>5&1))
 		err = w.subject.retry(func() error { return engine.KeepPartial(repair, resume) })
@@ -202,6 +203,7 @@ func (w *twins) restartFromTwin() {
 	n.disk, n.boot = w.twin.disk.CrashClone(w.random, 100), w.twin.boot
 	w.start(n)
 	w.faults = faults{story: w.faults.story}
-	w.kept, w.abortedByLoss, w.leftOpen, w.settledTo = nil, nil, nil, 0
+	w.abortedByLoss, w.leftOpen = nil, nil
+	w.kept, w.settledTo = nil, 0
 	clear(w.versions)
 }

@@ -8,7 +8,7 @@ var damageBugs = []bug{
 	{"damage: a repair keeps the batches of an older copy", "engine/repair.go",
 		`s = l.files.withoutOutdated(s, r.end)`, ``, false},
 	{"damage: the segment before missing records is not checked", "engine/damage_provisional.go",
-		`o.list.txns[i] = o.list.txns[i].distrusted(o.list.segments[i].Base(), o.list.nextBase(i))`, `o.list.txns[i].checkTo = 0`, false},
+		`o.list.txns[i] = t.distrusted(base, o.list.nextBase(i))`, `o.list.txns[i].checkTo = 0`, false},
 	{"damage: any batch confirms a time entry", "segment/time_check.go",
 		`b != nil && b.MaxTimestamp() == timestamp &&`, `b != nil &&`, false},
 	{"damage: any checksum matches the leader epochs", "engine/leader_epochs_check.go",

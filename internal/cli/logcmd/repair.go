@@ -286,7 +286,8 @@ func (p *repairPlan) print() error {
 		}
 		if unmarked := r.checked.Unmarked; len(unmarked) > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s may also have lost the outcome of %s, the first one from offset %d on; "+
-				"no offset is left for an abort marker, so the next marker of the same producer decides\n", r.Partition, cli.Counted(len(unmarked), "transaction"), unmarked[0])
+				"no offset is left for an abort marker, so the next marker of the same producer decides\n",
+				r.Partition, cli.Counted(len(unmarked), "transaction"), unmarked[0])
 		}
 		if n := len(r.Open); n > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n",

@@ -3,7 +3,6 @@ package inspect
 import (
 	"slices"
 
-	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
@@ -63,16 +62,14 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 }
 
 // isGuess reports whether the lost batch at the end of a transaction may have been another one than its
-// abort marker. An index that contradicts its checksum may name the wrong producer, and the manifest shows
-// a loss marker that is lost again.
+// abort marker. An unverified index may be corrupt, and the manifest shows a loss marker that is lost again.
 func (v *verifier) isGuess(a index.Aborted) bool {
-	isComplete, isKnown := engine.HasAllAborted(v.abortSums, v.allEnds, a.LastOffset, a.LastOffset+1)
 	wasLoss := false
 	if v.manifest != nil {
 		s, isListed := v.manifest.Find(a.LastOffset)
 		wasLoss = isListed && s.CheckEnd && segment.MayRecordLoss(s.Size)
 	}
-	return v.guessedEnds[a.LastOffset] || (isKnown && !isComplete) || wasLoss
+	return v.guessedEnds[a.LastOffset] || !v.hasAllAborted(a.LastOffset, a.LastOffset+1) || wasLoss
 }
 
 // dropLastProducers removes the newest producers file of a broker if it lies before a guessed marker. The

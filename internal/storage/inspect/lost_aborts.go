@@ -14,11 +14,10 @@ import (
 
 // Among lost offsets, Repair restores three kinds of transaction markers:
 //
-//   - An abort marker that the transaction index lists was at that very offset. It is an ordinary batch,
-//     so another replica may still bring back the records around it.
-//   - An abort marker for a transaction whose outcome is unknown (abortUndecided) is a guess.
-//   - A commit marker (commitBefore, restoreCommits) has the right outcome, but its offset is a guess.
-//     The records of another replica may replace it later.
+//   - An abort marker that a verified transaction index lists was at that very offset. It is an ordinary
+//     batch.
+//   - Any other abort marker is a guess (isGuess, abortUndecided).
+//   - A commit marker (lost_commits.go) has the right outcome, but its offset is a guess.
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
