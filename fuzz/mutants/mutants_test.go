@@ -41,7 +41,8 @@ var targetsOf = [][2]string{
 	{"engine/damage_missing", "DamageTwin WriterRemovals | WriterDurability DirectoryDamage"},
 	{"engine/recover_lost_end engine/recover_older_copy engine/damage_returned", "WriterDurability DamageTwin | DirectoryDamage"},
 	{"engine/damage engine/leader_epochs_check engine/loss_ engine/repair internal/storage/damagelist/ internal/storage/filler/ " +
-		"segment/checked segment/time_check segment/walk internal/storage/batchcheck/", "DamageTwin | WriterDurability SegmentReads DirectoryDamage"},
+		"engine/replay internal/storage/inspect/ segment/checked segment/time_check segment/walk internal/storage/batchcheck/",
+		"DamageTwin | WriterDurability SegmentReads DirectoryDamage"},
 	{"index/", "FileValues SegmentReads Directory | WriterDurability DirectoryDamage IndexLookup SegmentRecover"},
 	{"segment/cleaned", "WriterRemovals | Directory EngineCleaner"},
 	{"internal/storage/writepath segment/direct segment/flush segment/tail segment/truncate segment/work segment/zeros", "WriterDurability | Directory EngineLog"},
@@ -54,7 +55,7 @@ var targetsOf = [][2]string{
 	{"engine/segments", "WriterUploads |"},
 	{"engine/owner", "OwnerFile |"},
 	{"internal/storage/lossfile/", "LossFile | EngineFiles"},
-	{"internal/storage/staging/", "RepairCommit |"},
+	{"internal/storage/staging/", "RepairCommit DamageTwin |"},
 	{"internal/storage/manifest/", "ManifestFile DamageTwin | WriterDurability Directory"},
 	{"engine/ internal/storage/logtable/", "DirectoryDamage Directory FileValues WriterDurability DamageTwin | WriterRemovals EngineFiles EngineLog EngineCleaner"},
 	{"internal/storage/logstate/", "FileValues Directory WriterRemovals | WriterDurability WriterUploads DirectoryDamage EngineFiles EngineLog"},
