@@ -229,7 +229,7 @@ var offlineRepairs = &swarm.Grammar{
 
 // unevenCompaction repairs a replica from one that has removed other tombstones and markers.
 var unevenCompaction = &swarm.Grammar{
-	Header:   randomOptions(compacted|tinySegments, alone),
+	Header: randomOptions(compacted|tinySegments, alone),
 	Preludes: "y y a16 a16 y|y T A0 y a16 y|a a a a a16-31 y a16-31 y|y7 y7 a16-31 a16-31 a16-31 a16-31 r c1-2 x30 a r c1-2 M W|" +
 		"y7 y7 a16-31 a16-31 a16-31 a16-31 r c1 x30 a r c1 M W|y7 y7 a16-31 a16-31 a16-31 a16-31 r c1 x30 a r c1 M F",
 	Required: []string{"a16-31|y a16|a1 a16|T A0|T C0", "r c1 x30 c1|r c2 x30 c2|r c1|r c2|r c0 x30 c1", "M W|L W|O W|M F|M V W"},

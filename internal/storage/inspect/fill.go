@@ -3,7 +3,6 @@ package inspect
 import (
 	"slices"
 
-	"github.com/millrace/millrace/index"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -31,6 +30,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	for ; len(v.snapshots) > 0 && v.snapshots[0].offset < to; v.snapshots = v.snapshots[1:] {
 		v.replace(v.snapshots[0].name, nil) // it describes the lost batches, and would contradict the new ones
 	}
+	isVerified := next >= to || v.hasAllAborted(next, to)
 	v.abortUndecided(base, to)
 	for len(v.ends) > 0 && v.ends[0].LastOffset < to {
 		a := v.ends[0]
@@ -48,7 +48,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		} else if ended {
 			v.aborted = append(v.aborted, a) // the index knows the begin, the batches may not
 		}
-		if v.isGuess(a) {
+		if !isVerified || v.wasLossMarker(a.LastOffset) {
 			v.noteAborted(a.FirstOffset)
 			*pieces = append(*pieces, guessed(marker))
 			v.dropLastProducers(a.LastOffset)
@@ -61,15 +61,13 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	v.checkSnapshots(to)
 }
 
-// isGuess reports whether the lost batch at the end of a transaction may have been another one than its
-// abort marker. An unverified index may be corrupt, and the manifest shows a loss marker that is lost again.
-func (v *verifier) isGuess(a index.Aborted) bool {
-	wasLoss := false
-	if v.manifest != nil {
-		s, isListed := v.manifest.Find(a.LastOffset)
-		wasLoss = isListed && s.CheckEnd && segment.MayRecordLoss(s.Size)
+// wasLossMarker reports whether the manifest shows that the lost batch at an offset was itself a guess.
+func (v *verifier) wasLossMarker(offset int64) bool {
+	if v.manifest == nil {
+		return false
 	}
-	return v.guessedEnds[a.LastOffset] || !v.hasAllAborted(a.LastOffset, a.LastOffset+1) || wasLoss
+	s, isListed := v.manifest.Find(offset)
+	return isListed && s.CheckEnd && segment.MayRecordLoss(s.Size)
 }
 
 // dropLastProducers removes the newest producers file of a broker if it lies before a guessed marker. The

@@ -16,7 +16,7 @@ import (
 //
 //   - An abort marker that a verified transaction index lists was at that very offset. It is an ordinary
 //     batch.
-//   - Any other abort marker is a guess (isGuess, abortUndecided).
+//   - Any other abort marker is a guess: an unverified index may be corrupt, and abortUndecided adds more.
 //   - A commit marker (lost_commits.go) has the right outcome, but its offset is a guess.
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
@@ -57,15 +57,13 @@ func (v *verifier) abortUndecided(base, to int64) {
 		a := index.Aborted{ProducerID: t.ProducerID, FirstOffset: t.FirstOffset, LastOffset: free[i]}
 		at, _ := slices.BinarySearchFunc(v.ends, a, byLastOffset)
 		v.ends = slices.Insert(v.ends, at, a)
-		v.guessedEnds[a.LastOffset] = true
 		v.indexRestored(base, a)
-		v.noteAborted(t.FirstOffset)
 	}
 }
 
 func (v *verifier) noteAborted(firstOffset int64) {
-	if !slices.Contains(v.out.Aborted, firstOffset) {
-		v.out.Aborted = append(v.out.Aborted, firstOffset)
+	if at, isNoted := slices.BinarySearch(v.out.Aborted, firstOffset); !isNoted {
+		v.out.Aborted = slices.Insert(v.out.Aborted, at, firstOffset)
 	}
 }
 

@@ -43,8 +43,9 @@ func (v *verifier) step(at int) (to int, done bool) {
 	size := len(b)
 	if to = at + size; size == 0 || (to < len(v.b) && !v.begins(to, 0) && !zeros(v.b[to:])) {
 		to = v.resume(at + 1)
-	} else if next := v.resume(at + 1); next != to {
+	} else if !v.begins(to, 0) || record.Batch(v.b[to:]).BaseOffset() != b.NextOffset() {
 		// A corrupt length may happen to end in free space, or at bytes that look like a header.
+		next := v.resume(at + 1)
 		if _, _, ok := mendHeader(v.b[at:next]); ok {
 			to = next
 		}
