@@ -114,7 +114,7 @@ func (w *world) do(p *partition, op, argument byte) error {
 			return w.truncate(p, between(max(p.start, p.log.LogStart()), p.end-1))
 		}
 	case 'Z':
-		return w.reset(p, between(0, 2*p.end))
+		return w.reset(p, between(0, min(2*p.end, 1<<50))) // repeated doubling would overflow
 	case 'D':
 		return w.recreate(p)
 	case 'd':
