@@ -298,7 +298,10 @@ func (l *Log) writeFills(o *opened, plans []fillPlan) error {
 func (o *opened) writeFill(p fillPlan) error {
 	pf := o.files
 	// These files describe the lost batches, and would contradict the new ones.
-	outdated := []string{AbortSumsName, EpochsSumName}
+	if err := o.sums.dropHashes(pf, math.MaxInt64); err != nil {
+		return err
+	}
+	outdated := []string{EpochsSumName}
 	for _, at := range slices.Concat(o.producerFiles.snapshots, o.producerFiles.sidecars) {
 		if p.lost.From < at && at < p.lost.To {
 			outdated = append(outdated, offsetName(at, snapshotSuffix), offsetName(at, producersSuffix))

@@ -418,15 +418,14 @@ func (r *Repair) prepareSwap(next int64) (at int, err error) {
 	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	if err := r.o.sums.dropAbove(&l.files, r.old.Base()); err != nil {
-		return 0, err
-	}
-	// A replay may have written later indexes without the first batch of that transaction. No
-	// comparison with the batches of their own segments would show that.
+	// A replay may have written the index of this segment, and later ones, without the first batch of a
+	// transaction. No comparison with the batches of their own segments would show that.
+	distrustTo := at + 1
 	if r.leavesTransactionOpen {
-		if err := r.o.distrustFrom(at + 1); err != nil {
-			return 0, err
-		}
+		distrustTo = len(r.o.list.segments)
+	}
+	if err := r.o.distrust(at, distrustTo); err != nil {
+		return 0, err
 	}
 	if next < r.end {
 		if err := l.files.touch(offsetName(next, logSuffix)); err != nil {

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"io/fs"
+	"math"
 
 	"github.com/millrace/millrace/internal/storage/manifest"
 	"github.com/millrace/millrace/internal/storage/staging"
@@ -96,7 +97,7 @@ func (h *Healing) replace(old []*segment.Segment) error {
 // begin with those of the loss. The files of the log are closed, and the caller holds slot.mu.
 func (h *Healing) dropDerivedState(segments []*segment.Segment) error {
 	l, pf := h.l, &h.l.files
-	if err := pf.unlink(AbortSumsName); err != nil {
+	if err := h.o.sums.dropHashes(pf, math.MaxInt64); err != nil {
 		return err
 	}
 	if !h.crosses {

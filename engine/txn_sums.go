@@ -2,6 +2,7 @@ package engine
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
 	"slices"
 	"sort"
@@ -59,12 +60,19 @@ func sumAborted(entries []index.Aborted, base, to int64) abortSum {
 // next use.
 func distrustedSum(base, to int64) abortSum { return abortSum{from: base, to: max(base, to), hash: 1} }
 
+func (s abortSum) isDistrusted() bool { return s == distrustedSum(s.from, s.to) }
+
 type abortSums []abortSum
 
 // of returns the sum for the segment from base to next, or for its first part. The range is empty
 // if nothing is known.
 func (list abortSums) of(base, next int64) abortSum {
 	i := sort.Search(len(list), func(i int) bool { return list[i].to > base })
+	for j := i; j < len(list) && list[j].from < next; j++ {
+		if list[j].isDistrusted() { // a repair may have changed the bounds of the segments since
+			return distrustedSum(base, next)
+		}
+	}
 	switch {
 	case i == len(list) || list[i].from > base:
 	case list[i].hash == 0:
@@ -91,9 +99,19 @@ func (list abortSums) add(sum abortSum) abortSums {
 // below returns a copy of the ranges up to the base offset of a segment.
 func (list abortSums) below(base int64) (kept abortSums) {
 	for _, sum := range list {
-		if sum.to <= base || (sum.from < base && sum.hash == 0) {
+		if sum.to <= base || (sum.from < base && (sum.hash == 0 || sum.isDistrusted())) {
 			sum.to = min(sum.to, base)
 			kept = append(kept, sum)
+		}
+	}
+	return kept
+}
+
+// distrustedIn returns the parts of the distrusted ranges that lie between two offsets.
+func (list abortSums) distrustedIn(from, to int64) (kept abortSums) {
+	for _, sum := range list {
+		if sum.isDistrusted() {
+			kept = kept.add(distrustedSum(max(sum.from, from), min(sum.to, to)))
 		}
 	}
 	return kept
@@ -142,7 +160,7 @@ func HasAllAborted(sums []byte, entries []index.Aborted, from, to int64) (isComp
 	for _, sum := range parseAbortSums(sums) {
 		switch {
 		case sum.to <= from || from >= to:
-		case sum.from > from || sum == distrustedSum(sum.from, sum.to):
+		case sum.from > from || sum.isDistrusted():
 			return false, false
 		case sumAborted(entries[searchAborted(entries, sum.from):], sum.from, sum.to) != sum:
 			return false, true
@@ -201,19 +219,22 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	if err := o.saveEpochsSum(); err != nil {
 		return err
 	}
-	var list abortSums
+	var list, earlier abortSums
 	if hasSkipped || len(o.files.damage()) > 0 {
 		// The sums from before the damage stay right, and tell an offline repair which markers were commits.
 		known := view{segments}
-		list = o.sums.list.below(segments[known.findOrFirst(o.sums.list.end())].Base())
+		earlier = o.sums.list.below(segments[known.findOrFirst(o.sums.list.end())].Base())
 	}
 	for i, t := range txns {
-		if segments[i].Base() < list.end() {
-			continue
-		}
 		next := end
 		if i+1 < len(segments) {
 			next = segments[i+1].Base()
+		}
+		for len(earlier) > 0 && earlier[0].from < next {
+			list, earlier = append(list, earlier[0]), earlier[1:]
+		}
+		if segments[i].Base() < list.end() {
+			continue
 		}
 		if o.hasProvisionalIndex(next) {
 			t = t.distrusted(segments[i].Base(), next)
@@ -230,28 +251,47 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	return unlessFull(err)
 }
 
-// distrustFrom durably makes the indexes of the segments from index i on subject to a replay. The
-// caller holds work and slot.mu.
-func (o *opened) distrustFrom(i int) error {
-	var list abortSums
+// distrust durably makes the indexes of the segments from index i to index j, exclusive, subject to a
+// replay. The caller holds work and slot.mu.
+func (o *opened) distrust(i, j int) error {
 	o.mu.Lock()
-	for j, s := range o.list.segments {
-		if j >= i {
-			o.list.txns[j] = o.list.txns[j].distrusted(s.Base(), o.list.nextBase(j))
-			list = list.add(o.list.txns[j].sum)
-		}
+	from, to := o.list.segments[i].Base(), o.list.nextBase(j-1)
+	for k := i; k < j; k++ {
+		o.list.txns[k] = o.list.txns[k].distrusted(o.list.segments[k].Base(), o.list.nextBase(k))
 	}
 	o.mu.Unlock()
-	o.sums.list = list
-	return writeFile(o.files.dir.fs, o.files.path(AbortSumsName), list.encode())
+	list := o.sums.list.distrustedIn(0, from).add(distrustedSum(from, to))
+	return o.sums.replace(o.files, append(list, o.sums.list.distrustedIn(to, math.MaxInt64)...))
 }
 
-// dropAbove removes millrace-aborts if it covers offsets at or above end. Other records will
-// get these offsets. The caller holds slot.mu.
+// dropAbove drops the hashes if they cover offsets at or above end. Other records will get these
+// offsets. The caller holds slot.mu.
 func (s *savedSums) dropAbove(pf *partitionFiles, end int64) error {
 	if s.list.end() <= end {
 		return nil
 	}
-	s.list = nil
-	return pf.unlink(AbortSumsName)
+	if err := s.dropHashes(pf, end); !isFull(err) {
+		return err
+	}
+	return s.replace(pf, nil) // a truncation must also work on a full disk
+}
+
+// dropHashes leaves in millrace-aborts only the distrusted ranges below end. They must stay until a
+// replay, because no comparison shows that a transaction began in an earlier segment than its entry
+// says. The caller holds slot.mu.
+func (s *savedSums) dropHashes(pf *partitionFiles, end int64) error {
+	return s.replace(pf, s.list.distrustedIn(0, end))
+}
+
+// replace writes or removes millrace-aborts. The caller syncs the directory.
+func (s *savedSums) replace(pf *partitionFiles, list abortSums) (err error) {
+	if len(list) == 0 {
+		err = pf.unlink(AbortSumsName)
+	} else {
+		err = writeFile(pf.dir.fs, pf.path(AbortSumsName), list.encode())
+	}
+	if err == nil {
+		s.list = list
+	}
+	return err
 }
