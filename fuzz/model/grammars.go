@@ -200,8 +200,8 @@ var damagedEpochs = &swarm.Grammar{
 // damageAlone removes batches of a log without other replicas, and accepts their loss.
 var damageAlone = &swarm.Grammar{
 	Header:   randomOptions(alone, 0),
-	Preludes: "y r y r a|e y r y|T r A0 r a|T r C0 r a|i r e y r i",
-	Required: []string{"a r|y|i r|e a r|T r|T a r", "T r A0 r|T r C0 r|U r C1 a|a a16 r|a", "M W|M V W|M M W|M|M x R|M h W|M d W"},
+	Preludes: "y r y r a|e y r y|T r A0 r a|T r C0 r a|i r e y r i|T U r a A C r a",
+	Required: []string{"a r|y|i r|e a r|T r|T a r", "T r A0 r|T r C0 r|U r C1 a|T U r C0 A1 r|a a16 r|a", "M W|M V W|M M W|M|M x R|M h W|M d W"},
 	Letters:  twinOperations,
 	Phrases:  "r c|r x c|x R|h W|p|d|e a|L W",
 	Longest:  longestScript * 3 / 4,

@@ -485,6 +485,9 @@ func (w *world) truncate(p *partition, offset int64) error {
 	p.endAt(end)
 	p.written = written // observe raises it, unless batches are still in the buffers
 	p.promise(durable)
+	if latest, err := p.log.LatestEpoch(); err == nil && latest >= 0 && p.log.LogEnd() == p.log.LogStart() {
+		w.failf("%v has no records left, but keeps the leader epoch %d", p, latest)
+	}
 	return w.check(p, p.log)
 }
 

@@ -359,7 +359,8 @@ func (w *twins) retain() {
 			newest = min(newest, dated.appendedAt)
 		}
 		isYoung := w.now-newest <= w.subject.config.RetentionMs
-		if at := dated.bytes.BaseOffset(); isYoung && !w.faults.hidesTimestamp[at] && !w.faults.hidesTimestamp[base] && !w.isLost(at) {
+		at := dated.bytes.BaseOffset()
+		if isYoung && !w.faults.hidesTimestampIn(base, at) && !w.isLost(at) {
 			w.failf("retention has deleted offset %d before its time", base)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/testing/secondreader"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
 )
 
 // keepFrom makes the copy that precedes the truncation of records which may be committed. After a power
@@ -54,7 +55,7 @@ func (w *twins) compareKept() {
 }
 
 // compareSalvage checks the pieces from the directory that a whole copy has replaced. They must have each
-// intact batch, and must not pass off a damaged one as a gap.
+// intact batch, and must not pass off a damaged one as a gap. A new topic with the same name must get none.
 func (w *twins) compareSalvage() {
 	p, f := &w.appended, &w.faults
 	if len(w.kept) > 0 || f.hasMovedBatch || f.lacksWitness { // the files may have another history, or no topic ID
@@ -82,5 +83,9 @@ func (w *twins) compareSalvage() {
 			!slices.EqualFunc(batches, p.batches[i:min(i+len(batches), len(p.batches))], isSame) {
 			w.failf("the replaced directory supplies the %v with the batches %x", piece.Range, batches)
 		}
+	}
+	recreated := w.subject.dir.Log("t", wire.UUID{2}, 0, w.subject.config)
+	if piece, found := engine.DamageOf(recreated).Salvage(batchcheck.Range{From: p.start, To: p.end}, 1<<20); found {
+		w.failf("a new topic gets the %v of the old one", piece.Range)
 	}
 }

@@ -125,18 +125,19 @@ func (w *twins) fillAndHeal(argument byte) {
 }
 
 // heal replaces the fillers of the subject by the records of the twin. Bit 0 of the argument makes the
-// pieces single batches, and with bit 3 a first attempt loses its source after one piece. The script goes
-// on with a copy of the twin unless the subject has all the batches of the twin afterwards.
+// pieces single batches. With bit 3 a first attempt loses its source after one piece, and with bit 4 the
+// source of a first attempt has deleted the first half of each loss. The script goes on with a copy of
+// the twin unless the subject has all the batches of the twin afterwards.
 func (w *twins) heal(argument byte) {
 	n, p := w.subject, &w.appended
 	hasLosses := slices.ContainsFunc(p.batches, batch.marksLoss)
 	// The engine refuses records that contradict a compaction, a leader epoch or an abort marker.
 	mayNotFit := p.cleanedTo > 0 || p.start > 0 || w.faults.hasChangedEpochs || len(w.abortedByLoss) > 0 || hasLosses
 	pieceBytes := [2]int{1 << 20, 1}[argument&1]
-	if argument&8 != 0 {
-		w.healFillers(pieceBytes, 1)
+	if argument&24 != 0 {
+		w.healFillers(pieceBytes, [2]int{math.MaxInt, 1}[argument>>3&1], argument&16 != 0)
 	}
-	heal := func() { w.healFillers(pieceBytes, math.MaxInt) }
+	heal := func() { w.healFillers(pieceBytes, math.MaxInt, false) }
 	if w.mayCrashIn(argument, heal) {
 		w.reach("a crash during a healing")
 		heal()
@@ -165,7 +166,7 @@ func (w *twins) heal(argument byte) {
 }
 
 // healFillers offers the subject the twin's records for each of its fillers, from the last one on.
-func (w *twins) healFillers(pieceBytes, maxPieces int) {
+func (w *twins) healFillers(pieceBytes, maxPieces int, lacksFirstHalf bool) {
 	for below := w.appended.end; ; {
 		healing, err := engine.DamageOf(w.subject.log).NewHealing(below)
 		w.must(err)
@@ -173,8 +174,14 @@ func (w *twins) healFillers(pieceBytes, maxPieces int) {
 			return
 		}
 		below = healing.Need().From
+		sourceStart := below
+		if lacksFirstHalf {
+			sourceStart = w.appended.batchBase((below + healing.Need().To) / 2)
+		}
 		for i := 0; i < maxPieces && err == nil && healing.Need().From < healing.Need().To; i++ {
-			err = w.offerPiece(healing.Need(), pieceBytes, healing.Add)
+			need := healing.Need()
+			need.From = max(need.From, sourceStart)
+			err = w.offerPiece(need, pieceBytes, healing.Add)
 		}
 		if err == nil {
 			err = w.subject.retry(func() error { _, err := healing.Complete(); return err })
