@@ -22,7 +22,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		for _, end := range append(v.epochs.Starts(), to) {
 			if end = min(end, to); end > next && (end == to || epochAt(end) != epochAt(next)) {
 				*pieces = append(*pieces, piece{first: next, next: end, epoch: epochAt(next)})
-				next = end
+				next, v.lostTo = end, end
 			}
 		}
 	}
@@ -51,6 +51,7 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		if !isVerified || v.wasLossMarker(a.LastOffset) {
 			v.noteAborted(a.FirstOffset)
 			*pieces = append(*pieces, guessed(marker))
+			v.lostTo = a.LastOffset + 1
 			v.dropLastProducers(a.LastOffset)
 		} else {
 			*pieces = append(*pieces, piece{batch: marker})

@@ -74,13 +74,19 @@ func (v *verifier) noteAborted(firstOffset int64) {
 // transactions count as aborted, and only a verified index shows that this is no guess.
 func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	aborted, ended = v.replay.Apply(b)
+	if RecordsLoss(b) {
+		v.lostTo = b.NextOffset()
+	}
 	if !b.Control() || (!v.incomplete && len(v.out.Damages) == 0) {
 		return aborted, ended
 	}
 	at := b.BaseOffset()
 	if i, isListed := slices.BinarySearchFunc(v.allEnds, index.Aborted{LastOffset: at}, byLastOffset); isListed {
 		previous, hasPrevious := v.lastMarkers[b.ProducerID()]
-		if first := v.allEnds[i].FirstOffset; (hasPrevious && first < previous) || (ended && first > aborted.FirstOffset) {
+		first := v.allEnds[i].FirstOffset
+		mayBeGone := v.compacted || first < max(v.lostTo, v.out.Folder.LogStart, v.out.Folder.Bases[0])
+		isMisplaced := ended && (first > aborted.FirstOffset || (first < aborted.FirstOffset && !mayBeGone))
+		if isMisplaced || (hasPrevious && first <= previous) {
 			v.correctedEnds[at] = nil
 			if ended {
 				v.correctedEnds[at] = []index.Aborted{aborted}

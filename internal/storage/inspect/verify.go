@@ -259,6 +259,8 @@ type verifier struct {
 	spansLoss map[int64]bool
 	// lastMarkers has the offset of each producer's last marker since the first damage.
 	lastMarkers map[int64]int64
+	// lostTo is the end of the last offsets whose records are unknown. A transaction may have begun there.
+	lostTo int64
 	// correctedEnds has one entry or none in place of a wrong one, by last offset.
 	correctedEnds map[int64][]index.Aborted
 	// endsMissing means that a transaction index is lost or damaged, so a transaction that is not in
@@ -410,7 +412,9 @@ func (v *verifier) walk(m *mapped) error {
 	}); err != nil {
 		return err
 	}
-	if used < len(m.b) && v.next == v.nextBase && v.pending < 0 && v.nextBase <= v.out.Folder.Durable && !v.out.Folder.Unclean {
+	// The flush of any later batch has trimmed the segment, and so has a clean stop.
+	isTrimmed := v.nextBase < v.out.Folder.Durable || (v.nextBase == v.out.Folder.Durable && !v.out.Folder.Unclean)
+	if used < len(m.b) && v.next == v.nextBase && v.pending < 0 && isTrimmed {
 		v.report(Damage{File: v.path, Position: int64(used), Class: Zeros, From: v.next, To: v.next, Mendable: true,
 			Detail: fmt.Sprintf("%d zero bytes behind the last batch of a sealed segment", len(m.b)-used)})
 		used = len(m.b)
