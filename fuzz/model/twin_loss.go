@@ -145,7 +145,9 @@ func (w *twins) heal(argument byte) {
 	heal() // an earlier loss may have had the marker that a later one needs
 	var left []engine.AcceptedLoss
 	w.must(n.retry(func() (err error) { left, err = engine.AcceptedLosses(n.log); return err }))
-	if len(left) > 0 && !mayNotFit {
+	// The first attempt has split a loss, and each part waits for a marker in the other.
+	isSplit := argument&16 != 0 && len(left) > 1 && left[len(left)-1].HasMarkers
+	if len(left) > 0 && !mayNotFit && !isSplit {
 		w.failf("the twin has all records, but the losses %+v stay", left)
 	}
 	w.faults.hasPiecesOfTwin = true
