@@ -193,6 +193,7 @@ func (w *twins) compareCommitted(committed, all *reading) {
 		for _, r := range b.records {
 			switch {
 			case b.bytes.Control() || r.Offset < p.start || w.isLost(b.bytes.BaseOffset()):
+			case committed.filled[r.Offset]: // a loss marker has taken the offset of a compacted record
 			case committed.has(r.Offset) && !isCommitted:
 				w.failf("offset %d is served as committed", r.Offset)
 			case w.isAbortedByLoss(i, marker):

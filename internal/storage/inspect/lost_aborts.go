@@ -86,7 +86,7 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 		first := v.allEnds[i].FirstOffset
 		mayBeGone := v.compacted || first < max(v.lostTo, v.out.Folder.LogStart, v.out.Folder.Bases[0])
 		isMisplaced := ended && (first > aborted.FirstOffset || (first < aborted.FirstOffset && !mayBeGone))
-		if isMisplaced || (hasPrevious && first <= previous) {
+		if isMisplaced || v.allEnds[i].ProducerID != b.ProducerID() || (hasPrevious && first <= previous) {
 			v.correctedEnds[at] = nil
 			if ended {
 				v.correctedEnds[at] = []index.Aborted{aborted}

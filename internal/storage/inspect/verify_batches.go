@@ -46,7 +46,7 @@ func (v *verifier) step(at int) (to int, done bool) {
 	} else if !v.begins(to, 0) || record.Batch(v.b[to:]).BaseOffset() != b.NextOffset() {
 		// A corrupt length may happen to end in free space, or at bytes that look like a header.
 		next := v.resume(at + 1)
-		if _, _, ok := mendHeader(v.b[at:next]); ok {
+		if _, _, ok := mendHeader(v.b[at:next]); ok || (next < to && followsInside(b, v.b[next:], to-next)) {
 			to = next
 		}
 	}
@@ -56,6 +56,13 @@ func (v *verifier) step(at int) (to int, done bool) {
 	}
 	v.unreadable(b, at, to)
 	return to, false
+}
+
+// followsInside reports whether the whole batch at the start of rest is part of the log, although the
+// length of a damaged batch includes its first bytes. Otherwise it may be the value of a record.
+func followsInside(damaged record.Batch, rest []byte, included int) bool {
+	b, _, err := record.Next(rest)
+	return err == nil && (b.BaseOffset() == damaged.NextOffset() || len(b) > included)
 }
 
 // unreadable reports the bytes between two good batches, or behind the last one. b is a batch with
