@@ -249,7 +249,8 @@ func (m marks) tell(f *Folder) {
 		if r.Boot != 0 && r.Boot == m.boot { // the page cache still has the written records
 			f.Durable = r.Written
 		}
-		if f.Durable == r.Written {
+		// A clean stop leaves no producers file if the replay of the producers has skipped damage.
+		if f.Durable == r.Written && (!r.Clean || r.Snapshot >= 0) {
 			f.EndedBelow = min(r.Unstable, f.Durable)
 		}
 		// Retention writes the slot before it renames files, but a power cut may lose that write.

@@ -83,6 +83,9 @@ func (o *opened) noteStateLocked() {
 	r.Boot = o.files.dir.boot
 	r.Clean = false
 	r.Unstable = o.producers.Unstable(0)
+	if o.producerFiles.isProvisional { // the skipped batches may have begun a transaction
+		r.Unstable = 0
+	}
 	r.StartMoved = o.slot.startMoved.Load()
 }
 

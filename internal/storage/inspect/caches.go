@@ -210,7 +210,7 @@ func (v *verifier) indexRestored(base int64, a index.Aborted) {
 // replaceTxnIndexes hands the mended transaction indexes to the repair.
 func (v *verifier) replaceTxnIndexes() {
 	for _, base := range v.out.Folder.Txns {
-		if _, isMended := v.out.txnIndexes[base]; !isMended && len(v.correctedEnds) > 0 {
+		if _, isMended := v.out.txnIndexes[base]; !isMended && len(v.correctedEnds)+len(v.recommitted) > 0 {
 			v.out.txnIndexes[base], _ = openTxns(v.fs, segment.Path(v.out.Folder.Path, base, ".txnindex")) // an unreadable one is mended
 		}
 	}
@@ -225,8 +225,9 @@ func (v *verifier) replaceTxnIndexes() {
 		}
 		v.out.txnIndexes[base] = list
 		var content []byte
-		for _, a := range list {
-			content = a.Append(content)
+		for i := range list {
+			list[i] = v.withRestoredCommits(list[i])
+			content = list[i].Append(content)
 		}
 		v.replace(filepath.Base(segment.Path("", base, ".txnindex")), content)
 	}

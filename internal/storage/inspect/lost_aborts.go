@@ -81,9 +81,11 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 		return aborted, ended
 	}
 	at := b.BaseOffset()
+	isIncluded := true // the entry of the marker includes the begin of the transaction
 	if i, isListed := slices.BinarySearchFunc(v.allEnds, index.Aborted{LastOffset: at}, byLastOffset); isListed {
 		previous, hasPrevious := v.lastMarkers[b.ProducerID()]
 		first := v.allEnds[i].FirstOffset
+		isIncluded = first <= aborted.FirstOffset
 		mayBeGone := v.compacted || first < max(v.lostTo, v.out.Folder.LogStart, v.out.Folder.Bases[0])
 		isMisplaced := ended && (first > aborted.FirstOffset || (first < aborted.FirstOffset && !mayBeGone))
 		if isMisplaced || v.allEnds[i].ProducerID != b.ProducerID() || (hasPrevious && first <= previous) {
@@ -94,7 +96,7 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 		}
 	}
 	v.lastMarkers[b.ProducerID()] = at
-	if ended && v.spansLoss[aborted.FirstOffset] && !v.hasAllAborted(at, at+1) {
+	if ended && v.spansLoss[aborted.FirstOffset] && !(isIncluded && v.hasAllAborted(at, at+1)) {
 		v.noteAborted(aborted.FirstOffset)
 	}
 	return aborted, ended

@@ -19,7 +19,9 @@ func (v *verifier) commitBefore(a index.Aborted) {
 		return
 	}
 	lists := append(v.out.pieceLists(), &v.pieces)
-	if insertCommit(lists, lostCommit{marker, after + 1, a.FirstOffset}) {
+	open := v.replay.OpenTransactions()
+	first := open[slices.IndexFunc(open, func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID })].FirstOffset
+	if v.insertCommit(lists, lostCommit{marker, first, after + 1, a.FirstOffset}) {
 		v.apply(marker)
 	}
 }
@@ -53,6 +55,7 @@ func (v *verifier) commitSettled() {
 // lostCommit is a lost commit marker whose offset was at least from, and below to.
 type lostCommit struct {
 	marker   record.Batch
+	first    int64 // the first offset of its transaction
 	from, to int64
 }
 
@@ -66,7 +69,7 @@ func (c *Checked) pieceLists() (lists []*[]piece) {
 
 // insertCommit stamps a marker with the last lost offset that it may have had, and adds its piece.
 // It returns false if there is no such offset.
-func insertCommit(lists []*[]piece, lost lostCommit) bool {
+func (v *verifier) insertCommit(lists []*[]piece, lost lostCommit) bool {
 	for _, pieces := range slices.Backward(lists) {
 		for i, c := range slices.Backward(*pieces) {
 			at := min(c.next, lost.to) - 1
@@ -83,6 +86,7 @@ func insertCommit(lists []*[]piece, lost lostCommit) bool {
 				parts = append(parts, piece{first: at + 1, next: c.next, epoch: c.epoch})
 			}
 			*pieces = slices.Replace(*pieces, i, i+1, parts...)
+			v.recommitted = append(v.recommitted, Span{lost.first, at})
 			return true
 		}
 	}
@@ -107,7 +111,7 @@ func (v *verifier) loadSnapshot(s named, content []byte) {
 			if after >= next.FirstOffset { // the replay has taken the records of both transactions for one
 				after = t.FirstOffset
 			}
-			v.out.lostCommits = append(v.out.lostCommits, lostCommit{marker, after + 1, next.FirstOffset})
+			v.lostCommits = append(v.lostCommits, lostCommit{marker, t.FirstOffset, after + 1, next.FirstOffset})
 		}
 	}
 	v.replay.Load(s.name, content)
@@ -125,10 +129,21 @@ func (v *verifier) isAborted(t engine.AbortedTxn, below int64) bool {
 
 // restoreCommits makes Repair write the lost commit markers that only a producer snapshot reveals.
 // Otherwise their transactions stay open in backups, links and new replicas, which get only batches.
-func (c *Checked) restoreCommits() {
-	lists := c.pieceLists()
-	for _, lost := range c.lostCommits {
-		insertCommit(lists, lost)
+func (v *verifier) restoreCommits() {
+	lists := v.out.pieceLists()
+	for _, lost := range v.lostCommits {
+		v.insertCommit(lists, lost)
 	}
-	c.lostCommits = nil
+}
+
+// withRestoredCommits lowers the last stable offset of an index entry for the transactions that are now
+// open at its marker, because their restored markers follow the original ones. A reader would otherwise
+// stop at that entry, and overlook the abort of such a transaction after a further loss.
+func (v *verifier) withRestoredCommits(a index.Aborted) index.Aborted {
+	for _, t := range v.recommitted {
+		if t.From < a.LastOffset && a.LastOffset < t.To {
+			a.LastStable = min(a.LastStable, t.From)
+		}
+	}
+	return a
 }

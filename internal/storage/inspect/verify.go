@@ -53,8 +53,6 @@ type Checked struct {
 	small    []smallFile
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
 	txnIndexes map[int64][]index.Aborted
-	// lostCommits has the markers for restoreCommits.
-	lostCommits []lostCommit
 	// noLogFile means that the first segments or all of them are gone. An empty one stands in their
 	// place in Folder.Bases and in segments, and Repair writes fillers for it.
 	noLogFile bool
@@ -184,8 +182,8 @@ func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int6
 	if !v.out.Unlinked() && !(v.previousGone && len(v.out.Unread) > 0) { // otherwise the content of the log is unknown
 		v.end()
 	}
+	v.restoreCommits()
 	v.replaceTxnIndexes()
-	v.out.restoreCommits()
 	return v.out, nil
 }
 
@@ -260,7 +258,9 @@ type verifier struct {
 	// lastMarkers has the offset of each producer's last marker since the first damage.
 	lastMarkers map[int64]int64
 	// lostTo is the end of the last offsets whose records are unknown. A transaction may have begun there.
-	lostTo int64
+	lostTo      int64
+	lostCommits []lostCommit // the markers for restoreCommits
+	recommitted []Span       // the transactions with restored commit markers, from their first offsets to these
 	// correctedEnds has one entry or none in place of a wrong one, by last offset.
 	correctedEnds map[int64][]index.Aborted
 	// endsMissing means that a transaction index is lost or damaged, so a transaction that is not in
