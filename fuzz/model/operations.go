@@ -485,8 +485,10 @@ func (w *world) truncate(p *partition, offset int64) error {
 	p.endAt(end)
 	p.written = written // observe raises it, unless batches are still in the buffers
 	p.promise(durable)
-	if latest, err := p.log.LatestEpoch(); err == nil && latest >= 0 && p.log.LogEnd() == p.log.LogStart() {
-		w.failf("%v has no records left, but keeps the leader epoch %d", p, latest)
+	latest, err1 := p.log.LatestEpoch()
+	last, err2 := p.log.EpochAt(p.log.LogEnd() - 1)
+	if err1 == nil && err2 == nil && latest != last {
+		w.failf("%v keeps the leader epoch %d, which began with a truncated batch", p, latest)
 	}
 	return w.check(p, p.log)
 }
