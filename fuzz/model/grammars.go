@@ -119,7 +119,7 @@ var anyRemovals = &swarm.Grammar{
 var compactions = &swarm.Grammar{
 	Header:   randomOptions(compacted, 0),
 	Preludes: "|L|a0 a1 a2 a3|a j a j|P2",
-	Required: []string{"a0-31|a0-15 a16-31|i0-31|y128-135|a160-175 r x30|a", "a16-19|a0-3|T A0|T C0|T U V|T r A0|U|a r",
+	Required: []string{"a0-31|a0-15 a16-31|i0-31|y128-135|a160-175 r x30|a", "a16-19|a148-159|a0-3|T A0|T C0|T U V|T r A0|U|a r",
 		"r H255 c|r H255 x100 c|r H255 c4 x100 c4|r H255 c0-3|r H c|r H255 x100 c8-15"},
 	Letters:   "aiTUCALxkpqujfte",
 	Phrases:   "T A|T C|U A1|U C1|H d|P2 H255 R1|P2 x30 R|a j|m1|Z|D|z9|K|y143|g|G1",
@@ -183,7 +183,7 @@ var anyDamage = &swarm.Grammar{
 	Required: []string{"a|a a|y|i|T|e a", "T A0|T C0|T r A0|T U A C|a r|e y|a16 r c|a a16 r x c|a R",
 		"D|D|D V|D W|L|L V|L W|L S|O|O W|M|M V"},
 	Letters: twinOperations,
-	Phrases: "T A|T C|U A1|U C1|e a|a r|r c|r x c|a r x c|x R|t a|h W|S W|c O W|a a16 y",
+	Phrases: "T A|T C|U A1|U C1|e a|a r|r c|r x c|a r x c|x R|t a|h W|S W|c O W|a a16 y|a0-31 r a104-111 r M R|i i a r a D D L V",
 	Longest: longestScript,
 }
 

@@ -220,6 +220,8 @@ func (w *world) build(p *partition, producer int64, argument byte) record.Batch 
 		switch variant := argument &^ 31; {
 		case variant == withoutTimestamp:
 			timestamp = -1
+		case variant == emptyValue:
+			value = []byte{}
 		case i > 0:
 			headers = []record.Header{{Key: "h", Value: []byte{i}}}
 		case variant == olderTimestamp:
@@ -228,8 +230,6 @@ func (w *world) build(p *partition, producer int64, argument byte) record.Batch 
 			timestamp += 700
 		case variant == withoutKey:
 			key = nil
-		case variant == emptyValue:
-			value = []byte{}
 		}
 		if argument&tombstone != 0 && i == 0 {
 			value = nil

@@ -295,8 +295,9 @@ func (w *twins) flush() {
 }
 
 // produce appends one or two records. The argument has the number of records in bit 2, a tombstone
-// in bit 4, and the timestamp in the bits above. A tombstone takes an earlier key, and so do other
-// records if the low two bits are 1. Most keys are new, so that a deleted one usually stays deleted.
+// in bit 4, and the timestamp in the bits above; bit 3 makes an old timestamp older than the retention.
+// A tombstone takes an earlier key, and so do other records if the low two bits are 1. Most keys are
+// new, so that a deleted one usually stays deleted.
 func (w *twins) produce(producer int64, argument byte) {
 	var builder record.Builder
 	builder.Reset(record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, Transactional: producer == 1 || producer == 2,
@@ -314,7 +315,7 @@ func (w *twins) produce(producer int64, argument byte) {
 				key = earlier[0].Key
 			}
 		}
-		builder.Add(w.now+[8]int64{3: -50, 5: 50}[argument>>5]+int64(i), key, value)
+		builder.Add(w.now+[8]int64{3: -50 - 1000*int64(argument&8), 5: 50}[argument>>5]+int64(i), key, value)
 	}
 	_, b, err := builder.Build(nil)
 	w.must(err)

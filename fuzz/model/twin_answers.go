@@ -145,8 +145,8 @@ func (w *twins) compareRecords(got, want *reading) {
 	staleAt := map[string]int64{} // the keys whose last served value was replaced or deleted
 	for i, b := range p.batches {
 		base := b.bytes.BaseOffset()
-		// A new filler may begin at a batch that compaction has removed.
-		if served := got.batches[base]; served != nil && !w.isLost(base) && (base >= p.cleanedTo || b.marksLoss() || !record.Batch(served).MarksLoss()) {
+		mayBeGone := base < max(p.start, p.cleanedTo) && !b.marksLoss() // a new filler may then begin there
+		if served := got.batches[base]; served != nil && !w.isLost(base) && !(mayBeGone && record.Batch(served).MarksLoss()) {
 			matched++
 			if served.End() != b.bytes.NextOffset() || served.LeaderEpoch() != b.bytes.LeaderEpoch() ||
 				(base >= p.cleanedTo && !bytes.Equal(served, want.batches[base])) {

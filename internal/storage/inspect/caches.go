@@ -49,8 +49,16 @@ func (v *verifier) small() {
 		// The part that can be read.
 		list, err := openTxns(v.fs, segment.Path(f.Path, base, ".txnindex"))
 		v.endsMissing = v.endsMissing || err != nil
-		v.ends = append(v.ends, list...)
+		next, _ := slices.BinarySearch(f.Bases, base+1)
+		for _, a := range list {
+			if a.LastOffset < base || (next < len(f.Bases) && a.LastOffset >= f.Bases[next]) { // the entry is damaged
+				v.endsMissing = true
+				continue
+			}
+			v.ends = append(v.ends, a)
+		}
 	}
+	slices.SortStableFunc(v.ends, byLastOffset)
 	v.abortSums, _ = readSmall(v.fs, filepath.Join(f.Path, engine.AbortSumsName)) // without it, no index is known to be complete
 	v.allEnds, v.starts = slices.Clone(v.ends), slices.Clone(v.ends)
 	slices.SortFunc(v.starts, func(a, b index.Aborted) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })

@@ -77,6 +77,11 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	if RecordsLoss(b) {
 		v.lostTo = b.NextOffset()
 	}
+	if b.Control() {
+		delete(v.hasRecords, b.ProducerID())
+	} else if b.Transactional() && !v.replay.Lost() {
+		v.hasRecords[b.ProducerID()] = true
+	}
 	if !b.Control() || (!v.incomplete && len(v.out.Damages) == 0) {
 		return aborted, ended
 	}
@@ -101,6 +106,10 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	}
 	return aborted, ended
 }
+
+// mayBeForgotten reports whether the indexes need no entry for the open transaction of a producer. Only a
+// snapshot knows of it, and compaction removes the entry of a transaction without records.
+func (v *verifier) mayBeForgotten(producer int64) bool { return v.compacted && !v.hasRecords[producer] }
 
 // hasAllAborted reports whether the transaction indexes list all abort markers in a range of offsets.
 // Millrace keeps checksums of its indexes. Where they are missing, as after a healing, the indexes may

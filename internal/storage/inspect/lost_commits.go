@@ -29,7 +29,7 @@ func (v *verifier) commitBefore(a index.Aborted) {
 // commitBeforeEmptyAbort restores the lost commit marker of a transaction that b would abort, although
 // a complete index has no entry for b. b then ends a later transaction without records.
 func (v *verifier) commitBeforeEmptyAbort(b record.Batch) {
-	if !v.incomplete || !b.Control() {
+	if !v.incomplete || !b.Control() || v.mayBeForgotten(b.ProducerID()) {
 		return
 	}
 	a := index.Aborted{ProducerID: b.ProducerID(), FirstOffset: b.BaseOffset(), LastOffset: b.BaseOffset()}

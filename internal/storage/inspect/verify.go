@@ -129,7 +129,7 @@ func (c *Checked) Lost() (list []Span) {
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
 	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1,
-		spansLoss: map[int64]bool{}, lastMarkers: map[int64]int64{}, correctedEnds: map[int64][]index.Aborted{}}
+		hasRecords: map[int64]bool{}, spansLoss: map[int64]bool{}, lastMarkers: map[int64]int64{}, correctedEnds: map[int64][]index.Aborted{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
 		v.report(Damage{File: f.Path, Class: BrokenLink, Detail: f.Err.Error(), From: f.LogStart, To: -1})
@@ -253,6 +253,8 @@ type verifier struct {
 	allEnds   []index.Aborted // ends, with those that the verifier has passed
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	abortSums []byte          // the content of millrace-aborts
+	// hasRecords has the producers whose open transactions have batches in the log.
+	hasRecords map[int64]bool
 	// spansLoss has the first offsets of the transactions that may have ended in lost offsets.
 	spansLoss map[int64]bool
 	// lastMarkers has the offset of each producer's last marker since the first damage.

@@ -354,11 +354,14 @@ func (v *verifier) accept(b record.Batch, at int) {
 		}
 	}
 	v.commitBeforeEmptyAbort(b)
+	needsEntry := !v.mayBeForgotten(b.ProducerID())
 	aborted, ended := v.apply(b)
 	v.offsets.see(b, at)
 	v.times.see(b)
 	if ended {
 		v.aborted = append(v.aborted, aborted)
+	}
+	if ended && needsEntry {
 		v.txns.see(v, aborted)
 	}
 	v.next, v.lastWhole = b.NextOffset(), at+len(b)
