@@ -142,6 +142,17 @@ func TestATrimEndsTheAlarmOfALostBeginning(t *testing.T) {
 	}
 }
 
+func TestAnAlarmEndsOnlyWhenAnotherPlaceHasAllItsRecords(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, oneReplica)
+	w.fillSegments(l, 3, 100)
+	must(t, l.files.recordLoss(Loss{4, 8}))
+	must(t, ForgetLossesBelow(l, 7))
+	wantLosses(t, l, Loss{4, 8})
+	must(t, ForgetLossesBelow(l, 8))
+	wantLosses(t, l)
+}
+
 // The lost range has two leader epochs and the marker of a transaction, so it needs three segments.
 func TestAnAcceptanceSurvivesAPowerCutAtEachStep(t *testing.T) {
 	for _, isEnd := range []bool{false, true} {

@@ -146,6 +146,19 @@ func TestARepairTakesNoFillerForTheMarkerOfATransaction(t *testing.T) {
 	}
 }
 
+func TestARepairTakesNoRecordsWhoseMarkerTheSourceHasLost(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.writeLetters(Config{}, "TAa|a")
+	_, source := copyWithLosses(w, l, Config{}, Loss{1, 3})
+	for _, position := range []int{0, len(transactional(1, 0, 0, 1, 0))} {
+		w.spoil(offsetName(0, logSuffix), int64(position+record.HeaderSize+3), 0xff)
+	}
+	w.scrub(l)
+	if err := mend(l, source); !errors.Is(err, errMarkerLost) {
+		t.Errorf("the repair ends with %v", err)
+	}
+}
+
 func TestHealedTransactionsKeepTheirOutcome(t *testing.T) {
 	for _, test := range []struct {
 		letters   string
