@@ -40,7 +40,8 @@ type Folder struct {
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
-	// EndedBelow means that all transactions which begin below it have ended below Durable. 0: unknown.
+	// EndedBelow means that all transactions which begin below it have ended below Durable. 0:
+	// unknown.
 	EndedBelow int64
 	// Unclean means that the log was open when its broker crashed, or is open now. Its transaction
 	// indexes may lag behind the batches from Durable on, and the next start completes them.

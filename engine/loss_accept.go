@@ -297,10 +297,10 @@ func (l *Log) writeFills(o *opened, plans []fillPlan) error {
 // writeFill writes the segments of one plan.
 func (o *opened) writeFill(p fillPlan) error {
 	pf := o.files
-	// These files describe the lost batches, and would contradict the new ones.
 	if err := o.sums.dropHashes(pf, math.MaxInt64); err != nil {
 		return err
 	}
+	// These files describe the lost batches, and would contradict the new ones.
 	outdated := []string{EpochsSumName}
 	for _, at := range slices.Concat(o.producerFiles.snapshots, o.producerFiles.sidecars) {
 		if p.lost.From < at && at < p.lost.To {

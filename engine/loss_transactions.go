@@ -42,7 +42,8 @@ func (o *opened) undecidedBy(lost batchcheck.Range) ([]undecidedTxn, error) {
 	return slices.DeleteFunc(c.found.undecided, func(u undecidedTxn) bool { return u.damage.To != lost.To }), err
 }
 
-// openProducersAt returns the producers whose transactions are open at an offset. The caller holds work.
+// openProducersAt returns the producers whose transactions are open at an offset. The caller holds
+// work.
 func (o *opened) openProducersAt(offset int64) (producers []int64, err error) {
 	c := txnCheck{o: o, checker: new(txnChecker), segments: o.list.segments, at: o.list.findOrFirst(offset)}
 	if _, err := c.replay(offset); err != nil || c.isDamaged() {

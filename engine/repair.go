@@ -418,8 +418,8 @@ func (r *Repair) prepareSwap(next int64) (at int, err error) {
 	}
 	l.slot.mu.Lock()
 	defer l.slot.mu.Unlock()
-	// A replay may have written the index of this segment, and later ones, without the first batch of a
-	// transaction. No comparison with the batches of their own segments would show that.
+	// A replay may have written the index of this segment, and later ones, without the first batch
+	// of a transaction. No comparison with the batches of their own segments would show that.
 	distrustTo := at + 1
 	if r.leavesTransactionOpen {
 		distrustTo = len(r.o.list.segments)

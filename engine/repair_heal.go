@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// Healing replaces one loss by the records that another copy of the log still has. The loss consists
-// of adjacent fillers and loss markers, because a batch or a transaction of the copy may span several
-// of them. They stay at the offsets for which the copy has no records. The log changes in one atomic
-// step, in Complete. One goroutine at a time uses a Healing.
+// Healing replaces one loss by the records that another copy of the log still has. The loss
+// consists of adjacent fillers and loss markers, because a batch or a transaction of the copy may
+// span several of them. They stay at the offsets for which the copy has no records. The log changes
+// in one atomic step, in Complete. One goroutine at a time uses a Healing.
 //
 // An error that wraps batchcheck.ErrUnfit means that the copy has records which this log must not
 // take, so the two stay different. Found then returns the first of them.
@@ -34,10 +34,12 @@ type Healing struct {
 	isCompacted, mayLackRemovals bool
 	// open has the producers whose transactions are open behind the last record.
 	open map[int64]bool
-	// openBefore has the producers whose transactions are open where the loss begins. It is nil until needed.
+	// openBefore has the producers whose transactions are open where the loss begins. It is nil
+	// until needed.
 	openBefore map[int64]bool
-	// needsMarker has the producers whose committed transactions have lost their original markers, as
-	// far as the batches so far show. Records may displace a loss marker only if another one arrives.
+	// needsMarker has the producers whose committed transactions have lost their original markers,
+	// as far as the batches so far show. Records may displace a loss marker only if another one
+	// arrives.
 	needsMarker map[int64]bool
 	// aborts has the abort markers of the loss that the copy has not confirmed.
 	aborts []record.Batch
@@ -212,8 +214,8 @@ func (h *Healing) begin() error {
 	return err
 }
 
-// findOld returns the index of the first segment of the loss, or -1 unless all of them are still there
-// and sealed.
+// findOld returns the index of the first segment of the loss, or -1 unless all of them are still
+// there and sealed.
 func (h *Healing) findOld(v *view) int {
 	i := v.find(h.old[0].BaseOffset())
 	isSame := func(s *segment.Segment, b record.Batch) bool { return slices.Equal(s.Loss(), b) }

@@ -64,8 +64,9 @@ func (h *Healing) install() error {
 	return l.deleteBelowStart()
 }
 
-// replace puts the new segments in the place of the old ones. The steps of a compaction cannot do that,
-// because both may be several. After an error or a crash, the next open finds all old or all new ones.
+// replace puts the new segments in the place of the old ones. The steps of a compaction cannot do
+// that, because both may be several. After an error or a crash, the next open finds all old or all
+// new ones.
 func (h *Healing) replace(old []*segment.Segment) error {
 	pf := &h.l.files
 	change, err := staging.Begin(pf.dir.fs, pf.path(""))
@@ -121,8 +122,8 @@ func (h *Healing) dropDerivedState(segments []*segment.Segment) error {
 	return pf.syncDir()
 }
 
-// rebuildDerivedState writes the transaction indexes that install has left out or removed. A follower
-// has no readers that would do so, and offline tools need the files.
+// rebuildDerivedState writes the transaction indexes that install has left out or removed. A
+// follower has no readers that would do so, and offline tools need the files.
 func (h *Healing) rebuildDerivedState() error {
 	err := h.l.withOpened(func(o *opened) {
 		o.changed = true // the close then writes the producers, which each open would otherwise replay

@@ -182,8 +182,8 @@ func TestHealedTransactionsKeepTheirOutcome(t *testing.T) {
 	}
 }
 
-// copyWithCommits returns a follower of a log of single records, with one letter for each offset: r is
-// the original batch, - is lost, and c is the commit marker that an offline repair has written.
+// copyWithCommits returns a follower of a log of single records, with one letter for each offset: r
+// is the original batch, - is lost, and c is the commit marker that an offline repair has written.
 func copyWithCommits(w *world, source *Log, letters string) (*world, *Log) {
 	all, err := w.read(source, 0, source.LogEnd())
 	w.succeed(err)

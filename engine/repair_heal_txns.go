@@ -8,14 +8,14 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// A healing must leave each transaction with one marker that has its true outcome, because copies of
-// the log get only the batches. It is refused if a marker would stay lost, or if the records would
-// contradict an abort that consumers may have seen.
+// A healing must leave each transaction with one marker that has its true outcome, because copies
+// of the log get only the batches. It is refused if a marker would stay lost, or if the records
+// would contradict an abort that consumers may have seen.
 
 var errMarkerLost = unfit("the outcome of a transaction is lost")
 
-// commitsLostTxn reports whether a batch is a loss marker that commits a transaction. Only its offset
-// is a guess, so the original records do not contradict it.
+// commitsLostTxn reports whether a batch is a loss marker that commits a transaction. Only its
+// offset is a guess, so the original records do not contradict it.
 func commitsLostTxn(b record.Batch) bool {
 	if !b.MarksLoss() {
 		return false
@@ -24,16 +24,17 @@ func commitsLostTxn(b record.Batch) bool {
 	return err == nil && m.Commit
 }
 
-// hasCommitFrom reports whether a loss marker from an offset on commits the transaction of a producer.
+// hasCommitFrom reports whether a loss marker from an offset on commits the transaction of a
+// producer.
 func (h *Healing) hasCommitFrom(producer, offset int64) bool {
 	return slices.ContainsFunc(h.kept, func(b record.Batch) bool {
 		return b.ProducerID() == producer && b.BaseOffset() >= offset && commitsLostTxn(b)
 	})
 }
 
-// takeMarker adds a commit marker of the copy if this log has a filler at its offset. The copy's records
-// may displace the marker that this log has for the same transaction. If this log has none, the marker
-// is worth a healing even without records.
+// takeMarker adds a commit marker of the copy if this log has a filler at its offset. The copy's
+// records may displace the marker that this log has for the same transaction. If this log has none,
+// the marker is worth a healing even without records.
 func (h *Healing) takeMarker(b record.Batch) error {
 	at := b.BaseOffset()
 	isNew := !h.hasCommitFrom(b.ProducerID(), 0)
@@ -99,8 +100,8 @@ func (h *Healing) findOpenBefore() error {
 	return nil
 }
 
-// checkAborts returns an error unless the copy has each abort marker of the loss at the same offset.
-// Consumers may have seen these markers.
+// checkAborts returns an error unless the copy has each abort marker of the loss at the same
+// offset. Consumers may have seen these markers.
 func (h *Healing) checkAborts() error {
 	if len(h.aborts) > 0 {
 		return unfit("transactions were aborted when the loss was accepted")
@@ -108,7 +109,8 @@ func (h *Healing) checkAborts() error {
 	return nil
 }
 
-// findMarkers returns an error if the marker of an open transaction may be among later lost records.
+// findMarkers returns an error if the marker of an open transaction may be among later lost
+// records.
 func (h *Healing) findMarkers() (err error) {
 	meetsLoss := false
 	for at, next := int64(-1), h.need.To; len(h.open) > 0 && !meetsLoss && next > at; {

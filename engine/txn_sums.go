@@ -221,7 +221,8 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	}
 	var list, earlier abortSums
 	if hasSkipped || len(o.files.damage()) > 0 {
-		// The sums from before the damage stay right, and tell an offline repair which markers were commits.
+		// The sums from before the damage stay right, and tell an offline repair which markers were
+		// commits.
 		known := view{segments}
 		earlier = o.sums.list.below(segments[known.findOrFirst(o.sums.list.end())].Base())
 	}
@@ -251,8 +252,8 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	return unlessFull(err)
 }
 
-// distrust durably makes the indexes of the segments from index i to index j, exclusive, subject to a
-// replay. The caller holds work and slot.mu.
+// distrust durably makes the indexes of the segments from index i to index j, exclusive, subject to
+// a replay. The caller holds work and slot.mu.
 func (o *opened) distrust(i, j int) error {
 	o.mu.Lock()
 	from, to := o.list.segments[i].Base(), o.list.nextBase(j-1)

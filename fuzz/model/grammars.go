@@ -217,7 +217,8 @@ var healedLosses = &swarm.Grammar{
 	Longest:  longestScript / 2,
 }
 
-// offlineRepairs gives up damaged batches with millrace log repair, also the markers of transactions.
+// offlineRepairs gives up damaged batches with millrace log repair, also the markers of
+// transactions.
 var offlineRepairs = &swarm.Grammar{
 	Header:   randomOptions(0, alone|compacted),
 	Preludes: "y r y r a|T a C0 r a|T U C0 C1 r a|T C0 T A0 r a|i r e y r i",

@@ -295,9 +295,9 @@ func (w *twins) flush() {
 }
 
 // produce appends one or two records. The argument has the number of records in bit 2, a tombstone
-// in bit 4, and the timestamp in the bits above; bit 3 makes an old timestamp older than the retention.
-// A tombstone takes an earlier key, and so do other records if the low two bits are 1. Most keys are
-// new, so that a deleted one usually stays deleted.
+// in bit 4, and the timestamp in the bits above; bit 3 makes an old timestamp older than the
+// retention. A tombstone takes an earlier key, and so do other records if the low two bits are 1.
+// Most keys are new, so that a deleted one usually stays deleted.
 func (w *twins) produce(producer int64, argument byte) {
 	var builder record.Builder
 	builder.Reset(record.BuildOptions{Idempotent: producer > 0, ProducerID: producer, Transactional: producer == 1 || producer == 2,

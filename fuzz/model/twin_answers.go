@@ -278,7 +278,8 @@ func (w *twins) compareEpochs(got *reading) {
 	}
 }
 
-// compareClosedEpochs checks the leader epochs that an intact log tells without opening its segments.
+// compareClosedEpochs checks the leader epochs that an intact log tells without opening its
+// segments.
 func (w *twins) compareClosedEpochs() {
 	p, epochs := &w.appended, engine.EpochsOf(w.subject.log)
 	if w.faults.allowErrors() || w.faults.hasChangedEpochs || w.faults.lacksWitness || w.faults.hasGivenUp {

@@ -49,8 +49,8 @@ func (f *faults) isNear(offset int64) bool {
 	return slices.ContainsFunc(f.nearby, func(r batchcheck.Range) bool { return r.From <= offset && offset < r.To })
 }
 
-// hidesTimestampIn reports whether a batch from one base offset to another, inclusive, has a changed
-// header. A changed filler ages with its own file, and so do the fillers before it.
+// hidesTimestampIn reports whether a batch from one base offset to another, inclusive, has a
+// changed header. A changed filler ages with its own file, and so do the fillers before it.
 func (f *faults) hidesTimestampIn(first, last int64) bool {
 	for base := first; base <= last; base++ {
 		if f.hidesTimestamp[base] {

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// keepFrom makes the copy that precedes the truncation of records which may be committed. After a power
-// cut, the copy must have each of these batches that the log has served.
+// keepFrom makes the copy that precedes the truncation of records which may be committed. After a
+// power cut, the copy must have each of these batches that the log has served.
 func (w *twins) keepFrom(offset int64) {
 	n := w.subject
 	served := w.read(n, false, 1<<20).batches
@@ -54,8 +54,9 @@ func (w *twins) compareKept() {
 	}
 }
 
-// compareSalvage checks the pieces from the directory that a whole copy has replaced. They must have each
-// intact batch, and must not pass off a damaged one as a gap. A new topic with the same name must get none.
+// compareSalvage checks the pieces from the directory that a whole copy has replaced. They must
+// have each intact batch, and must not pass off a damaged one as a gap. A new topic with the same
+// name must get none.
 func (w *twins) compareSalvage() {
 	p, f := &w.appended, &w.faults
 	if len(w.kept) > 0 || f.hasMovedBatch || f.lacksWitness { // the files may have another history, or no topic ID

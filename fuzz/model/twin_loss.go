@@ -54,8 +54,8 @@ func (w *twins) acceptLoss(argument byte) {
 	w.adoptSubject()
 }
 
-// fillSkipped writes the fillers that readers have got, as a log does before it is copied to a new replica.
-// That must leave no damage, and must not end the alarm.
+// fillSkipped writes the fillers that readers have got, as a log does before it is copied to a new
+// replica. That must leave no damage, and must not end the alarm.
 func (w *twins) fillSkipped(argument byte) {
 	n := w.subject
 	var isFilled bool
@@ -124,10 +124,10 @@ func (w *twins) fillAndHeal(argument byte) {
 	w.heal(argument)
 }
 
-// heal replaces the fillers of the subject by the records of the twin. Bit 0 of the argument makes the
-// pieces single batches. With bit 3 a first attempt loses its source after one piece, and with bit 4 the
-// source of a first attempt has deleted the first half of each loss. The script goes on with a copy of
-// the twin unless the subject has all the batches of the twin afterwards.
+// heal replaces the fillers of the subject by the records of the twin. Bit 0 of the argument makes
+// the pieces single batches. With bit 3 a first attempt loses its source after one piece, and with
+// bit 4 the source of a first attempt has deleted the first half of each loss. The script goes on
+// with a copy of the twin unless the subject has all the batches of the twin afterwards.
 func (w *twins) heal(argument byte) {
 	n, p := w.subject, &w.appended
 	hasLosses := slices.ContainsFunc(p.batches, batch.marksLoss)

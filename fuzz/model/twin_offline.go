@@ -11,12 +11,13 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// repairOffline stops the subject and runs millrace log repair, which may give up only damaged batches.
-// With bit 5 of the argument, or without another replica, the twin becomes a copy of the result.
-// Otherwise the subject takes the records back from the twin.
+// repairOffline stops the subject and runs millrace log repair, which may give up only damaged
+// batches. With bit 5 of the argument, or without another replica, the twin becomes a copy of the
+// result. Otherwise the subject takes the records back from the twin.
 func (w *twins) repairOffline(argument byte) {
 	n, p := w.subject, &w.appended
-	// The repair keeps the deleted keys of an older copy, and only the checkpoint has the right epoch of a batch.
+	// The repair keeps the deleted keys of an older copy, and only the checkpoint has the right
+	// epoch of a batch.
 	if f := &w.faults; p.end == 0 || (f.hasOlderCopy && p.cleanedTo > 0) || (f.hasMovedBatch && f.hasChangedEpochs) {
 		return
 	}
@@ -60,8 +61,8 @@ func (w *twins) repairOffline(argument byte) {
 	w.heal(argument)
 }
 
-// repairFiles returns the plan of the repair, or nil if the command would refuse or change nothing. If
-// the script has planned a power cut, the repair runs again after it.
+// repairFiles returns the plan of the repair, or nil if the command would refuse or change nothing.
+// If the script has planned a power cut, the repair runs again after it.
 func (w *twins) repairFiles(argument byte) *inspect.Checked {
 	n := w.subject
 	checked := w.verify(n.disk)
@@ -96,7 +97,8 @@ func (w *twins) repairFiles(argument byte) *inspect.Checked {
 	return checked
 }
 
-// verify runs millrace log verify. It returns nil for a partition that only a broker can bring in order.
+// verify runs millrace log verify. It returns nil for a partition that only a broker can bring in
+// order.
 func (w *twins) verify(disk *vfs.Mem) *inspect.Checked {
 	list, err := engine.Look(disk, twinDirectory, fmt.Sprint("boot ", w.subject.boot))
 	w.must(err)

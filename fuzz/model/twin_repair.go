@@ -33,8 +33,8 @@ func (w *twins) scrub() bool {
 }
 
 // repair heals the subject as a broker does: with pieces of the twin, or else with a whole copy.
-// Bit 0 of the argument makes the pieces single batches, and with bit 4 a first attempt loses its source
-// after one of them. A log without other replicas accepts its loss instead.
+// Bit 0 of the argument makes the pieces single batches, and with bit 4 a first attempt loses its
+// source after one of them. A log without other replicas accepts its loss instead.
 func (w *twins) repair(argument byte) {
 	n := w.subject
 	if n.config.Alone && w.faults.allowErrors() && !w.takesFillersOfTwin(argument) {
@@ -64,8 +64,8 @@ func (w *twins) repair(argument byte) {
 	}
 }
 
-// repairPartly keeps the first batch that the twin sends for the first damaged range. With bit 5 of the
-// argument, the rest of the range is then divided, as if another source had its second half.
+// repairPartly keeps the first batch that the twin sends for the first damaged range. With bit 5 of
+// the argument, the rest of the range is then divided, as if another source had its second half.
 func (w *twins) repairPartly(argument byte) {
 	damage := engine.DamageOf(w.subject.log)
 	if !w.scrub() || len(damage.Ranges()) == 0 {

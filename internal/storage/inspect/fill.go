@@ -62,7 +62,8 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 	v.checkSnapshots(to)
 }
 
-// wasLossMarker reports whether the manifest shows that the lost batch at an offset was itself a guess.
+// wasLossMarker reports whether the manifest shows that the lost batch at an offset was itself a
+// guess.
 func (v *verifier) wasLossMarker(offset int64) bool {
 	if v.manifest == nil {
 		return false
@@ -71,9 +72,10 @@ func (v *verifier) wasLossMarker(offset int64) bool {
 	return isListed && s.CheckEnd && segment.MayRecordLoss(s.Size)
 }
 
-// dropLastProducers removes the newest producers file of a broker if it lies before a guessed marker. The
-// table of logs may state that the batches behind that file do not change the producers, and a start
-// would then skip the marker. Kafka's snapshot or an earlier file takes its place.
+// dropLastProducers removes the newest producers file of a broker if it lies before a guessed
+// marker. The table of logs may state that the batches behind that file do not change the
+// producers, and a start would then skip the marker. Kafka's snapshot or an earlier file takes its
+// place.
 func (v *verifier) dropLastProducers(marker int64) {
 	list := v.out.Folder.Sidecars
 	if len(list) == 0 || list[len(list)-1] > marker {

@@ -22,8 +22,9 @@ import (
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
 // abortUndecided adds ends for the transactions whose markers may be among the lost offsets up to
-// to, in the segment with that base. A transaction that a complete index does not list was committed.
-// If the index is lost, too, the outcome is unknown, and readers must not take it for a commit.
+// to, in the segment with that base. A transaction that a complete index does not list was
+// committed. If the index is lost, too, the outcome is unknown, and readers must not take it for a
+// commit.
 func (v *verifier) abortUndecided(base, to int64) {
 	open := v.replay.OpenTransactions()
 	if len(open) == 0 || to <= v.next {
@@ -67,11 +68,13 @@ func (v *verifier) noteAborted(firstOffset int64) {
 	}
 }
 
-// apply passes a batch of the repaired log to the replay, and returns the transaction that it aborts.
+// apply passes a batch of the repaired log to the replay, and returns the transaction that it
+// aborts.
 //
-// A broker that has skipped a damaged marker lists the next abort of that producer with the first offset
-// of the earlier transaction. If the repaired log has that marker, the entry is corrected. Otherwise both
-// transactions count as aborted, and only a verified index shows that this is no guess.
+// A broker that has skipped a damaged marker lists the next abort of that producer with the first
+// offset of the earlier transaction. If the repaired log has that marker, the entry is corrected.
+// Otherwise both transactions count as aborted, and only a verified index shows that this is no
+// guess.
 func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	aborted, ended = v.replay.Apply(b)
 	if RecordsLoss(b) {
@@ -107,13 +110,13 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 	return aborted, ended
 }
 
-// mayBeForgotten reports whether the indexes need no entry for the open transaction of a producer. Only a
-// snapshot knows of it, and compaction removes the entry of a transaction without records.
+// mayBeForgotten reports whether the indexes need no entry for the open transaction of a producer.
+// Only a snapshot knows of it, and compaction removes the entry of a transaction without records.
 func (v *verifier) mayBeForgotten(producer int64) bool { return v.compacted && !v.hasRecords[producer] }
 
-// hasAllAborted reports whether the transaction indexes list all abort markers in a range of offsets.
-// Millrace keeps checksums of its indexes. Where they are missing, as after a healing, the indexes may
-// be missing, too. Kafka's logs never have checksums.
+// hasAllAborted reports whether the transaction indexes list all abort markers in a range of
+// offsets. Millrace keeps checksums of its indexes. Where they are missing, as after a healing, the
+// indexes may be missing, too. Kafka's logs never have checksums.
 func (v *verifier) hasAllAborted(from, to int64) bool {
 	isComplete, isKnown := engine.HasAllAborted(v.abortSums, v.allEnds, from, to)
 	return isComplete || (!isKnown && !v.endsMissing && v.out.Folder.ID.IsZero())
@@ -153,8 +156,9 @@ const (
 	markerFollows                 // the marker ends this transaction, unless it ends an empty one
 )
 
-// sortByEvidence decides between transactions if fewer offsets are lost than transactions are open. Only
-// some of them can have ended there, and those come first. It reads the batches behind the damage.
+// sortByEvidence decides between transactions if fewer offsets are lost than transactions are open.
+// Only some of them can have ended there, and those come first. It reads the batches behind the
+// damage.
 func (v *verifier) sortByEvidence(open []engine.AbortedTxn) {
 	found := map[int64]evidence{}
 	see := func(b record.Batch) {

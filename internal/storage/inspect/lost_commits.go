@@ -14,20 +14,22 @@ import (
 // in place of both. The marker gets the last lost offset between the two.
 func (v *verifier) commitBefore(a index.Aborted) {
 	marker, after, ok := v.replay.Commit(a)
-	isAborted := func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID && v.isAborted(t, math.MaxInt64) }
-	if !ok || slices.ContainsFunc(v.replay.OpenTransactions(), isAborted) { // an acceptance may have aborted it at a later offset
+	if !ok {
+		return
+	}
+	open := v.replay.OpenTransactions()
+	i := slices.IndexFunc(open, func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID })
+	if i < 0 || v.isAborted(open[i], math.MaxInt64) { // an acceptance may have aborted it at a later offset
 		return
 	}
 	lists := append(v.out.pieceLists(), &v.pieces)
-	open := v.replay.OpenTransactions()
-	first := open[slices.IndexFunc(open, func(t engine.AbortedTxn) bool { return t.ProducerID == a.ProducerID })].FirstOffset
-	if v.insertCommit(lists, lostCommit{marker, first, after + 1, a.FirstOffset}) {
+	if v.insertCommit(lists, lostCommit{marker, open[i].FirstOffset, after + 1, a.FirstOffset}) {
 		v.apply(marker)
 	}
 }
 
-// commitBeforeEmptyAbort restores the lost commit marker of a transaction that b would abort, although
-// a complete index has no entry for b. b then ends a later transaction without records.
+// commitBeforeEmptyAbort restores the lost commit marker of a transaction that b would abort,
+// although a complete index has no entry for b. b then ends a later transaction without records.
 func (v *verifier) commitBeforeEmptyAbort(b record.Batch) {
 	if !v.incomplete || !b.Control() || v.mayBeForgotten(b.ProducerID()) {
 		return
@@ -117,9 +119,9 @@ func (v *verifier) loadSnapshot(s named, content []byte) {
 	v.replay.Load(s.name, content)
 }
 
-// isAborted reports whether Repair aborts a transaction, or an index lists it with a marker below an
-// offset. The entry may have a damaged producer id, or an earlier first offset if the first records
-// are lost.
+// isAborted reports whether Repair aborts a transaction, or an index lists it with a marker below
+// an offset. The entry may have a damaged producer id, or an earlier first offset if the first
+// records are lost.
 func (v *verifier) isAborted(t engine.AbortedTxn, below int64) bool {
 	return slices.Contains(v.out.Aborted, t.FirstOffset) || slices.ContainsFunc(v.allEnds, func(a index.Aborted) bool {
 		includes := a.FirstOffset == t.FirstOffset || (a.ProducerID == t.ProducerID && a.FirstOffset < t.FirstOffset && t.FirstOffset < a.LastOffset)
@@ -128,7 +130,8 @@ func (v *verifier) isAborted(t engine.AbortedTxn, below int64) bool {
 }
 
 // restoreCommits makes Repair write the lost commit markers that only a producer snapshot reveals.
-// Otherwise their transactions stay open in backups, links and new replicas, which get only batches.
+// Otherwise their transactions stay open in backups, links and new replicas, which get only
+// batches.
 func (v *verifier) restoreCommits() {
 	lists := v.out.pieceLists()
 	for _, lost := range v.lostCommits {
@@ -136,9 +139,9 @@ func (v *verifier) restoreCommits() {
 	}
 }
 
-// withRestoredCommits lowers the last stable offset of an index entry for the transactions that are now
-// open at its marker, because their restored markers follow the original ones. A reader would otherwise
-// stop at that entry, and overlook the abort of such a transaction after a further loss.
+// withRestoredCommits lowers the last stable offset of an index entry for the transactions that are
+// now open at its marker, because their restored markers follow the original ones. A reader would
+// otherwise stop at that entry, and overlook the abort of such a transaction after a further loss.
 func (v *verifier) withRestoredCommits(a index.Aborted) index.Aborted {
 	for _, t := range v.recommitted {
 		if t.From < a.LastOffset && a.LastOffset < t.To {

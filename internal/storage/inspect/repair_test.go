@@ -314,7 +314,8 @@ func lose(t *testing.T, m *vfs.Mem, path string, places [][2]int64, lost string)
 }
 
 // A damaged transaction index may name another producer. The batch at the begin of the transaction
-// shows that, so its own producer gets the abort marker, and the records of the other one stay committed.
+// shows that, so its own producer gets the abort marker, and the records of the other one stay
+// committed.
 func TestRepairDoesNotAbortForAnotherProducer(t *testing.T) {
 	m := vfs.NewMem()
 	places, _, _ := writeLog(t, m, "rsAsDr")
@@ -457,7 +458,8 @@ func TestRepairRestoresCommitMarkers(t *testing.T) {
 	}
 }
 
-// One lost offset can take only one marker, so the later batches must show which transaction has ended.
+// One lost offset can take only one marker, so the later batches must show which transaction has
+// ended.
 func TestRepairAbortsTheTransactionThatHasLostItsMarker(t *testing.T) {
 	for _, c := range []struct {
 		log, lost         string
@@ -517,8 +519,9 @@ func TestRepairAbortsIfTheIndexesMayBeMissing(t *testing.T) {
 	}
 }
 
-// If the end of a transaction is lost, the producer snapshots or the table of logs may still show that
-// there was one. Otherwise the transaction stays open. Verify reports it as a broker will see it.
+// If the end of a transaction is lost, the producer snapshots or the table of logs may still show
+// that there was one. Otherwise the transaction stays open. Verify reports it as a broker will see
+// it.
 func TestTransactionWithoutItsEnd(t *testing.T) {
 	const folder = "/logs/lost-tail-0"
 	for _, known := range []bool{true, false} {

@@ -37,8 +37,9 @@ type Checked struct {
 	// Aborted has the first offsets of the transactions that Repair aborts, because their outcome
 	// is lost.
 	Aborted []int64
-	// Unmarked has the first offsets of the transactions whose outcome may be lost, too, but for whose
-	// abort markers no lost offset is left. The next marker of their producer decides about them.
+	// Unmarked has the first offsets of the transactions whose outcome may be lost, too, but for
+	// whose abort markers no lost offset is left. The next marker of their producer decides about
+	// them.
 	Unmarked []int64
 	// Accepted has the losses that the log records with fillers and loss markers. They are not
 	// damage.
@@ -259,7 +260,8 @@ type verifier struct {
 	spansLoss map[int64]bool
 	// lastMarkers has the offset of each producer's last marker since the first damage.
 	lastMarkers map[int64]int64
-	// lostTo is the end of the last offsets whose records are unknown. A transaction may have begun there.
+	// lostTo is the end of the last offsets whose records are unknown. A transaction may have begun
+	// there.
 	lostTo      int64
 	lostCommits []lostCommit // the markers for restoreCommits
 	recommitted []Span       // the transactions with restored commit markers, from their first offsets to these
@@ -438,8 +440,8 @@ func (v *verifier) readManifest() {
 }
 
 // contradictsManifest reports whether the offsets that are missing before the current segment are
-// damage, although compaction may leave such a gap. That is so if a segment was removed, or has lost
-// its last batches.
+// damage, although compaction may leave such a gap. That is so if a segment was removed, or has
+// lost its last batches.
 func (v *verifier) contradictsManifest() bool {
 	m, before := v.manifest, &v.out.segments[len(v.out.segments)-1]
 	if m == nil || (m.Pending.Base < v.base && before.base < m.Pending.End) {

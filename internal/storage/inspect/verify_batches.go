@@ -58,8 +58,9 @@ func (v *verifier) step(at int) (to int, done bool) {
 	return to, false
 }
 
-// followsInside reports whether the whole batch at the start of rest is part of the log, although the
-// length of a damaged batch includes its first bytes. Otherwise it may be the value of a record.
+// followsInside reports whether the whole batch at the start of rest is part of the log, although
+// the length of a damaged batch includes its first bytes. Otherwise it may be the value of a
+// record.
 func followsInside(damaged record.Batch, rest []byte, included int) bool {
 	b, _, err := record.Next(rest)
 	return err == nil && (b.BaseOffset() == damaged.NextOffset() || len(b) > included)
@@ -210,9 +211,9 @@ func (v *verifier) batch(b record.Batch, at int) {
 	v.accept(b, at)
 }
 
-// dropMisplaced leaves out a whole batch whose offsets are taken. It may be a duplicate, or have a corrupt
-// base offset. In a log without gaps, the missing offsets then show its place. In any other log, all the
-// offsets up to the next good batch count as lost.
+// dropMisplaced leaves out a whole batch whose offsets are taken. It may be a duplicate, or have a
+// corrupt base offset. In a log without gaps, the missing offsets then show its place. In any other
+// log, all the offsets up to the next good batch count as lost.
 func (v *verifier) dropMisplaced(from, to int, detail string) {
 	v.patches = nil
 	if v.hasOffsetGaps() {
@@ -223,9 +224,9 @@ func (v *verifier) dropMisplaced(from, to int, detail string) {
 	v.offsets.skip(to)
 }
 
-// rightEpoch returns the leader epoch of a batch, or a correction if it is out of order. No checksum covers
-// that field. If the next batch has a lower epoch, the checkpoint decides which of the two is wrong. after
-// is the epoch of the next batch in the segment, or -1.
+// rightEpoch returns the leader epoch of a batch, or a correction if it is out of order. No
+// checksum covers that field. If the next batch has a lower epoch, the checkpoint decides which of
+// the two is wrong. after is the epoch of the next batch in the segment, or -1.
 func (v *verifier) rightEpoch(b record.Batch, after int32) int32 {
 	own, listed := b.LeaderEpoch(), int32(-1)
 	if !v.epochsBad {

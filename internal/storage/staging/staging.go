@@ -1,9 +1,9 @@
 // Package staging replaces several files of a partition directory at once.
 //
-// The offline repair splits a damaged segment into several, and a healing replaces several segments. A
-// log with only some of the new ones would lack records or have them twice. So the new files get
-// temporary names, and one more file commits them. Before the commit, an open of the log removes them
-// like any temporary file. After the commit, an open or another repair calls Finish.
+// The offline repair splits a damaged segment into several, and a healing replaces several
+// segments. A log with only some of the new ones would lack records or have them twice. So the new
+// files get temporary names, and one more file commits them. Before the commit, an open of the log
+// removes them like any temporary file. After the commit, an open or another repair calls Finish.
 package staging
 
 import (
