@@ -164,7 +164,8 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	selected, err := regexp.Compile(*plant)
 	must(t, err)
 	var planted, found, silent, ofWriter int
-	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs, reviewBugs, sampleBugs, secondSampleBugs, thirdSampleBugs, fourthSampleBugs) {
+	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs, reviewBugs, sampleBugs, secondSampleBugs,
+		thirdSampleBugs, fourthSampleBugs, fifthSampleBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {

@@ -1,6 +1,7 @@
 package mutants
 
-// thirdSampleBugs were chosen like sampleBugs, but half of them are in the code for damage, repair and loss.
+// thirdSampleBugs were chosen like sampleBugs, but half of them are in the code for damage, repair
+// and loss.
 var thirdSampleBugs = []bug{
 	{"sample 3: an accepted loss writes its second abort marker inside the filler", "engine/loss_accept.go",
 		`p.lost.To-int64(len(p.aborted)-i)`, `p.lost.To-int64(len(p.aborted)+i)`, false},
