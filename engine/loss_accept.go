@@ -300,10 +300,12 @@ func (o *opened) writeFill(p fillPlan) error {
 	if err := o.sums.dropHashes(pf, math.MaxInt64); err != nil {
 		return err
 	}
-	// These files describe the lost batches, and would contradict the new ones.
+	// These files describe the lost batches, and would contradict the new ones. The plan comes from
+	// a replay of the whole segment, so another attempt after a crash must not begin inside it.
 	outdated := []string{EpochsSumName}
+	base := o.list.segments[o.list.findOrFirst(p.lost.To-1)].Base()
 	for _, at := range slices.Concat(o.producerFiles.snapshots, o.producerFiles.sidecars) {
-		if p.lost.From < at && at < p.lost.To {
+		if base < at && at < p.lost.To {
 			outdated = append(outdated, offsetName(at, snapshotSuffix), offsetName(at, producersSuffix))
 		}
 	}
