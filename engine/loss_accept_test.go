@@ -149,8 +149,9 @@ func TestAnAlarmEndsOnlyWhenAnotherPlaceHasAllItsRecords(t *testing.T) {
 	must(t, l.files.recordLoss(Loss{4, 8}))
 	must(t, ForgetLossesBelow(l, 7))
 	wantLosses(t, l, Loss{4, 8})
+	must(t, l.files.recordLoss(Loss{6, -1}))
 	must(t, ForgetLossesBelow(l, 8))
-	wantLosses(t, l)
+	wantLosses(t, l, Loss{6, -1})
 }
 
 // The lost range has two leader epochs and the marker of a transaction, so it needs three segments.
