@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/testing/secondreader"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // scrub reads the whole log of the subject, as the weekly check does. It returns false if only a
@@ -59,8 +60,21 @@ func (w *twins) repair(argument byte) {
 		w.faults.forgetSegments()
 	}
 	w.compare(argument)
+	if hasCrashed && n.config.Alone {
+		w.noteReturnedBatches()
+	}
 	if hadMovedBatch && !w.faults.allowErrors() && w.hasMisplacedDeletedBatch() {
 		w.restartFromTwin()
+	}
+}
+
+// noteReturnedBatches notes which removed batches an interrupted repair has brought back.
+// Compaction may remove them from then on.
+func (w *twins) noteReturnedBatches() {
+	for base, b := range w.read(w.subject, false, 1<<20).batches {
+		if !record.Batch(b).MarksLoss() {
+			delete(w.faults.removed, base)
+		}
 	}
 }
 
