@@ -19,8 +19,9 @@ import (
 // docs/format.md has the layout under "Hashes of transaction indexes".
 //
 // A range is a segment, its first part, or several segments without aborted transactions. The file
-// is a cache, too, and is synced only at a close. Offsets that it does not cover are compared with
-// the batches when a reader needs them (see txn_check.go).
+// is a cache, too. It is synced only at a close, and when it loses hashes but keeps distrusted
+// ranges. Offsets that it does not cover are compared with the batches when a reader needs them
+// (see txn_check.go).
 const (
 	// AbortSumsName is the name of that file in a partition directory. A tool that changes segments
 	// or transaction indexes removes it.
