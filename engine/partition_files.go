@@ -256,7 +256,7 @@ func (pf *partitionFiles) list() (ls listing, err error) {
 			ls.hasEpochs = true
 		} else if name == AbortSumsName {
 			b, _ := readFile(pf.dir.fs, pf.path(name)) // without the sums, the batches are read
-			ls.sums = parseAbortSums(b)
+			ls.sums = loadAbortSums(b)
 		}
 	}
 	slices.Sort(ls.bases)

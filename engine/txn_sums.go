@@ -1,9 +1,14 @@
 package engine
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
+	"errors"
+	"io/fs"
 	"math"
 	"math/bits"
+	"os"
 	"slices"
 	"sort"
 
@@ -19,12 +24,16 @@ import (
 // docs/format.md has the layout under "Hashes of transaction indexes".
 //
 // A range is a segment, its first part, or several segments without aborted transactions. The file
-// is a cache, too. It is synced only at a close, and when it loses hashes but keeps distrusted
-// ranges. Offsets that it does not cover are compared with the batches when a reader needs them
-// (see txn_check.go).
+// is a cache, too: offsets that it does not cover are compared with the batches when a reader needs
+// them (see txn_check.go).
+//
+// That comparison cannot show that a transaction began in an earlier segment than its entry says.
+// So a range whose index was derived past damage is marked as distrusted until a replay has rebuilt
+// it. No writer drops such a mark, a file with marks is always synced, and an invalid file counts as
+// a mark for all offsets. A file without marks is synced only at a close.
 const (
 	// AbortSumsName is the name of that file in a partition directory. A tool that changes segments
-	// or transaction indexes removes it.
+	// or transaction indexes passes it through WithoutAbortHashes.
 	AbortSumsName = "millrace-aborts"
 
 	abortSumsMagic  = 0x4d52_6162 // "MRab"
@@ -154,6 +163,26 @@ func parseAbortSums(b []byte) (list abortSums) {
 	return list
 }
 
+// loadAbortSums returns the ranges that apply for a content of the file. An invalid file may have had
+// marks, unless it is empty: a power failure leaves that of a file that was not synced.
+func loadAbortSums(b []byte) abortSums {
+	list := parseAbortSums(b)
+	if len(list) == 0 && len(b) > 0 && !bytes.Equal(b, list.encode()) {
+		return abortSums{distrustedSum(0, math.MaxInt64)}
+	}
+	return list
+}
+
+// WithoutAbortHashes returns the content that millrace-aborts must have after a tool has changed
+// segments or transaction indexes. It returns nil if the tool must remove the file.
+func WithoutAbortHashes(sums []byte) []byte {
+	marks := loadAbortSums(sums).distrustedIn(0, math.MaxInt64)
+	if len(marks) == 0 {
+		return nil
+	}
+	return marks.encode()
+}
+
 // HasAllAborted reports whether entries, which are ordered by marker, include all aborted
 // transactions with a marker between two offsets. sums is the content of millrace-aborts. isKnown
 // is false if that file does not tell.
@@ -246,7 +275,8 @@ func (o *opened) saveSums(offsets *logOffsets) error {
 	if slices.Equal(list, o.sums.list) {
 		return nil
 	}
-	err := replaceFile(o.files.dir.fs, o.files.path(AbortSumsName), list.encode(), false)
+	hasMarks := slices.ContainsFunc(list, abortSum.isDistrusted)
+	err := replaceFile(o.files.dir.fs, o.files.path(AbortSumsName), list.encode(), hasMarks)
 	if err == nil {
 		o.sums.list = list
 	}
@@ -275,12 +305,29 @@ func (s *savedSums) dropAbove(pf *partitionFiles, end int64) error {
 	if err := s.dropHashes(pf, end); !isFull(err) {
 		return err
 	}
-	return s.replace(pf, nil) // a truncation must also work on a full disk
+	return s.invalidate(pf) // a truncation must also work on a full disk
 }
 
-// dropHashes leaves in millrace-aborts only the distrusted ranges below end. They must stay until a
-// replay, because no comparison shows that a transaction began in an earlier segment than its entry
-// says. The caller holds slot.mu.
+// invalidate durably marks all offsets as distrusted, and needs no free space for that. The caller
+// holds slot.mu.
+func (s *savedSums) invalidate(pf *partitionFiles) error {
+	f, err := pf.dir.fs.OpenFile(pf.path(AbortSumsName), os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		s.list = nil
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	s.list = abortSums{distrustedSum(0, math.MaxInt64)}
+	if err = f.Truncate(1); err == nil {
+		err = f.Sync()
+	}
+	return cmp.Or(err, f.Close())
+}
+
+// dropHashes leaves in millrace-aborts only the distrusted ranges below end. The caller holds
+// slot.mu.
 func (s *savedSums) dropHashes(pf *partitionFiles, end int64) error {
 	return s.replace(pf, s.list.distrustedIn(0, end))
 }

@@ -75,3 +75,25 @@ func TestIncompleteTransactionIndexes(t *testing.T) {
 		}
 	}
 }
+
+// A broker must replay the indexes that millrace-aborts distrusts, also after a repair of other
+// files. An invalid file distrusts all of them.
+func TestRepairKeepsIndexesDistrusted(t *testing.T) {
+	const sums = "/logs/t-0/" + engine.AbortSumsName
+	m := vfs.NewMem()
+	writeLog(t, m, "rArC")
+	if err := errors.Join(write(m, sums, []byte("M")), m.Remove(segment.Path("/logs/t-0", 0, ".txnindex"))); err != nil {
+		t.Fatal(err)
+	}
+	if err := check(t, m, "/logs/t-0").Repair(t.Context(), m); err != nil {
+		t.Fatal(err)
+	}
+	content, err := readSmall(m, sums)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "offsets 0 to 9223372036854775806: hash of aborted transactions 0000000000000001\n"
+	if got, err := engine.Dump(nil, engine.AbortSumsName, content); err != nil || string(got) != want {
+		t.Errorf("the repair leaves %q, want %q: %v", got, want, err)
+	}
+}
