@@ -14,10 +14,11 @@ import (
 // together. Each such part of the engine has a grammar of its own. A grammar that is listed twice
 // generates twice as many scripts.
 var grammars = map[string][]*swarm.Grammar{
-	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, bufferedWrites, ownFlushes, moves, derivedState, fillers, removedFiles},
-	"WriterRemovals":   {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions},
-	"WriterUploads":    {uploads},
-	"DamageTwin":       {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction, offlineRepairs},
+	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, slowCheckpoints, bufferedWrites, ownFlushes, moves, derivedState,
+		fillers, removedFiles},
+	"WriterRemovals": {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions},
+	"WriterUploads":  {uploads},
+	"DamageTwin":     {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction, offlineRepairs},
 }
 
 // faultsInside are the modifiers of the writers. Most operations change the disk only a few times,
@@ -58,6 +59,18 @@ var journalFiles = &swarm.Grammar{
 	Required:  []string{"b0-7|b128-135|b160-167|b0-3|b192-199", "n0-2 a j0|n0-2|n0-2 b128-131", "x110 w0|w0|w|x110 w|x110 F192-195 w0"},
 	Letters:   "BtDMZpkqzfuG",
 	Phrases:   "t a j0|D a j0|M1 a|M1 Z0|M0|p1|k1|p1 q|T A|l6|z40|x110 o176 w0|a J|G1",
+	Modifiers: faultsInside,
+	Longest:   longestScript * 3 / 4,
+}
+
+// slowCheckpoints fills further journal files while a checkpoint runs step by step. Most logs are
+// quiet, so that a single entry early in such a file has their only durable copy.
+var slowCheckpoints = &swarm.Grammar{
+	Header:    randomOptions(fsync|probesAlways, earlyRolls|startsBehind|tinyThresholds),
+	Preludes:  "B B b9 w0 x110 w0|B B b15 w0 x110 w0",
+	Required:  []string{"a j0 x110 o80-85 w3 a j0|B x110 o112-119 w3 a j0|B x110 o176-183 w3 B", "n0-2|n0-2 a j0|b160-162"},
+	Letters:   "wkpxtfz",
+	Phrases:   "x110 w3|t a j0|a J",
 	Modifiers: faultsInside,
 	Longest:   longestScript * 3 / 4,
 }
