@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -162,7 +163,8 @@ func (l *Log) retentionTimestamp(v *view, i int, wall int64, hasCopy bool) (int6
 		l.files.warnOfFuture(s.Base(), timestamp, wall)
 		return timestamp, nil
 	}
-	if !isFuture && missing.in(v, i) == nil {
+	counted := batchcheck.Range{From: v.segments[i].Base(), To: v.nextBase(v.find(s.Base()))}
+	if !isFuture && !slices.ContainsFunc(missing, counted.Overlaps) {
 		return timestamp, nil
 	}
 	written, err := s.Written()
