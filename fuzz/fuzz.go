@@ -86,7 +86,7 @@ var Targets = []Target{
 	{"LegacyRecords", "reads any entry of format 0 or 1; the second reader must return the same records", "input", compare.LegacyRecords},
 	{"LinkRequest", "decodes any request for cluster links; its change must be refused, or give a valid cluster image", "request", nil},
 	{"LoginFrames", "sends two frames and a request for metadata without a login; that request must get no response", "first second", LoginFrames},
-	{"LossFile", "reads any text as millrace-losses; written again, it must have the same alarms", "text", LossFile},
+	{"LossFile", "reads any text as millrace-losses; each alarm must stay until its records are kept elsewhere", "text", LossFile},
 	{"ManifestAndMergedFile", "reads any manifest and any merged file of a backup in a bucket", "manifest file", nil},
 	{"ManifestFile", "reads any lines as millrace-segments; look-ups in a valid file must equal a linear search", "lines offset", ManifestFile},
 	{"Messages", "decodes any message between voters; encoded again, it must be accepted", "body", nil},

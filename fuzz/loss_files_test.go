@@ -15,6 +15,7 @@ func FuzzManifestFile(f *testing.F) {
 
 func FuzzLossFile(f *testing.F) {
 	f.Add(fmt.Appendf(nil, "version: 0\nlost: \"t-0\" %[1]s 3 9\nlost: \"t-0\" %[1]s 12 -1\nstart: \"a b-1\" %[1]s 7\n", engineTopicID))
+	f.Add(fmt.Appendf(nil, "version: 0\nlost: \"t-0\" %[1]s 0 5\nlost: \"t-1\" %[1]s 2 4\nstart: \"t-0\" %[1]s 7\n", engineTopicID))
 	blind.Fuzz(f, LossFile)
 }
 

@@ -38,6 +38,7 @@ var targetsOf = [][2]string{
 	{"wire/record/filler segment/loss", "WriterRemovals DamageTwin | WriterDurability"},
 	{"wire/record/lz4", "BatchStreams BatchRecords | BatchCheck Iterator"},
 	{"wire/record/", "BatchRecords BatchStreams LegacyRecords | Directory BatchCheck BatchDecode Iterator Recompress LegacyDecode"},
+	{"engine/loss_alarms", "LossFile DamageTwin | WriterDurability DirectoryDamage"},
 	{"engine/damage_missing", "DamageTwin WriterRemovals | WriterDurability DirectoryDamage"},
 	{"engine/recover_lost_end engine/recover_older_copy engine/damage_returned", "WriterDurability DamageTwin | DirectoryDamage"},
 	{"engine/damage engine/leader_epochs_check engine/loss_ engine/repair internal/storage/damagelist/ internal/storage/filler/ " +
