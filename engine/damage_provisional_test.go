@@ -170,3 +170,19 @@ func TestAnAcceptedLossOfAllRecordsSurvivesACrash(t *testing.T) {
 	w.kill()
 	w.wantCommitted(w.openLog(config), "")
 }
+
+// An offline repair needs the index that the intact batches have given.
+func TestAReplayPastDamageLeavesTheIndexFile(t *testing.T) {
+	w, config := memWorld(t).open(), Config{Alone: true}
+	l := w.writeLetters(config, "aTAaTA|aa|a")
+	w.close()
+	name := "t-0/" + offsetName(0, txnIndexSuffix)
+	want := w.contentOf(name)
+	w.spoil(offsetName(0, logSuffix), int64(len(batch(1, 10, w.now))+65), 3)
+	w.succeed(l.files.unlink(offsetName(6, logSuffix)))
+	w.wantAborted(w.openLog(config), 4, 6, AbortedTxn{1, 4})
+	w.close()
+	if got := w.contentOf(name); !slices.Equal(got, want) {
+		t.Errorf("the index is %x, and was %x", got, want)
+	}
+}

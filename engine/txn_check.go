@@ -33,7 +33,7 @@ type txnIndex struct {
 	// those from sum.to on may be missing.
 	unchecked     bool
 	mismatch      bool // the index does not match sum, so its entries below checkTo may be wrong
-	inMemory      bool // the index was rebuilt, and its file could not be written yet
+	inMemory      bool // the index was rebuilt, and its file was not written; see saveRebuilt
 	isProvisional bool // the check has skipped damaged batches
 	isCut         bool // a truncation has just cut the segment; see checkState
 	// wantCheck and wantReach are requests of readers to jobTxns.
@@ -507,11 +507,15 @@ func (c *txnCheck) scan(from, to int64, onDamage func(damagelist.Range), see fun
 
 // saveRebuilt writes the file of an index that is only in memory. On a full disk the index stays
 // there, and the log tries again when it closes its files. The caller holds work.
+//
+// A provisional index does not replace the file of a sealed segment. That file was written from the
+// intact batches, so it tells millrace log repair the outcomes of the damaged transactions.
 func (o *opened) saveRebuilt(i int) error {
-	if !o.list.txns[i].inMemory {
+	t, isSealed := &o.list.txns[i], i+1 < len(o.list.txns)
+	if !t.inMemory || (t.isProvisional && isSealed) {
 		return nil
 	}
-	err := o.list.txns[i].Flush(true)
+	err := t.Flush(true)
 	if isFull(err) || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
