@@ -334,3 +334,20 @@ func (ml missingList) ageOf(v *view, i int) *segment.Segment {
 	}
 	return v.segments[i]
 }
+
+// timestampOf returns the largest timestamp that the records of the segment with index i may have.
+func (ml missingList) timestampOf(v *view, i int) (int64, error) {
+	s := ml.ageOf(v, i)
+	timestamp, err := s.LargestTimestamp()
+	if err != nil || len(ml) == 0 {
+		return timestamp, err
+	}
+	counted := batchcheck.Range{From: v.segments[i].Base(), To: v.nextBase(v.find(s.Base()))}
+	if !slices.ContainsFunc(ml, counted.Overlaps) {
+		return timestamp, nil
+	}
+	// The next segment may have a backfill with old timestamps. The missing records were appended
+	// before its last write, and other replicas may still have them.
+	written, err := s.Written()
+	return max(timestamp, written.UnixMilli()), err
+}

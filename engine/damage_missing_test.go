@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/storage/logtable"
 	"github.com/millrace/millrace/wire/record"
@@ -413,5 +414,21 @@ func TestAReplicatedLogAcceptsNoMissingEnd(t *testing.T) {
 	l := w.open().d.Log("t", testID, 0, c)
 	if err := errors.Join(w.ready(l), AcceptLoss(l)); !isCorrupt(err) || !l.Failed() {
 		t.Errorf("the log is online, with the end %d: %v", l.LogEnd(), err)
+	}
+}
+
+// Tiered retention takes the age of local records from Segments.From.
+func TestMissingRecordsAreAsYoungAsTheLastWriteOfTheNextSegment(t *testing.T) {
+	w, config := memWorld(t).open(), Config{Alone: true}
+	l := w.writeLetters(config, "a|a|a|a")
+	w.close()
+	written := time.UnixMilli(w.now + 5000)
+	w.succeed(w.fs.SetModTime(l.files.path(offsetName(2, logSuffix)), written))
+	w.succeed(l.files.unlink(offsetName(1, logSuffix)))
+	l = w.openLog(config)
+	for offset, want := range map[int64]int64{0: written.UnixMilli(), 2: w.now} {
+		if info, _, err := SegmentsOf(l).From(offset); err != nil || info.LargestTimestamp != want {
+			t.Errorf("offset %d has the timestamp %d, want %d: %v", offset, info.LargestTimestamp, want, err)
+		}
 	}
 }

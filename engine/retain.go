@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
-	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -158,22 +157,15 @@ func (l *Log) retentionTimestamp(v *view, i int, wall int64, hasCopy bool) (int6
 	if err != nil {
 		return 0, err
 	}
-	isFuture := timestamp > wall
-	if isFuture && !hasCopy {
+	if timestamp <= wall {
+		return missing.timestampOf(v, i)
+	}
+	if !hasCopy {
 		l.files.warnOfFuture(s.Base(), timestamp, wall)
 		return timestamp, nil
 	}
-	counted := batchcheck.Range{From: v.segments[i].Base(), To: v.nextBase(v.find(s.Base()))}
-	if !isFuture && !slices.ContainsFunc(missing, counted.Overlaps) {
-		return timestamp, nil
-	}
 	written, err := s.Written()
-	if isFuture {
-		return written.UnixMilli(), err
-	}
-	// The next segment may have a backfill with old timestamps. The missing records were appended
-	// before its last write, and other replicas may still have them.
-	return max(timestamp, written.UnixMilli()), err
+	return written.UnixMilli(), err
 }
 
 // futureWarned is the shortest interval in ms between two warnings of a log about timestamps in the

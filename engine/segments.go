@@ -75,7 +75,7 @@ func (ss Segments) From(offset int64) (info SegmentInfo, after int64, err error)
 	s := v.segments[i]
 	// The end is read first, so that the timestamp covers all records below it.
 	info = SegmentInfo{End: v.nextBase(i), Bytes: s.Size(), Sealed: i+1 < len(v.segments)}
-	if info.LargestTimestamp, err = ss.l.missingRanges().ageOf(v, i).LargestTimestamp(); err == nil && offset > s.Base() {
+	if info.LargestTimestamp, err = ss.l.missingRanges().timestampOf(v, i); err == nil && offset > s.Base() {
 		size := info.Bytes
 		info.Bytes = 0
 		err = (&segment.Scanner{Chunk: record.HeaderSize}).Scan(s, offset, func(_ record.Batch, position int64) error {

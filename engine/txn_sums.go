@@ -29,8 +29,8 @@ import (
 //
 // That comparison cannot show that a transaction began in an earlier segment than its entry says.
 // So a range whose index was derived past damage is marked as distrusted until a replay has rebuilt
-// it. No writer drops such a mark, a file with marks is always synced, and an invalid file counts as
-// a mark for all offsets. A file without marks is synced only at a close.
+// it. No writer drops such a mark, a file with marks is always synced, and an invalid file counts
+// as a mark for all offsets. A file without marks is synced only at a close.
 const (
 	// AbortSumsName is the name of that file in a partition directory. A tool that changes segments
 	// or transaction indexes passes it through WithoutAbortHashes.
@@ -163,8 +163,8 @@ func parseAbortSums(b []byte) (list abortSums) {
 	return list
 }
 
-// loadAbortSums returns the ranges that apply for a content of the file. An invalid file may have had
-// marks, unless it is empty: a power failure leaves that of a file that was not synced.
+// loadAbortSums returns the ranges that apply for a content of the file. An invalid file may have
+// had marks, unless it is empty: a power failure leaves that of a file that was not synced.
 func loadAbortSums(b []byte) abortSums {
 	list := parseAbortSums(b)
 	if len(list) == 0 && len(b) > 0 && !bytes.Equal(b, list.encode()) {
