@@ -281,13 +281,11 @@ func (p *repairPlan) print() error {
 	}
 	for _, r := range p.Partitions {
 		if aborted := r.checked.Aborted; len(aborted) > 0 {
-			fmt.Fprintf(os.Stderr, "note: %s has lost the outcome of %s, the first one from offset %d on; the repair aborts them\n",
-				r.Partition, cli.Counted(len(aborted), "transaction"), aborted[0])
+			fmt.Fprintf(os.Stderr, "note: %s has lost the outcome of %s; the repair aborts them\n", r.Partition, transactionsAt(aborted))
 		}
 		if unmarked := r.checked.Unmarked; len(unmarked) > 0 {
-			fmt.Fprintf(os.Stderr, "note: %s may also have lost the outcome of %s, the first one from offset %d on; "+
-				"no offset is left for an abort marker, so the next marker of the same producer decides\n",
-				r.Partition, cli.Counted(len(unmarked), "transaction"), unmarked[0])
+			fmt.Fprintf(os.Stderr, "note: %s may also have lost the outcome of %s; no offset is left for an abort marker, "+
+				"so the next marker of the same producer decides, and may commit aborted records\n", r.Partition, transactionsAt(unmarked))
 		}
 		if n := len(r.Open); n > 0 {
 			fmt.Fprintf(os.Stderr, "note: %s has %s without an end, the first one from offset %d on; consumers of committed records stop there\n",
@@ -295,4 +293,13 @@ func (p *repairPlan) print() error {
 		}
 	}
 	return nil
+}
+
+// transactionsAt names transactions by their first offsets.
+func transactionsAt(offsets []int64) string {
+	text := fmt.Sprintf("%s, the first one from offset %d on", cli.Counted(len(offsets), "transaction"), offsets[0])
+	for _, offset := range offsets[1:] {
+		text += fmt.Sprint(", one from ", offset)
+	}
+	return text
 }

@@ -21,13 +21,30 @@ import (
 //
 // A guess may take the offset of a lost record, so it is a loss marker (record.AppendLossMarker).
 
+// noteDamagedBatch notes what the header of a batch with a wrong checksum says about markers. The
+// batch fills the bytes between two good ones, or follows another such batch.
+func (v *verifier) noteDamagedBatch(b record.Batch) {
+	switch {
+	case b.Control():
+		v.damagedMarkers[b.ProducerID()] = b.BaseOffset()
+	case len(b) <= markerSize: // the damage may have changed its attributes
+	case b.BaseOffset() == v.next:
+		v.damagedRecords = Span{v.next, b.NextOffset()}
+	case b.BaseOffset() == v.damagedRecords.To:
+		v.damagedRecords.To = b.NextOffset()
+	}
+}
+
+// markerSize is the length of a batch with a transaction marker.
+const markerSize = record.HeaderSize + 17
+
 // abortUndecided adds ends for the transactions whose markers may be among the lost offsets up to
 // to, in the segment with that base. A transaction that a complete index does not list was
 // committed. If the index is lost, too, the outcome is unknown, and readers must not take it for a
 // commit.
 func (v *verifier) abortUndecided(base, to int64) {
 	open := v.replay.OpenTransactions()
-	if len(open) == 0 || to <= v.next {
+	if len(open) == 0 || to <= v.next || v.damagedRecords == (Span{v.next, to}) {
 		return
 	}
 	free := v.freeOffsets(to, len(open))
@@ -101,6 +118,8 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 			if ended {
 				v.correctedEnds[at] = []index.Aborted{aborted}
 			}
+		} else if entry := v.withOpenTransactions(v.allEnds[i]); entry != v.allEnds[i] {
+			v.correctedEnds[at] = []index.Aborted{entry}
 		}
 	}
 	v.lastMarkers[b.ProducerID()] = at
@@ -108,6 +127,16 @@ func (v *verifier) apply(b record.Batch) (aborted index.Aborted, ended bool) {
 		v.noteAborted(aborted.FirstOffset)
 	}
 	return aborted, ended
+}
+
+// withOpenTransactions lowers the last stable offset of the entry for the current marker to the
+// oldest open transaction. A broker that has skipped the first records of that transaction may have
+// written a higher one, at which readers would stop their search for its abort.
+func (v *verifier) withOpenTransactions(a index.Aborted) index.Aborted {
+	for _, t := range v.replay.OpenTransactions() {
+		a.LastStable = min(a.LastStable, t.FirstOffset)
+	}
+	return a
 }
 
 // mayBeForgotten reports whether the indexes need no entry for the open transaction of a producer.
@@ -145,12 +174,13 @@ func (v *verifier) openAtNextSnapshot(from int64) (open []engine.AbortedTxn, off
 	return later.OpenTransactions(), v.snapshots[i].offset
 }
 
-// evidence tells how likely the next batch of a producer makes it that its transaction has ended in
-// the lost offsets. The most likely case comes first.
+// evidence tells how likely the batches of a producer make it that its transaction has ended in the
+// lost offsets. The most likely case comes first.
 type evidence int
 
 const (
-	nextEpoch     evidence = iota // records with a new epoch cannot belong to the transaction
+	markerDamaged evidence = iota // a damaged batch still has the header of such a marker
+	nextEpoch                     // records with a new epoch cannot belong to the transaction
 	noBatch                       // the transaction may also be still open
 	sameEpoch                     // the records may continue the transaction, or begin another one
 	markerFollows                 // the marker ends this transaction, unless it ends an empty one
@@ -187,6 +217,9 @@ func (v *verifier) sortByEvidence(open []engine.AbortedTxn) {
 		position = 0
 	}
 	evidenceOf := func(t engine.AbortedTxn) evidence {
+		if at, ok := v.damagedMarkers[t.ProducerID]; ok && at >= v.next {
+			return markerDamaged
+		}
 		if e, ok := found[t.ProducerID]; ok {
 			return e
 		}

@@ -97,3 +97,52 @@ func TestRepairKeepsIndexesDistrusted(t *testing.T) {
 		t.Errorf("the repair leaves %q, want %q: %v", got, want, err)
 	}
 }
+
+// A broker that has skipped damage may write an entry whose last stable offset lies above an open
+// transaction. Readers would stop their search for aborted transactions there.
+func TestRepairLowersTheLastStableOffset(t *testing.T) {
+	const folder = "/logs/t-0"
+	m := vfs.NewMem()
+	places, _, _ := writeLog(t, m, "rCsrAD")
+	path := segment.Path(folder, 0, ".txnindex")
+	want, err := openTxns(m, path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	late := want[0]
+	late.LastStable = late.LastOffset + 1
+	if err := write(m, path, late.Append(nil)); err != nil {
+		t.Fatal(err)
+	}
+	lose(t, m, segment.Path(folder, 0, ".log"), places, "x.....")
+	if err := check(t, m, folder).Repair(t.Context(), m); err != nil {
+		t.Fatal(err)
+	}
+	got, err := openTxns(m, segment.Path(folder, check(t, m, folder).Folder.Txns[0], ".txnindex"))
+	if diff := cmp.Diff(want, got); err != nil || diff != "" {
+		t.Errorf("%v: -want +got\n%s", err, diff)
+	}
+}
+
+// Without indexes, the header of a damaged batch still tells whose marker it was, or that it was
+// none.
+func TestRepairUsesTheHeaderOfADamagedBatch(t *testing.T) {
+	const folder = "/logs/t-0"
+	for log, aborted := range map[string][]int{"srAsrDC": {1}, "rsArsCD": {0}, "srrsCD": nil} {
+		m := vfs.NewMem()
+		places, _, _ := writeLog(t, m, log)
+		var bases, want []int64
+		err := eachBatch(t, m, folder, func(e *Entry) error { bases = append(bases, e.Header.BaseOffset()); return nil })
+		_ = m.Remove(segment.Path(folder, 0, ".txnindex")) // a log without aborts has none
+		if err := errors.Join(err, m.Remove(folder+"/"+engine.AbortSumsName)); err != nil {
+			t.Fatal(err)
+		}
+		lose(t, m, segment.Path(folder, 0, ".log"), [][2]int64{{places[3][0] - 16, 16}}, "x")
+		for _, i := range aborted {
+			want = append(want, bases[i])
+		}
+		if diff := cmp.Diff(want, check(t, m, folder).Aborted); diff != "" {
+			t.Errorf("%s: -want +got\n%s", log, diff)
+		}
+	}
+}

@@ -129,7 +129,7 @@ func (c *Checked) Lost() (list []Span) {
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1,
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, damagedMarkers: map[int64]int64{},
 		hasRecords: map[int64]bool{}, spansLoss: map[int64]bool{}, lastMarkers: map[int64]int64{}, correctedEnds: map[int64][]index.Aborted{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
@@ -258,6 +258,11 @@ type verifier struct {
 	hasRecords map[int64]bool
 	// spansLoss has the first offsets of the transactions that may have ended in lost offsets.
 	spansLoss map[int64]bool
+	// damagedMarkers has the offset of each producer's last damaged batch that looks like a marker.
+	damagedMarkers map[int64]int64
+	// damagedRecords has the offsets of the last damaged batches, if each is too large for a
+	// marker.
+	damagedRecords Span
 	// lastMarkers has the offset of each producer's last marker since the first damage.
 	lastMarkers map[int64]int64
 	// lostTo is the end of the last offsets whose records are unknown. A transaction may have begun

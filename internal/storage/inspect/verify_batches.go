@@ -93,6 +93,7 @@ func (v *verifier) unreadable(b record.Batch, at, to int) {
 	case b != nil && len(b) == len(p):
 		v.reportDamaged(Checksum, at, to, "the batch of %s has checksum %08x, its bytes %08x",
 			span(b.BaseOffset(), b.NextOffset()), b.CRC(), record.CRC32C(b[coveredAt:]))
+		v.noteDamagedBatch(b)
 	default:
 		v.reportDamaged(Checksum, at, to, "%d bytes are not a batch", len(p))
 	}
