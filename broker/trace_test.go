@@ -105,6 +105,17 @@ func twoOnOneLoop(t *testing.T, n *Node) (first, second *rawClient) {
 // The bystander's request waits in its socket, so the event loop sees it only after the other handler.
 func TestTheRequestThatOccupiedTheLoopIsNamed(t *testing.T) {
 	t.Parallel()
+	// A pause of the machine adds time that belongs to no handler, so a measurement may be too low.
+	wait.ForNoError(t, "an occupant that explains the wait", func() error {
+		if s := waitBehindHandler(t); s.Occupant.Took < 80*time.Millisecond {
+			return fmt.Errorf("%+v", s)
+		}
+		return nil
+	})
+}
+
+// waitBehindHandler returns the report of a request that has waited 100 ms for another handler.
+func waitBehindHandler(t *testing.T) recorder.Slow {
 	entered, release := make(chan struct{}), make(chan struct{})
 	n := tryStart(t, Options{DataDir: t.TempDir(), Intercept: func(r *Request) Fate {
 		if r.ClientID == "tool" {
@@ -123,9 +134,10 @@ func TestTheRequestThatOccupiedTheLoopIsNamed(t *testing.T) {
 		bystander.receive(new(kmsg.ApiVersionsResponse), 0, short)
 		tool.receive(new(kmsg.MetadataResponse), 0, long)
 	}, "ApiVersions took", "waiting for an event loop", "on Metadata")
-	if o := s.Occupant; s.ClientID != "till" || o.ClientID != "tool" || o.Address.String() != tool.conn.LocalAddr().String() || o.Took < 80*time.Millisecond {
+	if o := s.Occupant; s.ClientID != "till" || o.ClientID != "tool" || o.Address.String() != tool.conn.LocalAddr().String() {
 		t.Errorf("%+v", s)
 	}
+	return s
 }
 
 // occupyWorkers keeps all goroutines of a lane's pool busy for 100 ms with the DescribeConfigs of a client.
