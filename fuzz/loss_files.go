@@ -49,9 +49,9 @@ func ManifestFile(t T, lines []byte, offset int64) {
 	}
 }
 
-// LossFile reads any text as millrace-losses. Written and read again, it must have the same alarms and
-// starts, and an invalid line before them must hide none. A log must report each of its alarms until
-// all of the lost offsets are kept in another place.
+// LossFile reads any text as millrace-losses. Written and read again, it must have the same alarms
+// and starts, and an invalid line before them must hide none. A log must report each of its alarms
+// until all of the lost offsets are kept in another place.
 func LossFile(t T, text []byte) {
 	checkAlarms(t, text, reencodeLosses(t, text))
 }

@@ -132,7 +132,7 @@ var anyRemovals = &swarm.Grammar{
 var compactions = &swarm.Grammar{
 	Header:   randomOptions(compacted, 0),
 	Preludes: "|L|a0 a1 a2 a3|a j a j|P2",
-	Required: []string{"a0-31|a0-15 a16-31|i0-31|y128-135|a160-175 r x30|a", "a16-19|a148-159|a0-3|T A0|T C0|T U V|T r A0|U|a r",
+	Required: []string{"a0-31|a0-15 a16-31|i0-31|y128-135|a160-175 r x30|a", "a16-19|a148-159|a0-3|T A0|T C0|T U V|T r A0|T r T A0 H255 c|U|a r",
 		"r H255 c|r H255 x100 c|r H255 c4 x100 c4|r H255 c0-3|r H c|r H255 x100 c8-15"},
 	Letters:   "aiTUCALxkpqujfte",
 	Phrases:   "T A|T C|U A1|U C1|H d|P2 H255 R1|P2 x30 R|a j|m1|Z|D|z9|K|y143|g|G1",
@@ -235,10 +235,11 @@ var healedLosses = &swarm.Grammar{
 var offlineRepairs = &swarm.Grammar{
 	Header:   randomOptions(0, alone|compacted),
 	Preludes: "y r y r a|T a C0 r a|T U C0 C1 r a|T C0 T A0 r a|i r e y r i",
-	Required: []string{"a|a r|y|i|e a", "T C0|T A0|T C0 r|T r C0 a r|T U A C|T a4 C0 a4 r", "L P|M P|L L P|L h P|D L P|M M P|L P32-63 L P0-31"},
-	Letters:  twinLetters,
-	Phrases:  "r c|r x c|x R|T|U|t a|q|L W|M F",
-	Longest:  longestScript / 2,
+	Required: []string{"a|a r|y|i|e a", "T C0|T A0|T C0 r|T r C0 a r|T U A C|T a4 C0 a4 r|T U A1 U A1 r A0",
+		"L P|M P|L L P|L h P|D L P|M M P|L P32-63 L P0-31|L M V P"},
+	Letters: twinLetters,
+	Phrases: "r c|r x c|x R|T|U|t a|q|L W|M F",
+	Longest: longestScript / 2,
 }
 
 // unevenCompaction repairs a replica from one that has removed other tombstones and markers.
