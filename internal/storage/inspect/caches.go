@@ -200,8 +200,8 @@ func (v *verifier) finishCursors() {
 	}
 }
 
-// indexRestored adds the entry of a restored marker to the transaction index of a segment whose
-// batches have been read. The entry may come from the index of a segment that is lost.
+// indexRestored adds the entry of a restored marker to the transaction index of a segment. The
+// entry may come from the index of a segment that is lost.
 func (v *verifier) indexRestored(base int64, a index.Aborted) {
 	list, mended := v.out.txnIndexes[base]
 	if !mended {

@@ -43,9 +43,8 @@ func (v *verifier) fill(pieces *[]piece, base, to int64, after int32) {
 		marker, _ := v.replay.Abort(a)
 		marker.Stamp(a.LastOffset, epochAt(a.LastOffset))
 		_, ended := v.apply(marker)
-		if pieces != &v.pieces { // an earlier segment
-			v.indexRestored(base, a)
-		} else if ended {
+		v.indexRestored(base, a)
+		if pieces == &v.pieces && ended { // the current segment
 			v.aborted = append(v.aborted, a) // the index knows the begin, the batches may not
 		}
 		if !isVerified || v.wasLossMarker(a.LastOffset) {

@@ -234,6 +234,9 @@ func (v *verifier) rightEpoch(b record.Batch, after int32) int32 {
 	if !v.epochsBad {
 		listed = v.epochs.At(b.BaseOffset())
 	}
+	if v.patches != nil && own < listed && (after < 0 || listed <= after) {
+		return listed // the damage that a patch corrects may have reached this field, too
+	}
 	if own == v.epoch || (own > v.epoch && own == listed) {
 		return own
 	}
