@@ -243,7 +243,8 @@ type verifier struct {
 	previousGone bool  // the previous segment is missing
 	// pending is the index in out.Damages of the first damage whose lost offsets have no known end.
 	// The next good batch shows the end. -1 means none.
-	pending int
+	pending      int
+	pendingClass Class // the class of that damage, which out.Damages omits above maxDamages
 	// incomplete means that some of the log is unknown, so files that depend on all of it are not
 	// compared.
 	incomplete bool
@@ -260,8 +261,7 @@ type verifier struct {
 	spansLoss map[int64]bool
 	// damagedMarkers has the offset of each producer's last damaged batch that looks like a marker.
 	damagedMarkers map[int64]int64
-	// damagedRecords has the offsets of the last damaged batches, if each is too large for a
-	// marker.
+	// damagedRecords has the offsets of the last damaged batches that are too large for markers.
 	damagedRecords Span
 	// lastMarkers has the offset of each producer's last marker since the first damage.
 	lastMarkers map[int64]int64
@@ -319,7 +319,7 @@ func (v *verifier) report(d Damage) {
 // lost offsets end.
 func (v *verifier) reportDamaged(class Class, from, to int, format string, a ...any) {
 	if v.pending < 0 {
-		v.pending = len(v.out.Damages)
+		v.pending, v.pendingClass = len(v.out.Damages), class
 	}
 	v.report(Damage{File: v.path, Position: int64(from), Class: class, Detail: fmt.Sprintf(format, a...), From: v.next, To: -1})
 	v.offsets.skip(to)

@@ -190,7 +190,7 @@ func (v *verifier) batch(b record.Batch, at int) {
 	case base < v.next:
 		v.dropMisplaced(at, to, fmt.Sprintf("%s again, although the log is at offset %d", span(base, b.NextOffset()), v.next))
 		return
-	case base == v.next && v.pending >= 0 && at > 0 && b.NextOffset() < after && v.out.Damages[v.pending].Class != DupOffset:
+	case base == v.next && v.pending >= 0 && at > 0 && b.NextOffset() < after && v.pendingClass != DupOffset:
 		// Only a duplicate has no offsets of its own.
 		v.dropMisplaced(at, to, fmt.Sprintf("%s directly behind damage, but the log continues at offset %d", span(base, b.NextOffset()), after))
 		return
