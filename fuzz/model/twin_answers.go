@@ -350,7 +350,13 @@ func (w *twins) compareProducers() {
 		}
 	}
 	hasAllBatches := p.start == 0 && (w.acceptedTo == 0 || !w.mayLose())
-	if got, want := l.LastStable(p.end), w.twin.log.LastStable(p.end); got != want && hasAllBatches && !w.faults.allowErrors() {
+	got, want := l.LastStable(p.end), w.twin.log.LastStable(p.end)
+	// Only the producer files know that a transaction began in a filler, and the subject may have
+	// lost them.
+	beganInFiller := got > want && slices.ContainsFunc(p.batches, func(b batch) bool {
+		return b.marksLoss() && b.bytes.BaseOffset() <= want && want < b.bytes.NextOffset()
+	})
+	if got != want && hasAllBatches && !beganInFiller && !w.faults.allowErrors() {
 		w.failf("the last stable offset is %d, want %d", got, want)
 	}
 }

@@ -20,7 +20,7 @@ var fourthSampleBugs = []bug{
 		`if a.LastOffset >= from && a.FirstOffset < to {`, `if a.FirstOffset >= from && a.FirstOffset < to {`, false},
 	{"sample 4: compaction treats a record with an empty value as a tombstone", "wire/record/retain.go",
 		`rec.Key, rec.Value != nil)`, `rec.Key, len(rec.Value) > 0)`, false},
-	{"sample 4: retention by time deletes missing records by the older of two timestamps", "engine/retain.go",
+	{"sample 4: retention by time deletes missing records by the older of two timestamps", "engine/damage_missing.go",
 		`return max(timestamp, written.UnixMilli()), err`, `return min(timestamp, written.UnixMilli()), err`, false},
 	{"sample 4: a search by timestamp skips the batch whose largest timestamp equals the requested one", "segment/time.go",
 		`isWanted && b.MaxTimestamp() >= timestamp`, `isWanted && b.MaxTimestamp() > timestamp`, false},
