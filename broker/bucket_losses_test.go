@@ -104,6 +104,56 @@ func TestALossIsASegmentOfTheBucket(t *testing.T) {
 	b.wantAccepted(engine.AcceptedLoss{From: 3, To: 4})
 }
 
+// The bucket keeps its filler, so local retention would delete the last copy of the records.
+func TestRecordsThatReturnAfterTheUploadOfTheirFillerAreSaved(t *testing.T) {
+	t.Parallel()
+	for _, file := range []string{"returned", "filler", "removed"} {
+		t.Run(file, func(t *testing.T) {
+			b := startOnDirectory(t, Options{})
+			b.create("t", 1, "retention.ms=-1")
+			b.addSegments("t", 3, 2)
+			path := segment.Path(filepath.Join(b.options.DataDir, "t-0"), 2, ".log")
+			stopNode(t, b.Node)
+			records, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.start()
+			b.restartWithout(2)
+			b.wantUnaccepted(lossapi.Range{From: 2, To: 4})
+			b.acceptLoss()
+			b.alter("t", "remote.storage.enable=true")
+			b.until("the uploads", func() bool { return b.partition("t", 0).RemoteList().End() == 6 })
+			stopNode(t, b.Node)
+			var want []string
+			switch file {
+			case "returned":
+				want = []string{string(records)}
+				err = os.WriteFile(path, records, 0o644)
+			case "removed":
+				err = os.Remove(path)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.start()
+			b.alter("t", onlyInBucket...)
+			b.offload("t")
+			var got []string
+			for _, kept := range engine.KeptIn(b.partition("t", 0).Log().Dir()) {
+				content, err := os.ReadFile(segment.Path(kept.Path, 2, ".log"))
+				if err != nil || kept.From != 2 || kept.To != 4 || !kept.AtRisk {
+					t.Errorf("the broker keeps %+v: %v", kept, err)
+				}
+				got = append(got, string(content))
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("the broker keeps %.80q, want %.80q", got, want)
+			}
+		})
+	}
+}
+
 // The next segment is still open when the filler is uploaded, and gets a younger record afterwards.
 func TestALossInTheBucketAgesWithTheNextSegment(t *testing.T) {
 	t.Parallel()

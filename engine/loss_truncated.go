@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
@@ -180,11 +181,41 @@ func (l *Log) KeepFrom(offset int64, atRisk bool) (path string, err error) {
 	if _, err := l.Sync(); err != nil { // batches may be only in buffers or in the journal
 		return "", err
 	}
+	return pf.keep(k, &o.list.view)
+}
+
+// KeepRecords is Log.KeepFrom for a range of sealed segments whose copy in another place has only
+// fillers. It leaves out fillers, and may include later records of the last segment.
+func (ss Segments) KeepRecords(from, to int64) (path string, err error) {
+	l, pf := ss.l, &ss.l.files
+	l.work.Lock()
+	defer l.work.Unlock()
+	o, err := l.openExisting()
+	if err != nil || o == nil {
+		return "", err
+	}
+	k := Kept{TopicID: pf.id, Partition: pf.partition, From: max(from, l.LogStart()), To: to, LeaderEpoch: -1, AtRisk: true}
+	var withRecords view
+	for _, s := range o.list.segments[o.list.findOrFirst(k.From):] {
+		endsBefore := s.Base() < k.From && pf.isMissing(batchcheck.Range{From: k.From, To: k.From + 1})
+		if s.Base() < to && s.Size() > 0 && !recordsLoss(s) && !endsBefore {
+			withRecords.segments = append(withRecords.segments, s)
+		}
+	}
+	if k.From >= k.To || len(withRecords.segments) == 0 || pf.dir.kept.covers(k) {
+		return "", nil
+	}
+	return pf.keep(k, &withRecords)
+}
+
+// keep durably copies the batches of some segments from k.From on, and registers the copy.
+func (pf *partitionFiles) keep(k Kept, v *view) (path string, err error) {
+	d := pf.dir
 	// The next start deletes an incomplete copy, because of its suffix.
 	id := [2]uint64{d.o.Rand(), d.o.Rand()}
 	incomplete := d.path(asideName(pf.topic, pf.partition, id, deleteDirSuffix))
 	k.Path = d.path(asideName(pf.topic, pf.partition, id, strayDirSuffix))
-	parts, err := o.list.partsFrom(k.From)
+	parts, err := v.partsFrom(k.From)
 	if err == nil {
 		err = pf.writeKept(incomplete, k, parts)
 	}

@@ -326,5 +326,7 @@ func (p *Partition) retainTiered(l *meta.RemoteList, now int64) (deleted int, er
 	}
 	allowed, _ := l.LocalStart(meta.AllReplicas) // at most the end of the list
 	below := min(max(allowed, log.LogStart()), highWatermark)
-	return engine.SegmentsOf(log).Retain(now, below, c.LocalRetentionMs, c.LocalRetentionBytes)
+	below, keepErr := p.keepLastCopies(l, now, below)
+	deleted, err = engine.SegmentsOf(log).Retain(now, below, c.LocalRetentionMs, c.LocalRetentionBytes)
+	return deleted, cmp.Or(err, keepErr)
 }

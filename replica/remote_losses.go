@@ -40,6 +40,33 @@ func (p *Partition) AcceptedLosses() (list []engine.AcceptedLoss, err error) {
 	return list, nil
 }
 
+// keepLastCopies runs before local retention deletes segments below an offset. Records may have
+// returned to the disk after their filler was uploaded, and the bucket cannot take them any more,
+// so they are saved in a *-stray directory. It returns the offset below which retention may delete,
+// also with an error. It blocks.
+func (p *Partition) keepLastCopies(l *meta.RemoteList, now, below int64) (int64, error) {
+	segments, c := engine.SegmentsOf(p.Log()), p.Topic.Config()
+	for i := l.Find(p.Log().LogStart()); i < l.Len() && l.At(i).Base < below; i++ {
+		s := l.At(i)
+		if !remote.RecordsLoss(s) {
+			continue
+		}
+		keptFrom, err := segments.KeptFrom(now, below, c.LocalRetentionMs, c.LocalRetentionBytes)
+		if err != nil || keptFrom <= s.Base {
+			return s.Base, err
+		}
+		path, err := segments.KeepRecords(s.Base, s.End)
+		if err != nil {
+			return s.Base, err
+		}
+		if path != "" {
+			p.table.o.Log.Warn("local retention deletes records for which the bucket has a filler; a copy is kept",
+				"topic", p.Topic.Name, "partition", p.Index, "from", s.Base, "to", s.End-1, "path", path)
+		}
+	}
+	return below, nil
+}
+
 // isLostInBucket reports whether the bucket records a loss from an offset below the end of a list up to
 // the end of its local segment. A reader of that segment then need not wait for the bucket.
 func (p *Partition) isLostInBucket(l *meta.RemoteList, offset int64) bool {
