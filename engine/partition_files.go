@@ -255,8 +255,7 @@ func (pf *partitionFiles) list() (ls listing, err error) {
 		} else if name == epochsName {
 			ls.hasEpochs = true
 		} else if name == AbortSumsName {
-			b, _ := readFile(pf.dir.fs, pf.path(name)) // without the sums, the batches are read
-			ls.sums = loadAbortSums(b)
+			ls.sums = loadAbortSums(readFile(pf.dir.fs, pf.path(name)))
 		}
 	}
 	slices.Sort(ls.bases)

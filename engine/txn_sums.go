@@ -163,20 +163,23 @@ func parseAbortSums(b []byte) (list abortSums) {
 	return list
 }
 
-// loadAbortSums returns the ranges that apply for a content of the file. An invalid file may have
-// had marks, unless it is empty: a power failure leaves that of a file that was not synced.
-func loadAbortSums(b []byte) abortSums {
+// loadAbortSums returns the ranges that apply after a read of the file. An invalid or unreadable
+// file may have had marks. An empty one had none, because only an unsynced file can become empty in
+// a power failure.
+func loadAbortSums(b []byte, readErr error) abortSums {
 	list := parseAbortSums(b)
-	if len(list) == 0 && len(b) > 0 && !bytes.Equal(b, list.encode()) {
+	isInvalid := len(list) == 0 && len(b) > 0 && !bytes.Equal(b, list.encode())
+	if isInvalid || (readErr != nil && !errors.Is(readErr, fs.ErrNotExist)) {
 		return abortSums{distrustedSum(0, math.MaxInt64)}
 	}
 	return list
 }
 
 // WithoutAbortHashes returns the content that millrace-aborts must have after a tool has changed
-// segments or transaction indexes. It returns nil if the tool must remove the file.
-func WithoutAbortHashes(sums []byte) []byte {
-	marks := loadAbortSums(sums).distrustedIn(0, math.MaxInt64)
+// segments or transaction indexes, or nil if the tool must remove the file. It takes the results of
+// reading the old file.
+func WithoutAbortHashes(sums []byte, readErr error) []byte {
+	marks := loadAbortSums(sums, readErr).distrustedIn(0, math.MaxInt64)
 	if len(marks) == 0 {
 		return nil
 	}

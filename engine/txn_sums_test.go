@@ -48,8 +48,16 @@ func TestAnIndexStaysDistrustedUntilItsReplay(t *testing.T) {
 			w.fs = w.mem().CrashClone(rand.New(rand.NewPCG(1, 1)), 0)
 		},
 		"corruption of the file": func(w *world) { w.spoil(AbortSumsName, 20, 1) },
+		"a failed read of the file": func(w *world) {
+			w.mem().SetHook(func(op, name string) error {
+				if op == "read" && name == path {
+					return syscall.EIO
+				}
+				return nil
+			})
+		},
 		"an offline repair": func(w *world) {
-			w.succeed(writeFile(w.fs, path, WithoutAbortHashes(w.contentOf("t-0/"+AbortSumsName))))
+			w.succeed(writeFile(w.fs, path, WithoutAbortHashes(w.contentOf("t-0/"+AbortSumsName), nil)))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -63,8 +63,8 @@ var journalFiles = &swarm.Grammar{
 	Longest:   longestScript * 3 / 4,
 }
 
-// slowCheckpoints fills further journal files while a checkpoint runs step by step. Most logs are
-// quiet, so that a single entry early in such a file has their only durable copy.
+// slowCheckpoints commits during the syncs of a checkpoint, until another journal file is full.
+// That file has the only durable copy of these records when the checkpoint ends.
 var slowCheckpoints = &swarm.Grammar{
 	Header:    randomOptions(fsync|probesAlways, earlyRolls|startsBehind|tinyThresholds),
 	Preludes:  "B B b9 w0 x110 w0|B B b15 w0 x110 w0",

@@ -205,8 +205,11 @@ func (v *verifier) finishCursors() {
 func (v *verifier) indexRestored(base int64, a index.Aborted) {
 	list, mended := v.out.txnIndexes[base]
 	if !mended {
-		// An unreadable index is mended already, and a missing one is empty.
-		list, _ = openTxns(v.fs, segment.Path(v.out.Folder.Path, base, ".txnindex"))
+		if _, isRead := v.readTxnIndexes[base]; !isRead {
+			// An unreadable index is mended in any case, and a missing one is empty.
+			v.readTxnIndexes[base], _ = openTxns(v.fs, segment.Path(v.out.Folder.Path, base, ".txnindex"))
+		}
+		list = v.readTxnIndexes[base]
 	}
 	if at, found := slices.BinarySearchFunc(list, a, byLastOffset); !found {
 		v.out.txnIndexes[base] = slices.Insert(list, at, a)

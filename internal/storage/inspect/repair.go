@@ -152,8 +152,7 @@ type repair struct {
 func (r *repair) stage(c *Checked) error {
 	// Without the hashes a broker compares the transaction indexes with the repaired batches, and
 	// without the manifest it accepts the segments as they are.
-	sums, _ := readSmall(r.fs, filepath.Join(r.dir, engine.AbortSumsName)) // a broker does without it, too
-	r.small[engine.AbortSumsName] = engine.WithoutAbortHashes(sums)
+	r.small[engine.AbortSumsName] = engine.WithoutAbortHashes(readSmall(r.fs, filepath.Join(r.dir, engine.AbortSumsName)))
 	r.change.Remove(engine.ManifestName)
 	for _, f := range c.small {
 		r.small[f.name] = f.content

@@ -129,7 +129,8 @@ func (c *Checked) Lost() (list []Span) {
 // Damage is not an error.
 func Verify(ctx context.Context, fsys vfs.FS, f *engine.Folder, read func(n int64)) (*Checked, error) {
 	out := &Checked{Folder: *f, Counts: map[Class]int{}, txnIndexes: map[int64][]index.Aborted{}}
-	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1, damagedMarkers: map[int64]int64{},
+	v := &verifier{ctx: ctx, fs: fsys, read: read, out: out, pending: -1, epoch: -1,
+		damagedMarkers: map[int64]int64{}, readTxnIndexes: map[int64][]index.Aborted{},
 		hasRecords: map[int64]bool{}, spansLoss: map[int64]bool{}, lastMarkers: map[int64]int64{}, correctedEnds: map[int64][]index.Aborted{}}
 	v.compacted = isCompacted(f)
 	if errors.Is(f.Err, vfs.ErrNoTarget) {
@@ -255,6 +256,8 @@ type verifier struct {
 	allEnds   []index.Aborted // ends, with those that the verifier has passed
 	starts    []index.Aborted // aborted transactions by first offset, without those that began before next
 	abortSums []byte          // the content of millrace-aborts
+	// readTxnIndexes has the files that indexRestored has read, by base offset.
+	readTxnIndexes map[int64][]index.Aborted
 	// hasRecords has the producers whose open transactions have batches in the log.
 	hasRecords map[int64]bool
 	// spansLoss has the first offsets of the transactions that may have ended in lost offsets.
@@ -319,7 +322,8 @@ func (v *verifier) report(d Damage) {
 // lost offsets end.
 func (v *verifier) reportDamaged(class Class, from, to int, format string, a ...any) {
 	if v.pending < 0 {
-		v.pending, v.pendingClass = len(v.out.Damages), class
+		v.pending = len(v.out.Damages)
+		v.pendingClass = class
 	}
 	v.report(Damage{File: v.path, Position: int64(from), Class: class, Detail: fmt.Sprintf(format, a...), From: v.next, To: -1})
 	v.offsets.skip(to)
