@@ -138,7 +138,10 @@ func TestRecordsThatReturnAfterTheUploadOfTheirFillerAreSaved(t *testing.T) {
 			}
 			b.start()
 			b.alter("t", onlyInBucket...)
-			b.offload("t")
+			b.until("the local retention", func() bool {
+				b.broker.retain()
+				return b.partition("t", 0).Log().LogStart() == 6
+			})
 			var got []string
 			for _, kept := range engine.KeptIn(b.partition("t", 0).Log().Dir()) {
 				content, err := os.ReadFile(segment.Path(kept.Path, 2, ".log"))
