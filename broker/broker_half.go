@@ -177,6 +177,7 @@ func (h *brokerHalf) open(m *member.Member) {
 		Next:   h.workers.Flush.Next,
 		Rest:   h.workers.Rest.Go,
 		Later:  h.later,
+		After:  h.after,
 		Soon:   h.afterReads,
 		Inline: h.solo.Later,
 		Clock:  recorder.Now,
@@ -335,8 +336,11 @@ func (h *brokerHalf) close() error {
 
 // later runs job after replica.LazyAfter ms. The flusher uses it for topics with the durability
 // `replicated`.
-func (h *brokerHalf) later(job func()) {
-	time.AfterFunc(replica.LazyAfter*time.Millisecond, func() {
+func (h *brokerHalf) later(job func()) { h.after(replica.LazyAfter*time.Millisecond, job) }
+
+// after runs job after a delay, unless the broker is stopping by then.
+func (h *brokerHalf) after(delay time.Duration, job func()) {
+	time.AfterFunc(delay, func() {
 		if !h.stopping.Load() {
 			job()
 		}

@@ -120,6 +120,8 @@ type DirectoryStats struct {
 	IO iosched.Stats
 	// Limited means that the disk is short of bandwidth or IOPS, so that new records stay in the page cache.
 	Limited bool
+	// Lateness covers the partitions with millrace.fsync.replicas=all-but-one.
+	Lateness replica.Lateness
 }
 
 // Offline returns the number of log directories that have failed or were not found.
@@ -168,6 +170,7 @@ func (v View) Node() NodeStats {
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}
 	s.Changes.Shrinks, s.Changes.Expands = n.table.ISRChanges()
 	s.AdditionalStreams = n.table.AdditionalStreams()
+	lateness := n.table.Lateness()
 	for _, dir := range n.disks.All {
 		j := dir.JournalStats()
 		s.Journal.Groups += j.Groups
@@ -183,6 +186,9 @@ func (v View) Node() NodeStats {
 		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Cordoned: n.cordons.Has(dir.Path()), Total: -1, Free: -1}
 		d.IO, _ = dir.Disk().Stats()
 		d.Limited = dir.Disk().Limited()
+		if late := lateness[dir]; late != nil {
+			d.Lateness = *late
+		}
 		if total, usable, err := dir.Space(); err == nil {
 			d.Total, d.Free = total, usable
 		}

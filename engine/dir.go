@@ -47,6 +47,8 @@ type Dir struct {
 	tailLost bool
 	// journalDamaged means that durable records of the previous process may be lost, too.
 	journalDamaged bool
+	// brokerEpoch goes into the marker of a clean stop. See BrokerEpoch.
+	brokerEpoch atomic.Int64
 	// sameMount means that the volume is known to have stayed mounted since the previous start.
 	sameMount bool
 	// oldRecoveryPoints is Kafka's checkpoint if tailLost is set. It replaces the slots that a power

@@ -101,7 +101,8 @@ func (d *Dir) markClean() error {
 	// before the header changes, and so are the slots.
 	err := d.table.Sync()
 	if err == nil {
-		err = d.withReserve(func() error { return writeFile(d.fs, d.path(cleanName), appendCleanMarker(nil, h.Starts)) })
+		marker := appendCleanMarker(nil, d.brokerEpoch.Load(), h.Starts)
+		err = d.withReserve(func() error { return writeFile(d.fs, d.path(cleanName), marker) })
 	}
 	if isFull(err) {
 		d.o.Log.Warn("the disk has no room for the marker of a clean stop; all records are synced", "path", d.o.Path)

@@ -83,6 +83,10 @@ func (d *Dir) start() error {
 	}
 	d.table, t.WithReserve = t, d.withReserve
 	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.DirectoryID == d.meta.directoryID)
+	d.brokerEpoch.Store(-1)
+	if d.how == stopClean {
+		d.brokerEpoch.Store(parseCleanEpoch(marker))
+	}
 	d.boot = logtable.BootTag(d.o.BootID)
 	mount := mountOf(d.fs, d.o.Path, entries)
 	d.sameMount = mount != 0 && mount == h.Mount
@@ -201,6 +205,14 @@ func (d *Dir) addEntry(e fs.DirEntry) {
 // Clean reports whether the previous stop was clean, or the directory was new. Then no log needs
 // recovery.
 func (d *Dir) Clean() bool { return d.how == stopFresh || d.how == stopClean || d.how == stopKafka }
+
+// BrokerEpoch returns the argument of the last SetBrokerEpoch if each stop since then was clean, and
+// otherwise -1. Unlike Clean, it remembers a crash after a tool or an interrupted start has closed
+// the directory cleanly (KIP-966).
+func (d *Dir) BrokerEpoch() int64 { return d.brokerEpoch.Load() }
+
+// SetBrokerEpoch names the registration under which the directory takes records from now on.
+func (d *Dir) SetBrokerEpoch(epoch int64) { d.brokerEpoch.Store(epoch) }
 
 // TailLost reports whether unsynced records may be lost. That is so after a crash if the page cache
 // did not survive, and after a failed sync.

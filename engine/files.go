@@ -229,8 +229,16 @@ func parseProperties(b []byte) (map[string]string, error) {
 
 // appendCleanMarker writes Kafka's marker of a clean stop. Kafka ignores the field "millrace". A
 // marker without that field was written by Kafka.
-func appendCleanMarker(dst []byte, starts uint64) []byte {
-	return fmt.Appendf(dst, `{"version":0,"brokerEpoch":-1,"millrace":%d}`, starts)
+func appendCleanMarker(dst []byte, brokerEpoch int64, starts uint64) []byte {
+	return fmt.Appendf(dst, `{"version":0,"brokerEpoch":%d,"millrace":%d}`, brokerEpoch, starts)
+}
+
+// parseCleanEpoch returns the field "brokerEpoch" of a marker that appendCleanMarker wrote, or -1.
+func parseCleanEpoch(b []byte) (brokerEpoch int64) {
+	if _, err := fmt.Sscanf(string(b), `{"version":0,"brokerEpoch":%d,`, &brokerEpoch); err != nil {
+		return -1
+	}
+	return brokerEpoch
 }
 
 // parseCleanMarker returns the field "millrace" of the marker. ours is false if the marker was not

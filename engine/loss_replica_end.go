@@ -30,6 +30,8 @@ type lostEnds struct {
 	hasAny      atomic.Bool
 	mu          sync.Mutex
 	committedTo map[replicaID]int64
+	// lowered has the results of LoweredFrom. They have no marker, and so end with the process.
+	lowered sync.Map // int64 by replicaID
 }
 
 func (id replicaID) markerName(committedTo int64) string {
@@ -134,10 +136,31 @@ func (l *Log) LostEnd() (committedTo int64, lost bool) {
 	return committedTo, lost
 }
 
-// ClearLostEnd ends the state of LostEnd, because the replica is in sync. Committed records that the
-// log still lacks are lost for good, and Losses returns them from now on. It does not block.
+// lowerHighWatermark limits the stored high watermark to the end of a log that is being opened. It
+// may be ahead of the log's own flush, and would otherwise cover the records that a later leader
+// puts at the lost offsets. The caller holds slot.mu, and writes the slot.
+func (l *Log) lowerHighWatermark(end int64) {
+	if stored := l.offsets.highWatermark.Load(); stored > end {
+		l.offsets.highWatermark.Store(end)
+		l.slot.record.HighWatermark = end
+		l.files.dir.lostEnds.lowered.Store(l.files.replicaID(), stored)
+	}
+}
+
+// LoweredFrom returns the high watermark that the log had stored before a crash, if the recovery has
+// found fewer records, and otherwise 0. The missing records were committed, but not flushed here.
+func (l *Log) LoweredFrom() int64 {
+	stored, _ := l.files.dir.lostEnds.lowered.Load(l.files.replicaID())
+	highWatermark, _ := stored.(int64)
+	return highWatermark
+}
+
+// ClearLostEnd ends the states of LostEnd and LoweredFrom, because the replica is in sync. If a log
+// with a lost end still lacks committed records, they are lost for good, and Losses returns them from
+// now on. It does not block.
 func (l *Log) ClearLostEnd() {
 	pf := &l.files
+	pf.dir.lostEnds.lowered.Delete(pf.replicaID())
 	committedTo, found := pf.dir.lostEnds.take(pf.replicaID())
 	if !found {
 		return

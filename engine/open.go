@@ -314,6 +314,7 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.checkEpochsOfMissing()
 	r.LogStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.Durable, r.Written = min(l.offsets.syncedTo.Load(), end), end
+	l.lowerHighWatermark(end)
 	r.DropTail()
 	if gaps {
 		r.SetTail(end)

@@ -146,6 +146,11 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 			return nil, refuseResource(c.Resource, wire.UnsupportedVersion, "Client telemetry is available when all nodes of the cluster are upgraded.")
 		}
 	}
+	level, refusal := checkLateSetting(im, set)
+	if refusal != "" {
+		return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
+	}
+	first = append(first, level...)
 	if grows := settingsSize(set) - settingsSize(was); grows > 0 && grows > *room {
 		return nil, refuseResource(c.Resource, wire.PolicyViolation, noRoomForSettings, maxAllConfigBytes, grows)
 	} else {

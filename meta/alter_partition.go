@@ -17,6 +17,9 @@ type ISRChange struct {
 	// HandsOver completes a Handover: the leader has stopped appending, and the members of ISR have its
 	// whole log. ISR may then lack the leader.
 	HandsOver bool `json:",omitempty"`
+	// AllowsLate replaces Partition.AllowsLate, and nil leaves it. With false, the leader states that all
+	// members of ISR have flushed the committed records.
+	AllowsLate *bool `json:",omitempty"`
 }
 
 // Member is a replica in the incarnation that has caught up. A later incarnation may have lost
@@ -79,6 +82,9 @@ func AlterPartition(im *Image, broker int32, brokerEpoch int64, changes []ISRCha
 		if len(c.isr) == len(p.ISR) && covers(c.isr, p.ISR) { // the same ISR in another order
 			c.isr = p.ISR
 		}
+		if ask.AllowsLate != nil {
+			c.setAllowsLate(*ask.AllowsLate)
+		}
 		if ask.HandsOver {
 			c.useReports(rules)
 			c.completeHandover()
@@ -130,6 +136,8 @@ func checkISRChange(im *Image, broker int32, t *Topic, ask *ISRChange) wire.Code
 	case ask.PartitionEpoch < p.PartitionEpoch:
 		return wire.InvalidUpdateVersion
 	case ask.HandsOver && (p.Handover == NoHandover || len(ask.ISR) == 0):
+		return wire.InvalidRequest
+	case ask.AllowsLate != nil && im.Level() < LateReplicaLevel:
 		return wire.InvalidRequest
 	case !ask.has(p.Leader) && !ask.HandsOver, ask.Recovering && len(ask.ISR) > 1, ask.Recovering && !p.Recovering:
 		return wire.InvalidRequest

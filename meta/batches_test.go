@@ -107,7 +107,7 @@ func TestBalanceMovesInBatches(t *testing.T) {
 		all = append(all, Member{id + 1, im.Broker(id + 1).Epoch})
 	}
 	for i := range int32(2500) {
-		changes = append(changes, ISRChange{im.TopicByName("large").ID, i, 1, 1, all, false, false})
+		changes = append(changes, ISRChange{im.TopicByName("large").ID, i, 1, 1, all, false, false, nil})
 	}
 	rs, results, err := AlterPartition(im, 2, im.Broker(2).Epoch, changes, &Rules{})
 	if err != nil || len(rs) != 2500 || results[2499].Code != wire.None {
@@ -164,7 +164,7 @@ func TestTheEligibleOfAHigherSettingAreForgotten(t *testing.T) {
 	im, _ := large(t, 1)
 	id := im.TopicByName("large").ID
 	three := &Rules{Topics: sameRules(TopicRules{MinISR: 3})}
-	rs, _, err := AlterPartition(im, 1, im.Broker(1).Epoch, []ISRChange{{id, 0, 0, 0, []Member{{1, im.Broker(1).Epoch}}, false, false}}, three)
+	rs, _, err := AlterPartition(im, 1, im.Broker(1).Epoch, []ISRChange{{id, 0, 0, 0, []Member{{1, im.Broker(1).Epoch}}, false, false, nil}}, three)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,29 +18,30 @@ func (x *contest) decide() bool {
 }
 
 // electBest elects the witness with the best log, when two witnesses have reported or the wait for a
-// second one is over. In that case all other replicas become pending.
+// second one is over. In that case all other replicas become pending. A suspect has no such time limit.
 func (x *contest) electBest() bool {
 	eligible := slices.DeleteFunc(slices.Clone(x.reports), func(r *report) bool { return !x.isEligible(r) })
 	if len(eligible) == 0 {
 		return !x.awaitsComparison() && x.electUnclean()
 	}
-	best, witnesses := eligible[0], 0
+	best := eligible[0]
 	for _, r := range eligible {
 		if x.leadsBetter(r, best) {
 			best = r
 		}
-		if !x.isShort(r) {
-			witnesses++
-		}
 	}
+	witnesses, suspects := x.countWitnesses(eligible)
 	confirmed, silent := witnesses > 1, x.silent()
-	if x.now-eligible[0].first < x.waitFor(silent, confirmed)*x.patience {
+	loneSuspect := witnesses == 1 && suspects == 1
+	// One of two witnesses may have been late, and the other may have lost its end without noticing.
+	needsThird := witnesses == 2 && suspects > 0
+	if x.now-eligible[0].first < x.waitFor(silent, confirmed, needsThird)*x.patience {
 		return false
 	}
 	witness := best
 	for _, r := range x.reports {
 		// Two witnesses settle the matter, unless both are known to be short or were not yet confirmed.
-		inQuestion := !confirmed || contains(x.comparison.Pending, r.broker) || r.HighWatermark > x.counted(best).End
+		inQuestion := !confirmed || needsThird || contains(x.comparison.Pending, r.broker) || r.HighWatermark > x.counted(best).End
 		if inQuestion && !x.isEligible(r) && x.extends(r, best) {
 			best = r
 		}
@@ -50,15 +51,54 @@ func (x *contest) electBest() bool {
 		if x.awaitsBetterCopy(best) || x.awaitsRepair(best) {
 			return x.electUnclean()
 		}
-		if x.lacksCommitted(best) { // no replica has these records, so waiting would not help
-			x.uncleanWinner = best
-			return true
-		}
+	}
+	// Reports with CommittedTo prove a loss. Without suspects, one witness outweighs them.
+	lacksCommitted := (witnesses == 0 || loneSuspect || needsThird) && x.lacksCommitted(best)
+	if len(silent) > 0 && (loneSuspect || (needsThird && lacksCommitted)) {
+		return x.electUnclean()
+	}
+	if lacksCommitted { // no replica has these records, so waiting would not help
+		x.uncleanWinner = best
+		return true
 	}
 	x.isr = []int32{best.broker}
 	x.notePassedOver(best, witnesses)
 	x.notePending(best, witness, silent, confirmed)
+	if loneSuspect && best != witness {
+		x.lost = witness.broker // it is the late replica, and must not confirm another one
+	}
+	if needsThird {
+		x.awaitThird(silent)
+	}
 	return true
+}
+
+// countWitnesses counts the eligible replicas whose logs are not known to be short, and the suspects
+// among them.
+func (x *contest) countWitnesses(eligible []*report) (witnesses, suspects int) {
+	for _, r := range eligible {
+		if x.isShort(r) {
+			continue
+		}
+		witnesses++
+		if contains(x.comparison.Suspects, r.broker) {
+			suspects++
+		}
+	}
+	return witnesses, suspects
+}
+
+// awaitThird follows an election by two witnesses, of which one is a suspect. The silent replicas
+// truncate nothing before they are compared with the leader, and then keep a copy.
+func (x *contest) awaitThird(silent []int32) {
+	state := &x.comparison
+	state.Pending = silent
+	for _, id := range silent {
+		state.passOver(id, true)
+	}
+	if len(silent) > 0 && state.UncountedFrom == 0 {
+		state.UncountedFrom = x.was.LeaderEpoch + 1
+	}
 }
 
 // silent returns the replicas without a report.
@@ -67,11 +107,13 @@ func (x *contest) silent() []int32 {
 }
 
 // waitFor returns how long the election waits for the silent replicas, in multiples of the patience.
-func (x *contest) waitFor(silent []int32, confirmed bool) int64 {
+func (x *contest) waitFor(silent []int32, confirmed, needsThird bool) int64 {
 	running := pick(silent, x.canLead)
 	switch {
-	case !confirmed && overlap(running, x.was.ELR):
+	case !confirmed && overlap(running, x.was.ELR), needsThird && len(running) > 0:
 		return longWait
+	case needsThird && len(silent) > 0:
+		return leadWait
 	case !confirmed && (overlap(silent, x.was.ELR) || len(running) > 0), overlap(running, x.comparison.Pending):
 		return leadWait
 	}

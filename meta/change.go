@@ -62,12 +62,13 @@ type change struct {
 	comparison Comparison
 	handover   Handover
 	handedOver bool // the election need not wait for the leader any longer
+	allowsLate bool
 }
 
 func newChange(im *Image, t *Topic, number int32, rules TopicRules) *change {
 	was := &t.Partitions[number]
 	c := &change{im: im, topic: t, number: number, was: was, rules: rules, replicas: was.Replicas, isr: was.ISR,
-		mayLead: im.active, lost: NoLeader, comparison: was.comparison(), handover: was.Handover}
+		mayLead: im.active, lost: NoLeader, comparison: was.comparison(), handover: was.Handover, allowsLate: was.AllowsLate}
 	c.directory = func(id int32) wire.UUID { return new(directoryChooser).choose(im, id) }
 	if was.Reassignment != nil {
 		c.adding, c.removing = was.Reassignment.Adding, was.Reassignment.Removing
@@ -113,13 +114,16 @@ func (c *change) record() (r PartitionChangeRecord, ok bool) {
 	r.LastKnownELR = changed(c.was.LastKnownELR, c.lastKnown(leader))
 	r.Comparison = c.changedComparison(leader, dirty)
 	r.Handover = c.changedHandover(leader)
+	if c.allowsLate != c.was.AllowsLate {
+		r.AllowsLate = new(c.allowsLate)
+	}
 	moving := c.was.moving()
 	r.Adding, r.Removing = changed(moving.Adding, c.adding), changed(moving.Removing, c.removing)
 	if r.Replicas != nil || c.wiped {
 		r.Dirs = c.dirs()
 	}
 	ok = r.Leader != LeaderUnchanged || r.Recovered || r.Replicas != nil || r.ISR != nil || r.ELR != nil || r.LastKnownELR != nil ||
-		r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Comparison != nil || r.Handover != nil
+		r.Adding != nil || r.Removing != nil || r.Dirs != nil || r.Comparison != nil || r.Handover != nil || r.AllowsLate != nil
 	return r, ok
 }
 
@@ -143,7 +147,7 @@ func (c *change) completeReassignment() {
 	done.isr = inSync
 	done.adding = nil
 	done.removing = nil
-	if keep := len(inSync) + len(done.eligible()); keep >= min(done.minISR(), len(c.was.ISR)+len(c.was.ELR)) {
+	if done.keepsEnoughCopies(done.minISR()) {
 		*c = done
 	}
 }

@@ -57,7 +57,7 @@ const (
 func (k kind) newest() byte {
 	switch k {
 	case kindPartition, kindPartitionChange:
-		return 4
+		return 5
 	case kindBrokerRegistration:
 		return 2
 	case kindTopicCopy:
@@ -73,6 +73,9 @@ func versionOf(r Record) byte {
 	switch r := r.(type) {
 	case PartitionRecord:
 		p := &r.Partition
+		if p.AllowsLate || p.Comparison.hasSuspects() {
+			return 5
+		}
 		if p.Comparison.needsBestCopy() {
 			return 4
 		}
@@ -84,6 +87,9 @@ func versionOf(r Record) byte {
 		}
 		newer = p.Dirs != nil || p.Reassignment != nil || p.LastUncleanEpoch != 0 || p.Recovering
 	case PartitionChangeRecord:
+		if r.AllowsLate != nil || r.Comparison.hasSuspects() {
+			return 5
+		}
 		if r.Comparison.needsBestCopy() {
 			return 4
 		}
@@ -161,7 +167,10 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendFlag(append(dst, byte(p.Handover)), p.Comparison != nil)
 		}
 		if p.Comparison != nil {
-			dst = p.Comparison.append(dst)
+			dst = p.Comparison.append(dst, version)
+		}
+		if version >= 5 {
+			dst = appendFlag(dst, p.AllowsLate)
 		}
 	case PartitionChangeRecord:
 		dst = append(dst, r.TopicID[:]...)
@@ -188,7 +197,13 @@ func AppendRecord(dst []byte, r Record) []byte {
 			dst = appendFlag(dst, r.Comparison != nil)
 		}
 		if r.Comparison != nil {
-			dst = r.Comparison.append(dst)
+			dst = r.Comparison.append(dst, version)
+		}
+		if version >= 5 {
+			dst = appendFlag(dst, r.AllowsLate != nil)
+		}
+		if r.AllowsLate != nil {
+			dst = appendFlag(dst, *r.AllowsLate)
 		}
 	case RemoveTopicRecord:
 		dst = append(dst, r.ID[:]...)

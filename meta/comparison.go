@@ -43,6 +43,9 @@ type Comparison struct {
 	// AtRisk lists the members of PassedOver whose additional records may well have been acknowledged.
 	// Those of the others were not committed, unless all witnesses have lost them without noticing.
 	AtRisk []int32
+	// Suspects lists the members of Doubted that may have lost committed records in a crash, because
+	// they were allowed to flush late. It needs LateReplicaLevel.
+	Suspects []int32 `json:",omitempty"`
 }
 
 // comparison returns the state of the comparison, or an empty one.
@@ -65,7 +68,7 @@ func (x Comparison) equal(other Comparison) bool {
 	return slices.Equal(x.Doubted, other.Doubted) && slices.Equal(x.Pending, other.Pending) &&
 		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute &&
 		x.RefusesProducers == other.RefusesProducers && x.Unclean == other.Unclean &&
-		slices.Equal(x.PassedOver, other.PassedOver) && slices.Equal(x.AtRisk, other.AtRisk)
+		slices.Equal(x.PassedOver, other.PassedOver) && slices.Equal(x.AtRisk, other.AtRisk) && slices.Equal(x.Suspects, other.Suspects)
 }
 
 // withoutBestCopy returns the fields that a cluster below bestCopyLevel has.
@@ -76,20 +79,29 @@ func (x Comparison) withoutBestCopy() Comparison {
 // needsBestCopy reports whether the state has other fields, too. x may be nil.
 func (x *Comparison) needsBestCopy() bool { return x != nil && !x.equal(x.withoutBestCopy()) }
 
+// hasSuspects reports whether the state needs LateReplicaLevel. x may be nil.
+func (x *Comparison) hasSuspects() bool { return x != nil && len(x.Suspects) > 0 }
+
 func (x Comparison) text() string {
 	text := fmt.Sprintf(" doubted=%v pending=%v uncountedFrom=%d substitute=%v", x.Doubted, x.Pending, x.UncountedFrom, x.Substitute)
 	if x.needsBestCopy() {
 		text += fmt.Sprintf(" refusesProducers=%v uncleanCause=%d passedOver=%v atRisk=%v", x.RefusesProducers, x.Unclean, x.PassedOver, x.AtRisk)
 	}
+	if x.hasSuspects() {
+		text += fmt.Sprintf(" suspects=%v", x.Suspects)
+	}
 	return text
 }
 
-func (x Comparison) append(dst []byte) []byte {
+func (x Comparison) append(dst []byte, version byte) []byte {
 	dst = appendIDs(appendIDs(dst, x.Doubted), x.Pending)
 	dst = appendFlag(binary.AppendVarint(dst, int64(x.UncountedFrom)), x.Substitute)
-	if x.needsBestCopy() {
+	if version >= 4 {
 		dst = append(appendFlag(dst, x.RefusesProducers), byte(x.Unclean))
 		dst = appendIDs(appendIDs(dst, x.PassedOver), x.AtRisk)
+	}
+	if version >= 5 {
+		dst = appendIDs(dst, x.Suspects)
 	}
 	return dst
 }
@@ -102,10 +114,17 @@ func (d *decoder) comparison(version byte) *Comparison {
 		x.PassedOver = d.ids()
 		x.AtRisk = d.ids()
 	}
+	if version >= 5 {
+		x.Suspects = d.ids()
+	}
 	if d.err == nil && (x.Unclean < 0 || x.Unclean > UncleanByRequest) {
 		d.err = fmt.Errorf("meta: an unclean election has the unknown cause %d", x.Unclean)
 	}
-	if !x.needsBestCopy() { // empty lists must not differ from those of the older version
+	// Empty lists must not differ from those of the older versions.
+	if !x.hasSuspects() {
+		x.Suspects = nil
+	}
+	if !x.needsBestCopy() {
 		*x = x.withoutBestCopy()
 	}
 	return x
@@ -119,6 +138,7 @@ func (s *listPool) shareComparison(x *Comparison) *Comparison {
 	shared := *x
 	shared.Doubted, shared.Pending = s.share(x.Doubted), s.share(x.Pending)
 	shared.PassedOver, shared.AtRisk = s.share(x.PassedOver), s.share(x.AtRisk)
+	shared.Suspects = s.share(x.Suspects)
 	return shared.orNil()
 }
 
@@ -180,6 +200,7 @@ func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 		x.Pending = slices.Concat(x.Pending, minus(c.replicas, c.was.Replicas...))
 	}
 	x.Doubted = pick(c.replicas, func(id int32) bool { return contains(x.Doubted, id) && contains(c.elr, id) })
+	x.Suspects = pick(x.Doubted, func(id int32) bool { return contains(x.Suspects, id) })
 	x.Pending = pick(c.replicas, func(id int32) bool { return contains(x.Pending, id) && !contains(c.isr, id) })
 	x.Substitute = x.Substitute && overlap(x.Pending, c.elr)
 	x.RefusesProducers = x.RefusesProducers && overlap(x.Pending, c.elr)

@@ -180,6 +180,11 @@ func createTopic(im *Image, t *NewTopic, collisionKeys map[string]string, rules 
 	if refusal != "" {
 		return nil, refuse(wire.InvalidConfig, "%s", refusal)
 	}
+	level, refusal := checkLateSetting(im, overrides)
+	if refusal != "" {
+		return nil, refuse(wire.InvalidConfig, "%s", refusal)
+	}
+	first = append(first, level...)
 	placed, result := place(im, t, rules, pool, rand)
 	if result.Code != wire.None {
 		return nil, result

@@ -51,6 +51,7 @@ func (d *decoder) record(k kind, version byte) Record {
 		if version == 2 || (version >= 3 && d.flag()) {
 			r.Partition.Comparison = d.comparison(version)
 		}
+		r.Partition.AllowsLate = version >= 5 && d.flag()
 		return r
 	case kindPartitionChange:
 		r := PartitionChangeRecord{TopicID: d.uuid(), Number: d.int32(), Leader: d.int32(),
@@ -67,6 +68,9 @@ func (d *decoder) record(k kind, version byte) Record {
 		}
 		if version == 2 || (version >= 3 && d.flag()) {
 			r.Comparison = d.comparison(version)
+		}
+		if version >= 5 && d.flag() {
+			r.AllowsLate = new(d.flag())
 		}
 		return r
 	case kindRemoveTopic:

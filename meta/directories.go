@@ -104,7 +104,7 @@ func failReplicas(im *Image, b *Broker, damaged []Replica, rules *Rules) (rs []R
 		if r.Leader == LeaderUnchanged {
 			r.Leader = c.was.Leader
 		}
-		if r.Leader != NoLeader || (c.was.Leader == b.ID && c.awaitsComparison()) {
+		if r.Leader != NoLeader || (c.was.Leader == b.ID && c.awaitsComparison() && !c.hasOnlyASuspect()) {
 			rs = append(rs, r)
 		}
 	}

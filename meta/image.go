@@ -98,6 +98,8 @@ type Partition struct {
 	Recovering bool
 	// Handover is set while the leader is to pass the partition to another replica.
 	Handover Handover
+	// AllowsLate is set while one member of the ISR may lack committed records on its disk (see late.go).
+	AllowsLate bool `json:",omitempty"`
 }
 
 // Reassignment is a change of replicas that waits until the new replicas are in sync. Until then

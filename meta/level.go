@@ -19,15 +19,16 @@ import "github.com/millrace/millrace/wire"
 //	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies,
 //	   cluster links, the times of accepted losses
 //	9  several replication streams between two nodes, the missed offsets of cluster links
+//	10 commits without the flush of one replica
 //
-// Level 8 is that of release 0.6.0, and is frozen like the levels before it. New records and new
-// frames between nodes belong to level 9.
+// Level 9 is that of release 0.7.0, and is frozen like the levels before it. New records and new
+// frames between nodes belong to level 10.
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 9
+	NewestLevel int16 = 10
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.

@@ -107,6 +107,9 @@ func (s *listPool) apply(p Partition, r *PartitionChangeRecord) Partition {
 	if r.Handover != nil {
 		p.Handover = *r.Handover
 	}
+	if r.AllowsLate != nil {
+		p.AllowsLate = *r.AllowsLate
+	}
 	if r.Recovered {
 		p.Recovering = false
 	}

@@ -23,6 +23,7 @@ type LogEnd struct {
 	// LostEnd is true if the replica knows that it may lack records which it has acknowledged.
 	LostEnd bool `json:",omitempty"`
 	// CommittedTo is the last high watermark that a log stored before it became unreadable or lost its end.
+	// A suspect also reports one that was ahead of its flush.
 	CommittedTo int64 `json:",omitempty"`
 	// LastKnownEnd is the end that an unreadable log has had. It is -1 if its disk has failed, because the
 	// files may then be whole.

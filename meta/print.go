@@ -42,6 +42,9 @@ func Describe(r Record) string {
 		if r.Handover != nil {
 			fmt.Fprintf(&b, " handover=%s", *r.Handover)
 		}
+		if r.AllowsLate != nil {
+			fmt.Fprintf(&b, " allowsLate=%t", *r.AllowsLate)
+		}
 		if r.Comparison != nil {
 			b.WriteString(r.Comparison.text())
 		}
@@ -230,6 +233,9 @@ func (p Partition) String() string {
 	}
 	if p.Handover != NoHandover {
 		fmt.Fprintf(&b, " handover=%s", p.Handover)
+	}
+	if p.AllowsLate {
+		b.WriteString(" allowsLate")
 	}
 	if p.Comparison != nil {
 		b.WriteString(p.Comparison.text())

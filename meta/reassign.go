@@ -120,22 +120,19 @@ func (c *change) revert() *Refusal {
 		return &Refusal{Code: wire.NoReassignmentInProgress}
 	}
 	minISR := c.minISR()
-	have := len(c.was.ISR) + len(c.was.ELR)
+	removesNone := len(c.adding) == 0
 	c.replicas, c.isr = minus(c.replicas, c.adding...), minus(c.isr, c.adding...)
 	c.adding, c.removing = nil, nil
-	keep := len(c.isr)
-	if keep < minISR {
-		keep += len(c.eligible())
-	}
+	elr := c.eligible()
 	switch {
 	case c.rules.Unclean:
 		return nil
-	case keep == 0:
+	case len(c.isr)+len(elr) == 0:
 		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.number)
-	case keep < minISR && keep < have:
+	case !removesNone && !c.keepsEnoughCopies(minISR):
 		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because only %d of its old replicas have all "+
-			"records, of the %d that min.insync.replicas asks for.", c.topic.Name, c.number, keep, minISR)
+			"records, of the %d that min.insync.replicas asks for.", c.topic.Name, c.number, c.copiesOnDisk(elr), minISR)
 	}
 	return nil
 }

@@ -40,6 +40,8 @@ type PartitionChangeRecord struct {
 	Comparison *Comparison
 	// Handover replaces the mark of a planned leader change. nil leaves it.
 	Handover *Handover
+	// AllowsLate replaces Partition.AllowsLate. nil leaves it.
+	AllowsLate *bool
 }
 
 // LeaderUnchanged as the Leader of a PartitionChangeRecord keeps the leader and its epoch.

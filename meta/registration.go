@@ -24,6 +24,8 @@ type Registration struct {
 	// cache has survived.
 	PreviousEpoch int64
 	Intact        bool
+	// StoppedCleanly states that the previous incarnation has flushed all its records before it ended.
+	StoppedCleanly bool `json:",omitempty"`
 
 	// Missing states that the broker could not open one of its directories. Replicas in directories
 	// that are not in Broker.Directories may come back with it.
@@ -158,6 +160,8 @@ func checkDirectories(im *Image, b *Broker) error {
 //     other replica is, so that a cluster whose nodes were all copied after a crash has leaders.
 //     The same applies to the replicas of a broker with a damaged journal.
 //
+// A replica that was allowed to flush late stays eligible after a crash, but as a suspect.
+//
 // If the directory of a replica is unknown, all directories of the broker must still be there.
 func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules, alive func(id int32) bool) []Record {
 	b := &r.Broker
@@ -186,6 +190,9 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules, aliv
 			c.lost = b.ID
 		}
 		c.doubtRestarted(b.ID, alive)
+		if !r.StoppedCleanly {
+			c.suspectCrashed(b.ID)
+		}
 	})
 }
 

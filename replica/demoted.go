@@ -45,6 +45,9 @@ func (p *Partition) noteReachedLocked(c *config.TopicConfig) {
 		if f := l.follower(id); f != nil {
 			has = f.progress(c)
 		}
+		if p.mu.state.AllowsLate && l.inSync(id) { // no request has waited for a flush that was allowed to be late
+			has = max(has, p.highWatermark.Load())
+		}
 		if has < m.end {
 			continue
 		}

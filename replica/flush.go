@@ -100,6 +100,7 @@ func (p *Partition) flush() {
 func (p *Partition) beginFlush() {
 	p.mu.Lock()
 	p.mu.flush.begin()
+	p.unflushedAge.next = 0
 	p.mu.Unlock()
 }
 
@@ -115,8 +116,10 @@ func (p *Partition) endFlush(err error) {
 		p.wakeAllLocked(&wake)
 	} else if err == nil {
 		p.mu.flush.noteSuccess()
+		p.noteLatenessLocked()
 		done = p.advanceLocked(p.Topic.Config(), &wake)
-		if p.mu.leading != nil && p.Topic.Config().Durability == config.Fsync {
+		// If one flush may be late, the requests that still wait may not have needed this one.
+		if c := p.Topic.Config(); p.mu.leading != nil && c.Durability == config.Fsync && !p.commitsWithoutOneLocked(c) {
 			p.mu.acks.noteFlush(p.Log().FlushedTo(), p.table.o.Flush.o.Clock)
 		}
 		if f := p.mu.following; f != nil && f.state == streaming {

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -27,6 +28,7 @@ type flushBatch struct {
 
 	flushGroup // the running commit owns it
 	syncs      syncRounds
+	lateness   metric.Histogram // see Lateness.Flushes
 }
 
 // overlapFrom is the number of partitions from which the responses of a commit overlap the next one.

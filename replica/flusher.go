@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/vfs"
@@ -18,6 +19,9 @@ type FlusherOptions struct {
 	// Later runs job about LazyAfter from now. It is used for the background flushes of
 	// `replicated` topics.
 	Later func(job func())
+	// After runs job after a short delay. A second call comes only when the job of the first has begun.
+	// It must not block. nil means Later.
+	After func(delay time.Duration, job func())
 	// Soon runs f when the requests that have already arrived are appended, or returns false. f does
 	// not block. nil means that it always returns false.
 	Soon func(f func()) bool
@@ -52,6 +56,7 @@ const osFlushBytes = 4 << 20
 type Flusher struct {
 	o    FlusherOptions
 	took metric.Histogram
+	acks delayedAcks
 
 	mu struct {
 		sync.Mutex
@@ -71,6 +76,9 @@ func NewFlusher(o FlusherOptions) *Flusher {
 	if o.Rest == nil {
 		o.Rest = o.Go
 	}
+	if o.After == nil {
+		o.After = func(_ time.Duration, job func()) { o.Later(job) }
+	}
 	if o.Soon == nil {
 		o.Soon = func(func()) bool { return false }
 	}
@@ -85,6 +93,8 @@ func NewFlusher(o FlusherOptions) *Flusher {
 	}
 	f := &Flusher{o: o}
 	f.flushLazy = f.runLazy
+	f.acks.o = &f.o
+	f.acks.job = f.acks.send
 	return f
 }
 

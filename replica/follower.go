@@ -37,6 +37,8 @@ type following struct {
 	held                []held // records that wait for background work of the log
 	heldBytes           int
 	unacked             int64 // bytes appended since the last acknowledgement
+	ackDue              int64 // ns: see delayAckLocked; 0: no acknowledgement is due
+	ackListed           bool  // delayedAcks has this follower
 	trimming            bool  // trim is deleting the records that the leader has deleted
 	known               bool  // the follower has subscribed: the leader knows the end of this log
 	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
@@ -335,6 +337,11 @@ func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake
 		f.unacked += bytesIn
 		flush, later = p.dirtyLocked(c)
 		flush = flush || p.flushForLeaderLocked(&h, c)
+		if p.mu.state.AllowsLate {
+			appendedAt := p.table.o.Flush.o.Clock()
+			p.unflushedAge.noteAppend(appendedAt)
+			f.delayAckLocked(appendedAt)
+		}
 	}
 	if errors.Is(err, ErrWait) {
 		h.BaseOffset = p.Log().LogEnd()
@@ -395,7 +402,7 @@ func (f *following) ackLocked() {
 	if p.Log().Failed() {
 		return
 	}
-	f.unacked = 0
+	f.unacked, f.ackDue = 0, 0
 	buffered := p.hasBuffered() // before FlushedTo, which a flush may raise meanwhile
 	f.receiver.ack(f, p.Log().LogEnd(), p.Log().FlushedTo(), buffered)
 }

@@ -40,6 +40,7 @@ func (c *ISRChange) has(id int32) bool {
 // three conditions (KAFKA-7128). It has subscribed in this leader epoch. It has all records below
 // the high watermark. And it has all records that the log had when the epoch began, because the
 // high watermark of a new leader may be behind the records that the old leader acknowledged.
+// If no follower can be added, it may ask for a late replica instead.
 func (p *Partition) extendISRLocked(c *config.TopicConfig, wake *woken) {
 	l := p.mu.leading
 	if l.change != nil || !p.mu.epochStartSet || p.table.o.AlterISR == nil {
@@ -49,6 +50,7 @@ func (p *Partition) extendISRLocked(c *config.TopicConfig, wake *woken) {
 	if isr := l.extendedISR(need, c, p.table.image.Load(), p.mu.state); isr != nil {
 		p.proposeLocked(isr, wake)
 	}
+	p.askForLateLocked(c, wake)
 }
 
 // proposeLocked asks for an ISR.
@@ -87,6 +89,7 @@ func (p *Partition) tick(now int64) {
 		p.proposeLocked(stay, &wake)
 	default:
 		p.extendISRLocked(c, &wake)
+		p.giveLateBackLocked(c, &wake)
 	}
 	done := p.advanceLocked(c, &wake) // a doubt may have ended
 	p.mu.Unlock()
@@ -150,6 +153,7 @@ func (l *leading) tick(now, end int64, c *config.TopicConfig, lagMax, askMax int
 			f.caughtUp = now
 		}
 	}
+	l.late.asked = false
 	l.doubts = slices.DeleteFunc(l.doubts, func(d doubt) bool { return d.since > 0 && now-d.since > askMax })
 	for i := range l.doubts {
 		if l.doubts[i].since == 0 {

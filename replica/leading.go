@@ -40,6 +40,7 @@ type leading struct {
 	probe     *probe    // nil before the first measurement
 	handover  *handover // nil unless the leadership is about to move
 	endAtTick int64     // the log end at the last Tick
+	late      lateState
 }
 
 // follower is the progress of one other replica, as it has reported it.
@@ -116,6 +117,7 @@ func (l *leading) update(self int32, m *meta.Partition, im *meta.Image, wake *wo
 		}
 		l.isr = append(l.isr, member)
 	}
+	l.late.update(m, im)
 	if l.change != nil && m.PartitionEpoch > l.change.PartitionEpoch {
 		l.change = nil
 	}
@@ -156,6 +158,9 @@ func (l *leading) inMaximalISR(id int32) bool {
 	return l.inSync(id) || (l.change != nil && l.change.has(id)) || slices.ContainsFunc(l.doubts, func(d doubt) bool { return d.change.has(id) })
 }
 
+// isAwaited reports whether the high watermark waits for a follower.
+func (l *leading) isAwaited(f *follower) bool { return l.inMaximalISR(f.id) || f.recalled }
+
 func (l *leading) inSync(id int32) bool {
 	return slices.ContainsFunc(l.isr, func(m meta.Member) bool { return m.ID == id })
 }
@@ -171,7 +176,7 @@ func (l *leading) replicatedTo(own int64, c *config.TopicConfig) (to int64, slow
 	}
 	for i := range l.followers {
 		f := &l.followers[i]
-		if !l.inMaximalISR(f.id) && !f.recalled {
+		if !l.isAwaited(f) {
 			continue
 		}
 		if !f.subscribed {

@@ -105,6 +105,9 @@ func (p *Partition) logEnd(im *meta.Image) (end meta.LogEnd, ok bool) {
 		})
 	}
 	end.CommittedTo, end.LostEnd = p.Log().LostEnd()
+	if slices.Contains(m.Comparison.Suspects, p.table.o.NodeID) {
+		end.CommittedTo = max(end.CommittedTo, p.Log().LoweredFrom())
+	}
 	if err != nil {
 		end = meta.LogEnd{Unreadable: true, CommittedTo: max(end.CommittedTo, p.Log().HighWatermark()), LastKnownEnd: -1}
 		if p.Log().Damaged() {

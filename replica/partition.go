@@ -33,7 +33,8 @@ var ErrDamaged = errors.New("the log is damaged, and no other replica is in sync
 // with a flush, as the durability mode says, and a follower's with its acknowledgement. After each
 // of these events advanceLocked raises the high watermark to the smallest progress of all replicas
 // in sync. That completes the produce requests below it and wakes the fetches that have enough
-// bytes.
+// bytes. With millrace.fsync.replicas=all-but-one, one replica need not have flushed the records
+// (committableLocked).
 //
 // A follower appends the batches of the leader unchanged and acknowledges them. The high watermark
 // comes from the leader, and is never above the end of the log here.
@@ -70,6 +71,7 @@ type Partition struct {
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
 	acknowledged  atomic.Int64 // written under mu: see Acknowledged
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
+	unflushedAge  unflushedAge
 
 	mu struct {
 		sync.Mutex
@@ -246,6 +248,9 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 		p.mu.flush.unflushed += int64(bytes)
 		p.countAppendLocked(int64(bytes), a.LastOffset-a.BaseOffset+1)
 		p.mu.flush.noteAppend(o.Now)
+		if p.mu.state.AllowsLate {
+			p.unflushedAge.noteAppend(p.table.o.Flush.o.Clock())
+		}
 		now, later := p.dirtyLocked(c)
 		flushNow, flushLater = flushNow || now, later
 	} else if p.unflushedLocked(c) {
@@ -258,7 +263,7 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 	done := p.commitLocked(c, &wake) // a handover must not advance before w is queued
 	// A duplicate may be below the high watermark of an earlier mode, and not yet where this mode
 	// promises.
-	if o.All && (a.LastOffset >= p.highWatermark.Load() || (a.Duplicate && a.LastOffset >= p.storedToLocked(c))) {
+	if o.All && (a.LastOffset >= p.highWatermark.Load() || (a.Duplicate && !p.isStoredLocked(c, a.LastOffset))) {
 		w.end = a.LastOffset + 1
 		p.mu.acks.push(w)
 		p.measureLocked(c)
@@ -365,6 +370,13 @@ func (p *Partition) storedToLocked(c *config.TopicConfig) int64 {
 	return to
 }
 
+// isStoredLocked reports whether the replicas have a record below the high watermark as the present
+// settings demand.
+func (p *Partition) isStoredLocked(c *config.TopicConfig, offset int64) bool {
+	to, _ := p.committableLocked(c)
+	return offset < to
+}
+
 // setHighWatermarkLocked raises the high watermark. It returns false if the high watermark is there
 // already: it never goes down here.
 func (p *Partition) setHighWatermarkLocked(to int64) bool {
@@ -407,7 +419,7 @@ func (p *Partition) commitLocked(c *config.TopicConfig, wake *woken) *AckWaiter 
 	if !p.leads() || !p.opened.Load() || !p.hasMinISRLocked(c) || p.mu.cutting || p.Log().Failed() {
 		return nil // too few replicas in sync commit nothing, whatever the acks (KIP-966)
 	}
-	to, slowest := p.mu.leading.replicatedTo(p.ownLocked(c), c)
+	to, slowest := p.committableLocked(c)
 	if p.publishHighWatermarkLocked(to, wake) && p.mu.leading != nil {
 		p.mu.leading.notifyHighWatermark(wake)
 	}

@@ -430,8 +430,9 @@ func (t *Table) configure(tp *Topic, set map[string]string) bool {
 		t.o.Log.Warn("some settings of a topic are not valid here", "topic", tp.Name, "err", err)
 	}
 	if tp.Internal {
-		// Offsets and transactions are flushed whatever the settings say.
-		c.Durability = config.Fsync
+		// Offsets and transactions are flushed whatever the settings say, and on the broker's terms.
+		defaults, _ := t.o.Config(nil) // without settings of a topic there is no error
+		c.Durability, c.AllButOne = config.Fsync, defaults.AllButOne
 	}
 	if c.FlushMessages == 1 || c.FlushMs <= 0 {
 		// Users of Kafka ask for fsync in this way.

@@ -397,6 +397,8 @@ var Broker = []Setting{
 			"after they have it in memory, and a flush begins within 50 ms. os: after they have it in memory, and the operating system flushes it."},
 	{Name: "millrace.first.users.file", Type: String, Null: true,
 		Doc: "File with the first SCRAM users of the cluster, one alice:password in each line. It has no effect once the cluster has had a user."},
+	{Name: "millrace.fsync.replicas", Type: String, Default: "all", OneOf: []string{"all", "all-but-one"}, Update: ClusterWide,
+		Topic: "millrace.fsync.replicas", Doc: fsyncReplicasDoc},
 	{Name: "millrace.link.dir", Type: String, Null: true,
 		Doc: "Directory with the logins of cluster links. The link NAME reads the Kafka client file NAME.properties, also after a change. " +
 			"A link without a file connects without TLS and SASL."},
@@ -760,6 +762,8 @@ var Topic = []Setting{
 		Synonyms: []Synonym{{"millrace.durability", 1}}, Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. " +
 			"replicated: after they have it in memory, and a flush begins within 50 ms. os: " +
 			"after they have it in memory, and the operating system flushes it."},
+	{Name: "millrace.fsync.replicas", Type: String, Default: "all", OneOf: []string{"all", "all-but-one"}, Update: ClusterWide,
+		Synonyms: []Synonym{{"millrace.fsync.replicas", 1}}, Doc: fsyncReplicasDoc + " Internal topics follow the broker."},
 	{Name: "min.cleanable.dirty.ratio", Type: Double, Default: "0.5", Min: 0, Max: 1, Update: ClusterWide,
 		Synonyms: []Synonym{{"log.cleaner.min.cleanable.ratio", 1}}, Doc: "A log is compacted when this share of it has not been compacted yet."},
 	{Name: "min.compaction.lag.ms", Type: Long, Default: "0", Min: 0, Max: maxLong, Update: ClusterWide,
@@ -795,3 +799,6 @@ var Topic = []Setting{
 		Doc: "Whether a replica that may lack acknowledged records may become leader when no other is left. " +
 			"Acknowledged records can be lost; the controller logs each such election."},
 }
+
+const fsyncReplicasDoc = "Which in-sync replicas must have flushed a batch before acks=all is acknowledged, with millrace.durability=fsync. " +
+	"all-but-one hides the pauses of one disk for up to a second. It needs min.insync.replicas of at least 2, and more replicas in sync than that."

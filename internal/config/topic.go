@@ -62,6 +62,7 @@ type TopicConfig struct {
 	FlushMessages        int64
 	FlushMs              int64
 	Durability           Durability
+	AllButOne            bool // millrace.fsync.replicas=all-but-one
 	HeaderOnly           bool // millrace.batch.validation=header, and not compacted
 
 	// Tiered is remote.storage.enable. A tiered topic is never compacted.
@@ -214,6 +215,8 @@ func (t *TopicConfig) apply(key, text string) {
 		t.CopyLagBytes = long()
 	case "millrace.durability":
 		t.Durability = map[string]Durability{"fsync": Fsync, "replicated": Replicated, "os": OS}[text]
+	case "millrace.fsync.replicas":
+		t.AllButOne = text == "all-but-one"
 	case "millrace.batch.validation":
 		t.HeaderOnly = text == "header"
 	}

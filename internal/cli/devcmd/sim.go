@@ -66,6 +66,7 @@ prints the last events and a command that repeats the run.`,
 	hours := c.Flags().Float64("hours", 0, "run seed after seed, until the simulated clocks have run for this many hours")
 	nodes := c.Flags().Int("nodes", 0, fmt.Sprintf("number of brokers, %d to %d; 0 lets the seed choose", sim.Fewest, sim.Most))
 	transactions := c.Flags().Bool("transactions", false, "simulate transactions: their coordinators, producers and consumers")
+	allButOne := c.Flags().Bool("all-but-one", false, "give every seed millrace.fsync.replicas=all-but-one, which otherwise a third of them have")
 	for _, flag := range []string{"seed", "hours"} {
 		cli.CompleteFlag(c, flag, cli.CompleteNothing)
 	}
@@ -78,7 +79,7 @@ prints the last events and a command that repeats the run.`,
 		case *hours < 0 || *hours > 1e6:
 			return cli.Usage(c, fmt.Errorf("--hours %g (allowed 0 to 1000000)", *hours))
 		}
-		o := sim.Options{Seed: *seed, Nodes: *nodes, Transactions: *transactions}
+		o := sim.Options{Seed: *seed, Nodes: *nodes, Transactions: *transactions, AllButOne: *allButOne}
 		out := bufio.NewWriterSize(os.Stdout, 1<<16)
 		if *hours == 0 && *output == "text" {
 			o.Trace = out

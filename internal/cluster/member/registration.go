@@ -52,7 +52,11 @@ func (br *Broker) register() error {
 	if err := br.each((*engine.Dir).MarkLossReported); err != nil {
 		return err
 	}
-	br.start.epoch.Store(br.image().Broker(br.id).Epoch)
+	epoch := br.image().Broker(br.id).Epoch
+	for _, d := range br.o.Dirs {
+		d.SetBrokerEpoch(epoch)
+	}
+	br.start.epoch.Store(epoch)
 	br.compareDurability(br.image())
 	if err := br.start.wait("the admission of this broker", br.unfencedIn, over); err != nil {
 		return err
@@ -118,6 +122,7 @@ func (br *Broker) registration(im *meta.Image) (_ *controllerRequest, err error)
 	}
 	r := &meta.Registration{ClusterID: br.o.Metadata.ClusterID(), Broker: b, PreviousEpoch: br.start.previousEpoch, Level: meta.NewestLevel}
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true
+	r.StoppedCleanly = !slices.ContainsFunc(br.o.Dirs, func(d *engine.Dir) bool { return d.BrokerEpoch() != r.PreviousEpoch })
 	r.Copied = br.quorum.Restored() && slices.ContainsFunc(br.o.All, func(d *engine.Dir) bool { return !d.Clean() })
 	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
 	if was := im.Broker(br.id); was != nil && br.refetchSource != nil {

@@ -105,7 +105,12 @@ func (c *checker) halfCut(n *node, is bool) {
 }
 
 // forget drops the known state after the disk or the replica was lost.
-func (c *checker) forget(n *node) { c.logs[n.id] = seen{} }
+func (c *checker) forget(n *node) {
+	if l := c.w.late; l != nil {
+		l.hadFlushed[n.id] = max(l.hadFlushed[n.id], c.safe(&c.logs[n.id]))
+	}
+	c.logs[n.id] = seen{}
+}
 
 // safe returns the end of the part that counts as stored on a broker.
 func (c *checker) safe(s *seen) int64 {
@@ -323,6 +328,7 @@ func (c *checker) advance(n *node) {
 	fresh := since(below(s.batches, highWatermark), c.committedEnd())
 	c.once(fresh)
 	c.committed = append(slices.Clip(c.committed), fresh...)
+	c.w.late.checkCommit(n)
 }
 
 // once checks idempotence: each batch of a producer is committed once and in order. Where records
@@ -367,14 +373,13 @@ func (c *checker) complete() {
 		c.checkOutage()
 		return
 	}
+	if c.w.late != nil {
+		c.w.late.checkCandidates()
+		return
+	}
 	p := c.w.controller.partition()
 	for _, id := range append(slices.Clone(p.ISR), p.ELR...) {
-		s := &c.logs[id]
-		if c.w.node(id).lossy || s.doubt {
-			// the controller cannot know yet, and nobody can read the log before the next start
-			continue
-		}
-		if c.safe(s) < c.committedEnd() || !c.same(s, c.committedEnd()) {
+		if s := &c.logs[id]; !c.isUnknown(id) && !c.hasStored(id) {
 			c.w.fail("candidate completeness: broker %d may be elected and has [%d,%d), committed is %d", id, s.start, c.safe(s), c.committedEnd())
 		}
 	}
@@ -397,7 +402,7 @@ func (c *checker) acked(n *node, next int64) {
 	if next > c.committedEnd() {
 		c.w.fail("commit quorum: broker %d acknowledges up to %d, committed is %d", n.id, next, c.committedEnd())
 	}
-	if s := &c.logs[n.id]; isFsync(n.image.TopicByName(topicName)) && s.known && s.flushed < next {
+	if s := &c.logs[n.id]; isFsync(n.image.TopicByName(topicName)) && s.known && s.flushed < next && !n.view().AllowsLate {
 		c.w.fail("commit quorum: broker %d acknowledges up to %d in the mode fsync, and has flushed %d", n.id, next, s.flushed)
 	}
 }
@@ -415,4 +420,5 @@ func (c *checker) handedOver(n *node, next int64) {
 	fresh := since(below(s.batches, next), c.committedEnd())
 	c.once(fresh)
 	c.committed = append(slices.Clip(c.committed), fresh...)
+	c.w.late.noteCommits()
 }

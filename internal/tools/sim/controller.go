@@ -83,6 +83,7 @@ func (c *controller) found() {
 	if c.w.linkSource != nil {
 		rs = c.w.linkSource.link(rs)
 	}
+	rs = append(rs, c.w.late.settings(topicName)...)
 	c.commit("a topic", rs...)
 	if c.w.transactions != nil {
 		for _, t := range transactionTopics {
@@ -169,7 +170,11 @@ func (c *controller) commit(what string, rs ...meta.Record) {
 		if c.w.transactions != nil {
 			c.tellChanges(old, im)
 		}
-		if was := old.TopicByName(topicName); was != nil && was.Partition(0).LastUncleanEpoch != p.LastUncleanEpoch {
+		was := old.TopicByName(topicName)
+		if was != nil {
+			c.w.late.checkRemovals(was.Partition(0), p)
+		}
+		if was != nil && was.Partition(0).LastUncleanEpoch != p.LastUncleanEpoch {
 			c.w.tell("that was an unclean election: acknowledged records may be lost")
 			c.w.check.checkUncleanElection(was.Partition(0), p)
 			c.w.check.unclean = true
@@ -197,11 +202,11 @@ func (c *controller) tellChanges(old, im *meta.Image) {
 func (c *controller) register(n *node) {
 	c.sessions.Forget(n.id)
 	r := meta.Registration{ClusterID: "sim", PreviousEpoch: n.epoch, Intact: !n.dir.TailLost(), Broker: meta.Broker{
-		ID: n.id, Incarnation: n.incarnation(), Directories: []wire.UUID{n.dir.ID()}}}
+		ID: n.id, Incarnation: n.incarnation(), Rack: c.w.late.rack(n.id), Directories: []wire.UUID{n.dir.ID()}}}
 	if c.w.quorum != nil {
 		r.Level = meta.NewestLevel
 		c.w.quorum.admit(n)
-	} else if c.w.tiering != nil || c.w.hasOutages() || c.w.demotions != nil {
+	} else if c.w.tiering != nil || c.w.hasNewestLevel() || c.w.demotions != nil {
 		r.Level = meta.NewestLevel
 	}
 	r.Copied = n.dir.JournalWasDamaged()
@@ -212,6 +217,7 @@ func (c *controller) register(n *node) {
 	}
 	c.commit(fmt.Sprintf("broker %d registers", n.id), rs...)
 	n.epoch = c.newest().Broker(n.id).Epoch
+	c.w.late.countSuspect(n)
 	n.lossy = n.lossy && n.given // a disk that has failed in this life is reported by the next one
 	if err := n.dir.MarkLossReported(); err != nil && !n.tolerant {
 		c.w.fail("broker %d: %v", n.id, err)

@@ -40,6 +40,7 @@ func (n *node) breakDisk() {
 	}
 	op := []string{"sync", "sync", "sync", "syncdir", "write", "read"}[n.w.r.IntN(6)]
 	n.arming, n.tolerant = true, true
+	n.failsRead = op == "read"
 	n.w.tell("the disk of broker %d fails at its next %s", n.id, op)
 	n.disk.SetHook(func(did, name string) error {
 		if strings.Contains(name, "millrace-cache-") { // a failure of the cache leaves the logs online
@@ -62,8 +63,15 @@ func (n *node) breakDown() {
 	if !n.broken || n.given {
 		return
 	}
-	n.given = true
 	n.disk.SetHook(nil)
+	// A failed read drops no data, so a broker may read again instead of taking its disk offline.
+	if n.failsRead && n.dir.Err() == nil {
+		n.broken, n.arming = false, false
+		n.lossy = false
+		n.w.tell("a read of broker %d has failed", n.id)
+		return
+	}
+	n.given = true
 	n.disk.GiveUp()
 	n.w.sum.Errors++
 	n.w.tell("the disk of broker %d has failed: %v", n.id, n.dir.Err())
@@ -146,6 +154,7 @@ func (n *node) isOnlyInJournal() bool {
 
 // finish runs the remaining background jobs of a broker.
 func (n *node) finish() {
+	n.stalled = 0
 	for ; len(n.jobs) > 0; n.jobs = n.jobs[1:] {
 		n.jobs[0]()
 	}

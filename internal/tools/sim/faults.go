@@ -15,6 +15,9 @@ func (w *world) fault() {
 		w.restart()
 		return
 	}
+	if w.late.recovers() {
+		return
+	}
 	if w.policy.changesMode && w.quorum.decides() && w.r.IntN(4) == 0 {
 		w.controller.changeMode()
 		return
@@ -124,6 +127,9 @@ func (w *world) spare(n *node) bool {
 			return false
 		}
 	}
+	if !w.late.spares(n) {
+		return false
+	}
 	return w.policy.minISR > 1 && w.outage.victim == nil && w.sum.Disks < 200 && !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.lossy })
 }
 
@@ -173,7 +179,7 @@ func (w *world) unplug(n *node) {
 
 func (w *world) restart() {
 	for _, n := range w.nodes {
-		if (n.known != nil && n.up) || w.r.IntN(2) > 0 {
+		if (n.known != nil && n.up) || n.away > w.now || w.r.IntN(2) > 0 {
 			continue
 		}
 		if n.up {

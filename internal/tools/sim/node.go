@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/engine"
@@ -40,11 +41,13 @@ type node struct {
 	copied int64    // broker epoch at the time of the copy
 
 	arming, broken bool  // the disk will fail; it has failed
+	failsRead      bool  // the failure is that of a read
 	given          bool  // unsynced data was lost in the failure
 	flushed        int64 // end of the flushed log at that moment
 	full           bool
 	tolerant       bool  // errors are expected in this life
 	slow, paused   int64 // end of the state, in ms
+	stalled, away  int64 // the same for a disk that takes no flush, and for a broker that is not started
 
 	up        bool
 	at        int         // index in controller.images of the newest one in its metadata log
@@ -56,6 +59,7 @@ type node struct {
 	watcher   *watcher        // nil while no consumer is at the end of its replica
 	writes    vfs.ManualQueue // the submitted writes to the journal
 	jobs      []func()        // background work, run in any order
+	timers    []timer
 	receivers []*replica.Receiver
 	requests  []*request // requests on their way to the controller
 
@@ -124,6 +128,9 @@ func (n *node) start() {
 	if n.w.tiering != nil {
 		settings = n.w.tiering.settings
 	}
+	if n.w.late != nil { // for the internal topics
+		settings = append(slices.Clip(settings), meta.FsyncReplicasSetting+"=all-but-one")
+	}
 	c, err := config.Load("", settings)
 	if err != nil {
 		n.w.fail("settings: %v", err)
@@ -148,7 +155,7 @@ func (n *node) start() {
 			}
 			return t, err
 		},
-		Flush:          replica.NewFlusher(replica.FlusherOptions{Go: later, Later: later, Inline: n.newInline(later)}),
+		Flush:          replica.NewFlusher(n.flusherOptions(later)),
 		Incarnation:    n.incarnation(),
 		LogEndsChanged: n.reportLogEnds,
 		Follow:         func(r *replica.Receiver) { n.receivers = append(n.receivers, r) },

@@ -33,6 +33,9 @@ func (w *world) comparisonTime() int64 {
 	o := &w.outage
 	if o.victim != nil {
 		limit := o.began + 5*witnessPatience/2
+		if w.late != nil { // the other witness may be late, so both have to return within the first wait
+			limit = o.began + witnessPatience - 1
+		}
 		o.held = max(o.held, w.now-limit)
 	}
 	return w.now - o.held
@@ -169,10 +172,11 @@ func (n *node) cutFiles(paths []string) error {
 // records. The outage ends when the victim has registered and enough replicas are in sync.
 func (c *checker) checkOutage() {
 	p, victim := c.w.controller.partition(), c.w.outage.victim
-	if !slices.ContainsFunc(slices.Concat(p.ISR, p.ELR), func(id int32) bool {
-		s := &c.logs[id]
-		return s.doubt || (c.safe(s) >= c.committedEnd() && c.same(s, c.committedEnd()))
-	}) {
+	candidates := slices.Concat(p.ISR, p.ELR)
+	if c.w.late != nil {
+		candidates = p.Replicas // a replica outside the ELR may continue the log of a suspect
+	}
+	if !slices.ContainsFunc(candidates, func(id int32) bool { return c.logs[id].doubt || c.hasStored(id) }) {
 		c.w.fail("candidate completeness: none of the ISR %v and the ELR %v has the %d committed records", p.ISR, p.ELR, c.committedEnd())
 	}
 	if !victim.lossy && len(p.ISR) >= c.w.policy.minISR {

@@ -73,6 +73,7 @@ func (s *Sum) add(r *Result) {
 	s.Shared += r.Shared
 	s.Checkpoints += r.Checkpoints
 	s.Overload.add(&r.Overload)
+	s.Late.add(&r.Late)
 	s.Bucket.add(&r.Bucket)
 	s.Quorum.add(&r.Quorum)
 }

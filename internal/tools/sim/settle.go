@@ -25,6 +25,7 @@ func (w *world) heal() {
 	w.cut = [Most + 1][Most + 1]bool{}
 	for _, n := range w.nodes {
 		n.paused, n.slow = 0, 0
+		n.stalled, n.away = 0, 0
 		n.empty()
 		n.mend()
 	}

@@ -37,7 +37,8 @@
 // Their brokers also forward admin requests, whose invariants are at type forwarding. With six of
 // thirteen seeds the brokers submit writes to the journal, which end late, fail or are torn. In
 // some runs the topic is the copy of a cluster link, as type linkSource describes. Each broker has an
-// I/O scheduler, and with five of seventeen seeds the disks fall behind (see type overload).
+// I/O scheduler, and with five of seventeen seeds the disks fall behind (see type overload). With six
+// of nineteen seeds one replica may flush late (see type lateness).
 package sim
 
 import (
@@ -56,11 +57,13 @@ type Options struct {
 	Seed  uint64
 	Nodes int // number of brokers, Fewest to Most; 0: chosen by the seed
 	// Events is the number of events with faults for each three brokers. Then all faults end. 0:
-	// 4000, or 8000 with a bucket, or 20,000 with transactions.
+	// 4000, or 8000 with a bucket or a late replica, or 20,000 with transactions.
 	Events int
 	// Transactions adds producers and consumers of transactions, and their coordinators.
 	Transactions bool
-	Trace        io.Writer // gets a line for each event; may be nil
+	// AllButOne gives every seed millrace.fsync.replicas=all-but-one, which otherwise only some have.
+	AllButOne bool
+	Trace     io.Writer // gets a line for each event; may be nil
 }
 
 // Limits for the number of brokers.
@@ -123,6 +126,7 @@ type Result struct {
 	Bucket      BucketResult   `json:"bucket"`
 	Quorum      QuorumResult   `json:"controllers"`
 	Overload    OverloadResult `json:"overload"`
+	Late        LateResult     `json:"late"`
 }
 
 const topicName = "t"
@@ -159,6 +163,7 @@ type world struct {
 	forwarding   *forwarding // nil without separate controllers
 	demotions    *demotions  // nil if no broker is demoted
 	overload     *overload   // nil if no disk falls behind
+	late         *lateness   // nil unless a replica may flush late
 	linkSource   *linkSource // nil unless the topic is a copy
 	policy       policy
 	outage       outage
@@ -219,7 +224,7 @@ func Run(o Options) (Result, error) {
 		w.o.Events = 4000
 		if o.Transactions {
 			w.o.Events = 20_000
-		} else if isTiered(o.Seed) {
+		} else if isTiered(o.Seed) || o.AllButOne || allowsLate(o.Seed) {
 			w.o.Events = 8000
 		}
 	}
@@ -237,6 +242,9 @@ func Run(o Options) (Result, error) {
 	}
 	if o.Transactions {
 		w.policy.unclean = false // nothing is promised after an unclean election
+	}
+	if o.AllButOne || allowsLate(o.Seed) {
+		w.late = newLateness(w)
 	}
 	w.tell("%d brokers; the topic has %d replicas, min.insync.replicas=%d, durability %s, unclean elections %v, records deleted %v, hostile network %v",
 		count, w.policy.replicas, w.policy.minISR, w.policy.durability, w.policy.unclean, w.policy.deletes, w.policy.hostile)
@@ -333,9 +341,11 @@ func (w *world) end() {
 	}
 }
 
+func (w *world) hasNewestLevel() bool { return w.hasOutages() || w.late != nil }
+
 // begin starts and registers the brokers, and creates the topic.
 func (w *world) begin() {
-	if w.hasOutages() {
+	if w.hasNewestLevel() {
 		w.controller.commit("the newest level", meta.FirstLevel(w.controller.newest(), Fewest)...)
 	}
 	for _, n := range w.nodes {
@@ -384,6 +394,9 @@ func (w *world) step() {
 	}
 	if w.overload != nil {
 		w.overload.step()
+	}
+	if w.late != nil {
+		w.late.step()
 	}
 	if w.quorum != nil && w.r.IntN(100) < 4 {
 		w.quorum.step()

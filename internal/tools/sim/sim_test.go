@@ -91,6 +91,7 @@ func TestSeedsOfBugs(t *testing.T) {
 		{Seed: 6000004374, Nodes: 6}, // the marks of a log whose folder was gone could not be lowered, and nobody heard
 		{Seed: 200487, Nodes: 5},     // a leader that was alone raised its high watermark after its disk had failed
 		{Seed: 271404, Nodes: 5},     // the error of the read at the end of direct writes was ignored
+		{Seed: 322, Nodes: 6},        // a failed read, which the broker repeated, counted as a loss of unsynced data
 		{Seed: 28392, Nodes: 3},      // the older disk of a linked replica was truncated without a copy after an unclean election
 	} {
 		if _, err := Run(o); err != nil {

@@ -10,6 +10,7 @@ type Violation struct {
 	Seed         uint64   `json:"seed"`
 	Nodes        int      `json:"nodes"`
 	Transactions bool     `json:"transactions,omitempty"` // value of Options.Transactions
+	AllButOne    bool     `json:"all_but_one,omitempty"`  // value of Options.AllButOne
 	Event        int      `json:"event"`
 	What         string   `json:"what"` // begins with the name of the invariant
 	Last         []string `json:"last"` // the events before the violation
@@ -24,6 +25,9 @@ func (v *Violation) Replay() string {
 	command := fmt.Sprintf("millrace sim run --seed %d --nodes %d", v.Seed, v.Nodes)
 	if v.Transactions {
 		command += " --transactions"
+	}
+	if v.AllButOne {
+		command += " --all-but-one"
 	}
 	return command
 }
@@ -66,5 +70,6 @@ func (w *world) fail(format string, a ...any) {
 	}
 	what := fmt.Sprintf(format, a...)
 	w.tell("VIOLATION %s", what)
-	w.failure = &Violation{Seed: w.o.Seed, Nodes: len(w.nodes), Transactions: w.transactions != nil, Event: w.event, What: what, Last: w.last.list()}
+	w.failure = &Violation{Seed: w.o.Seed, Nodes: len(w.nodes), Transactions: w.transactions != nil, AllButOne: w.o.AllButOne,
+		Event: w.event, What: what, Last: w.last.list()}
 }

@@ -1,0 +1,150 @@
+package replica
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/metric"
+)
+
+// This file has the part of each replica in millrace.fsync.replicas=all-but-one. It measures how late
+// the disk is, and tells the leader of the records that wait for an overdue flush.
+
+// ackDelay is the time after which a follower acknowledges records that no flush has acknowledged. A
+// healthy disk is faster, so the leader gets no additional frames. A slower one costs a frame on each
+// stream every few ms. Records that are nearly due go with those that are.
+const (
+	ackDelay = 3 * time.Millisecond
+	ackSlack = time.Millisecond
+)
+
+// unflushedAge knows when the oldest record was appended that is not flushed. It is kept only while the
+// partition allows a late replica, and is written under Partition.mu. Times are in ns, and 0 means none.
+type unflushedAge struct {
+	oldest atomic.Int64
+	next   int64 // the first append that the running flush may not cover
+}
+
+func (a *unflushedAge) noteAppend(now int64) {
+	if a.oldest.Load() == 0 {
+		a.oldest.Store(now)
+	} else if a.next == 0 {
+		a.next = now
+	}
+}
+
+func (a *unflushedAge) at(now int64) time.Duration {
+	if oldest := a.oldest.Load(); oldest != 0 {
+		return time.Duration(now - oldest)
+	}
+	return 0
+}
+
+// noteLatenessLocked measures a flush that has succeeded.
+func (p *Partition) noteLatenessLocked() {
+	if a := &p.unflushedAge; a.oldest.Load() != 0 {
+		p.flushBatch.Load().lateness.Observe(int64(a.at(p.table.o.Flush.o.Clock())))
+		a.oldest.Store(a.next)
+	}
+}
+
+// Lateness describes a disk with partitions that allow a late replica.
+type Lateness struct {
+	Now     time.Duration // the age of the oldest record that the disk has not flushed
+	Flushes metric.Counts // that age at the end of each flush of a partition
+}
+
+// Lateness returns the lateness of the log directories that have had a partition. It takes no lock of
+// a partition, because a blocked write may hold it.
+func (t *Table) Lateness() map[*engine.Dir]*Lateness {
+	f := t.o.Flush
+	disks := map[*engine.Dir]*Lateness{}
+	f.mu.Lock()
+	for _, b := range f.mu.batches {
+		disks[b.dir] = new(Lateness)
+		b.lateness.AddTo(&disks[b.dir].Flushes)
+	}
+	f.mu.Unlock()
+	now := f.o.Clock()
+	t.Each(func(p *Partition) bool {
+		if age, log := p.unflushedAge.at(now), p.Log(); age > 0 && log.FlushedTo() < log.LogEnd() && disks[log.Dir()] != nil {
+			disks[log.Dir()].Now = max(disks[log.Dir()].Now, age)
+		}
+		return true
+	})
+	return disks
+}
+
+// delayedAcks has the followers with records that are not acknowledged. One timer serves all of them,
+// and it runs only while there are any. Its lock is a leaf.
+type delayedAcks struct {
+	o   *FlusherOptions
+	job func() // send, as a func value
+
+	mu          sync.Mutex
+	list, spare []*following
+	armed       bool // the timer or send is running
+}
+
+// delayAckLocked has the records that were just appended acknowledged after ackDelay at the latest.
+func (f *following) delayAckLocked(now int64) {
+	if f.ackDue == 0 {
+		f.ackDue = now + int64(ackDelay)
+	}
+	if f.ackListed {
+		return
+	}
+	f.ackListed = true
+	d := &f.p.table.o.Flush.acks
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.list = append(d.list, f)
+	if !d.armed {
+		d.armed = true
+		d.o.After(ackDelay, d.job)
+	}
+}
+
+// send acknowledges the records that are due, and starts the timer for the others.
+func (d *delayedAcks) send() {
+	d.mu.Lock()
+	list := d.list
+	d.list, d.spare = d.spare[:0], nil
+	d.mu.Unlock()
+	now := d.o.Clock()
+	waiting, next := list[:0], ackDelay
+	for _, f := range list {
+		if wait := f.ackIfDue(now); wait > 0 {
+			waiting = append(waiting, f)
+			next = min(next, wait)
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.list = append(d.list, waiting...)
+	clear(list)
+	d.spare = list
+	if d.armed = len(d.list) > 0; d.armed {
+		d.o.After(next, d.job)
+	}
+}
+
+// ackIfDue returns the time after which it has to be called again, or 0. Beyond MaxLate only flushes
+// are acknowledged, so that the leader stops sending to a disk that stands still.
+func (f *following) ackIfDue(now int64) time.Duration {
+	p := f.p
+	if !p.mu.TryLock() { // a blocked write must not delay the other partitions
+		return ackSlack
+	}
+	defer p.mu.Unlock()
+	if wait := time.Duration(f.ackDue - now); f.ackDue != 0 && wait > ackSlack {
+		return wait
+	}
+	if f.ackDue != 0 && p.mu.following == f && f.state == streaming && p.unflushedAge.at(now) <= MaxLate {
+		f.ackLocked()
+	}
+	f.ackDue, f.ackListed = 0, false
+	return 0
+}
