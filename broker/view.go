@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/netio"
 	"github.com/millrace/millrace/quorum"
+	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )
 
