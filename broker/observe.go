@@ -102,6 +102,8 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.ListenerFailure = s.ListenerFailure
 	node.Refusals = v.reportRefusals()
 	node.Truncations = n.losses.Truncations(observe.MaxTruncations)
+	node.Unconfirmed = n.losses.Unconfirmed(observe.MaxUnconfirmed)
+	node.Level = n.image().Level()
 	node.Links = v.ClusterLinks()
 	node.OldClients = n.oldClients.Report(time.Now())
 	node.Scrub = new(n.scrubber.Status())

@@ -104,11 +104,12 @@ func (c *change) hasOnlyASuspect() bool {
 	return len(c.isr) == 0 && len(c.elr) == 1 && contains(c.comparison.Suspects, c.elr[0])
 }
 
-// AwaitsSecondWitness reports whether a partition has no leader because the only eligible replica that
-// runs is a suspect, while another replica is absent.
-func (im *Image) AwaitsSecondWitness(p *Partition) bool {
-	runs := func(id int32) bool { return im.active(id) && !im.Offline(p, id) }
-	witnesses := pick(p.ELR, runs)
-	return p.Leader == NoLeader && len(witnesses) == 1 && contains(p.comparison().Suspects, witnesses[0]) &&
-		len(pick(p.Replicas, runs)) < len(p.Replicas)
+// AwaitsSecondWitness reports whether a running broker has a suspect replica of a partition that has no
+// leader, while another replica is absent.
+func (im *Image) AwaitsSecondWitness(p *Partition, broker int32) bool {
+	if p.Leader != NoLeader || !contains(p.comparison().Suspects, broker) {
+		return false
+	}
+	isAbsent := func(id int32) bool { return !im.active(id) || im.Offline(p, id) }
+	return !isAbsent(broker) && slices.ContainsFunc(p.Replicas, isAbsent)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/meta"
 )
 
 // This file has the findings and remedies for records that only some replicas have.
@@ -116,6 +117,27 @@ func (s *Snapshot) absentReplicas(matches func(*client.PartitionState) bool) (id
 	}
 	slices.Sort(ids)
 	return ids
+}
+
+// witnessClause says which of the offline partitions wait for a second witness, and why. It is empty
+// if none does.
+func (s *Snapshot) witnessClause(offline []client.PartitionName) string {
+	waits := map[client.PartitionName]bool{}
+	var suspects []int32
+	for _, n := range s.Reported {
+		for _, p := range n.Unconfirmed {
+			waits[client.PartitionName{Topic: p.Topic, Partition: p.Partition}] = true
+		}
+		if len(n.Unconfirmed) > 0 {
+			suspects = append(suspects, n.ID)
+		}
+	}
+	waiting := slices.DeleteFunc(slices.Clone(offline), func(name client.PartitionName) bool { return !waits[name] })
+	if len(waiting) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", waiting for a second witness (%s): broker %s has crashed, and with %s=all-but-one it may lack acknowledged records",
+		client.FormatPartitions(waiting), text.JoinNumbers(suspects), meta.FsyncReplicasSetting)
 }
 
 // offlineRemedy names the brokers for which offline partitions wait, and the command that ends the

@@ -41,11 +41,12 @@ func checkOffline(s *Snapshot) Result {
 	r := Result{Check: OfOffline, Passed: "none of " + text.Counted(len(s.Partitions), "partition"), Gaps: []error{s.Gaps.Topics, s.Gaps.Metadata}}
 	if names := s.AssessPartitions().Offline; names != nil {
 		remedy, hint := s.offlineRemedy(names)
+		why := s.witnessClause(names)
 		r.add(Finding{
 			Severity: Failing,
-			Text:     partitionsThatAre("offline", names),
+			Text:     partitionsThatAre("offline", names) + why,
 			Remedy:   remedy,
-			Detail:   fmt.Sprintf("%s: %s", text.Counted(len(names), "partition"), client.FormatPartitions(names)),
+			Detail:   fmt.Sprintf("%s: %s%s", text.Counted(len(names), "partition"), client.FormatPartitions(names), why),
 			Headline: "there is no leader for " + countWithInternal(names),
 			hint:     hint,
 		})

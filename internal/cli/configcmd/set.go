@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/ops"
 )
 
 // alteration is one change of a setting.
@@ -280,7 +281,21 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 		}
 		done.Changes = append(done.Changes, c)
 	}
+	for _, note := range ops.AllButOneNotes(ctx, cl, r, done.values()) {
+		cli.Tell("note: %s", note)
+	}
 	return done, nil
+}
+
+// values returns the new values by name.
+func (r *resourceChange) values() map[string]string {
+	values := map[string]string{}
+	for _, c := range r.Changes {
+		if c.After != nil {
+			values[c.Name] = *c.After
+		}
+	}
+	return values
 }
 
 // withoutEffect reports whether the change gives a value to a setting that Millrace does not use.

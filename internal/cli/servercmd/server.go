@@ -433,7 +433,11 @@ func banner(w io.Writer, cfg *config.Config, node *broker.Node, admin *adminList
 	if config.ControllerOnly(cfg) {
 		b.WriteString("  role        controller: it holds no partitions, and clients connect to the brokers\n")
 	} else {
-		fmt.Fprintf(&b, "  durability  %s: %s\n", durability, durability.Sentence())
+		sentence := durability.Sentence()
+		if topics, _ := cfg.TopicConfig(nil); topics.AllButOne && durability == config.Fsync { // the defaults are valid
+			sentence += "; with min.insync.replicas of 2 or more, one further replica may flush late"
+		}
+		fmt.Fprintf(&b, "  durability  %s: %s\n", durability, sentence)
 	}
 	notes := cfg.Warnings()
 	if admin.note != "" {

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/ops/links"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/meta"
@@ -157,6 +158,7 @@ func newCreate() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		noteUnusedAllButOne(created)
 		results := topicResults{Schema: "millrace.topic.create/v1"}
 		for _, name := range names {
 			t := created[name]
@@ -171,6 +173,21 @@ func newCreate() *cobra.Command {
 		return results.finish(*output, "created")
 	}
 	return c
+}
+
+// noteUnusedAllButOne names the new topics on which millrace.fsync.replicas has no effect.
+func noteUnusedAllButOne(created kadm.CreateTopicResponses) {
+	var late ops.AllButOne
+	for _, t := range created.Sorted() {
+		values := map[string]string{}
+		for name, c := range t.Configs {
+			values[name] = c.MaybeValue()
+		}
+		late.Add(t.Topic, int(t.ReplicationFactor), values)
+	}
+	for _, note := range late.Unused() {
+		cli.Tell("note: %s", note)
+	}
 }
 
 func newList() *cobra.Command {

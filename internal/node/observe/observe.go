@@ -145,6 +145,11 @@ type Node struct {
 	BrokenPaths []Path `json:"broken_paths,omitempty"`
 	// Truncations has records of this node that their leaders lack, until an operator accepts the loss.
 	Truncations []Truncation `json:"truncations,omitempty"`
+	// Unconfirmed has the replicas that may have lost committed records in a crash, and lead only with
+	// a second witness. Their partitions are offline.
+	Unconfirmed []Replica `json:"unconfirmed,omitempty"`
+	// Level is the level of the cluster in the metadata of this node. Releases up to 0.7.0 leave it out.
+	Level int16 `json:"level,omitempty"`
 	// Clocks has the nodes whose clocks this one knows to be wrong, possibly itself.
 	Clocks []Clock `json:"clocks,omitempty"`
 	// Links has the cluster links. Releases up to 0.5.0 leave it out.

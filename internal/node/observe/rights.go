@@ -59,7 +59,9 @@ func (r *Report) restrict(user Rights) {
 		c := &r.Clients[i]
 		c.Writes, c.Reads = slices.DeleteFunc(c.Writes, hidden), slices.DeleteFunc(c.Reads, hidden)
 	}
-	for _, n := range r.Nodes {
+	for i := range r.Nodes {
+		n := &r.Nodes[i]
+		n.Unconfirmed = slices.DeleteFunc(n.Unconfirmed, func(p Replica) bool { return hidden(p.Topic) })
 		hideTruncatedTopics(n.Truncations, hidden)
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)

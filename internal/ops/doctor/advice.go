@@ -12,9 +12,11 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/ops/throttle"
+	"github.com/millrace/millrace/meta"
 )
 
 // controllerInMetadata is the check of the controller for brokers without a metadata quorum.
@@ -73,6 +75,29 @@ func replicationCheck(s *ops.Snapshot) Check {
 			"create topics with -r 3, and set default.replication.factor=3"}
 	}
 	return Check{name, OK, "every topic has more than one replica", ""}
+}
+
+// allButOneCheck finds the topics on which millrace.fsync.replicas=all-but-one has no effect. found is
+// false if no topic has that setting.
+func allButOneCheck(ctx context.Context, cl *client.Cluster, s *ops.Snapshot) (c Check, found bool) {
+	const name = "late replicas"
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	var a ops.AllButOne
+	err := a.AddPartitions(ctx, cl, s.Partitions)
+	isOld := func(n observe.Node) bool { return n.Level < meta.LateReplicaLevel }
+	switch {
+	case a.Topics == 0:
+		return c, false
+	case err != nil:
+		return Check{name, Skip, problem.Explain(err).Message, ""}, true
+	case len(a.Unused()) > 0:
+		return Check{name, Warn, strings.Join(a.Unused(), "; "), "change these settings, or set " + meta.FsyncReplicasSetting + "=all"}, true
+	case slices.ContainsFunc(s.Reported, isOld):
+		return Check{name, Warn, fmt.Sprintf("%s has no effect until the cluster has level %d", meta.FsyncReplicasSetting, meta.LateReplicaLevel),
+			"upgrade and start all nodes"}, true
+	}
+	return Check{name, OK, "one disk may be late in " + text.Counted(a.Topics, "topic"), ""}.unless(s.Gaps.Topics, s.Gaps.Reports), true
 }
 
 // internalTopicsCheck finds internal topics that their first use cannot create. It only warns,

@@ -144,6 +144,9 @@ func (e *examination) examineRecords(ctx context.Context, s *ops.Snapshot) {
 		e.Report(c)
 	}
 	e.Report(replicationCheck(s).unless(s.Gaps.Topics))
+	if c, found := allButOneCheck(ctx, e.cl, s); found {
+		e.Report(c)
+	}
 	consumers := e.take(ops.OfConsumers)
 	for len(e.pending) > 0 { // a check needs no place of its own
 		e.reportHealth(e.pending[0].Check)
