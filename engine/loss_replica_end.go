@@ -139,12 +139,15 @@ func (l *Log) LostEnd() (committedTo int64, lost bool) {
 // lowerHighWatermark limits the stored high watermark to the end of a log that is being opened. It
 // may be ahead of the log's own flush, and would otherwise cover the records that a later leader
 // puts at the lost offsets. The caller holds slot.mu, and writes the slot.
-func (l *Log) lowerHighWatermark(end int64) {
-	if stored := l.offsets.highWatermark.Load(); stored > end {
-		l.offsets.highWatermark.Store(end)
-		l.slot.record.HighWatermark = end
-		l.files.dir.lostEnds.lowered.Store(l.files.replicaID(), stored)
+func (l *Log) lowerHighWatermark(end int64) (lowered bool) {
+	stored := l.offsets.highWatermark.Load()
+	if stored <= end {
+		return false
 	}
+	l.offsets.highWatermark.Store(end)
+	l.slot.record.HighWatermark = end
+	l.files.dir.lostEnds.lowered.Store(l.files.replicaID(), stored)
+	return true
 }
 
 // LoweredFrom returns the high watermark that the log had stored before a crash, if the recovery has

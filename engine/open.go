@@ -314,7 +314,7 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.checkEpochsOfMissing()
 	r.LogStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.Durable, r.Written = min(l.offsets.syncedTo.Load(), end), end
-	l.lowerHighWatermark(end)
+	lowered := l.lowerHighWatermark(end)
 	r.DropTail()
 	if gaps {
 		r.SetTail(end)
@@ -325,9 +325,9 @@ func (l *Log) prepare(o *opened) (err error) {
 	} else if err != nil {
 		return err
 	}
-	// A power failure has removed records above LogStart. After another one, the old LogStart would
-	// hide the records that are appended from now on.
-	if l.offsets.logStart.Load() > end {
+	// A power failure has removed records below a mark. After another one, the old LogStart would
+	// hide the records that are appended from now on, and the old high watermark would cover them.
+	if l.offsets.logStart.Load() > end || lowered {
 		return l.files.dir.syncTable()
 	}
 	return nil

@@ -100,7 +100,6 @@ func (p *Partition) flush() {
 func (p *Partition) beginFlush() {
 	p.mu.Lock()
 	p.mu.flush.begin()
-	p.unflushedAge.next = 0
 	p.mu.Unlock()
 }
 

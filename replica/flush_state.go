@@ -5,6 +5,7 @@ package replica
 type flushState struct {
 	unflushed  int64 // bytes appended since the last flush began
 	aheadSince int64 // ms: the first append during the running flush; 0: none
+	nextSince  stamp // the first append that the running flush may not cover; see noteUnflushedLocked
 	running    bool  // a flush is queued or running
 	again      bool  // another flush follows the one that is running
 	lazy       bool  // the partition is on the list of Flusher.later
@@ -23,6 +24,7 @@ func (s *flushState) request() (start bool) {
 func (s *flushState) begin() {
 	s.again = false
 	s.unflushed = 0
+	s.nextSince = 0
 }
 
 // noteAppend notes that the disk is behind when appends have come for AheadFor during one flush.

@@ -337,9 +337,9 @@ func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake
 		f.unacked += bytesIn
 		flush, later = p.dirtyLocked(c)
 		flush = flush || p.flushForLeaderLocked(&h, c)
-		if p.mu.state.AllowsLate {
+		if p.mu.state.AllowsLate && c.Durability == config.Fsync {
 			appendedAt := p.table.o.Flush.o.Clock()
-			p.unflushedAge.noteAppend(appendedAt)
+			p.noteUnflushedLocked(appendedAt)
 			f.delayAckLocked(appendedAt)
 		}
 	}

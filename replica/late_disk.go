@@ -2,7 +2,6 @@ package replica
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/engine"
@@ -20,33 +19,35 @@ const (
 	ackSlack = time.Millisecond
 )
 
-// unflushedAge knows when the oldest record was appended that is not flushed. It is kept only while the
-// partition allows a late replica, and is written under Partition.mu. Times are in ns, and 0 means none.
-type unflushedAge struct {
-	oldest atomic.Int64
-	next   int64 // the first append that the running flush may not cover
-}
+// A stamp is a time in µs that wraps around. It can measure 35 minutes, which no running broker waits
+// for a flush, and it fits into the padding of a Partition. 0 means none.
+type stamp = uint32
 
-func (a *unflushedAge) noteAppend(now int64) {
-	if a.oldest.Load() == 0 {
-		a.oldest.Store(now)
-	} else if a.next == 0 {
-		a.next = now
+func stampOf(ns int64) stamp { return stamp(ns / int64(time.Microsecond)) }
+
+// noteUnflushedLocked notes an append to a partition that allows a late replica. now is in ns.
+func (p *Partition) noteUnflushedLocked(now int64) {
+	if p.mu.unflushedSince.Load() == 0 {
+		p.mu.unflushedSince.Store(stampOf(now))
+	} else if p.mu.flush.nextSince == 0 {
+		p.mu.flush.nextSince = stampOf(now)
 	}
 }
 
-func (a *unflushedAge) at(now int64) time.Duration {
-	if oldest := a.oldest.Load(); oldest != 0 {
-		return time.Duration(now - oldest)
+// lateness returns the age of the oldest of these appends that is not flushed, or 0.
+func (p *Partition) lateness(now int64) time.Duration {
+	since := p.mu.unflushedSince.Load()
+	if since == 0 {
+		return 0
 	}
-	return 0
+	return time.Duration(max(int32(stampOf(now)-since), 0)) * time.Microsecond
 }
 
 // noteLatenessLocked measures a flush that has succeeded.
 func (p *Partition) noteLatenessLocked() {
-	if a := &p.unflushedAge; a.oldest.Load() != 0 {
-		p.flushBatch.Load().lateness.Observe(int64(a.at(p.table.o.Flush.o.Clock())))
-		a.oldest.Store(a.next)
+	if p.mu.unflushedSince.Load() != 0 {
+		p.flushBatch.Load().lateness.Observe(int64(p.lateness(p.table.o.Flush.o.Clock())))
+		p.mu.unflushedSince.Store(p.mu.flush.nextSince)
 	}
 }
 
@@ -69,7 +70,7 @@ func (t *Table) Lateness() map[*engine.Dir]*Lateness {
 	f.mu.Unlock()
 	now := f.o.Clock()
 	t.Each(func(p *Partition) bool {
-		if age, log := p.unflushedAge.at(now), p.Log(); age > 0 && log.FlushedTo() < log.LogEnd() && disks[log.Dir()] != nil {
+		if age, log := p.lateness(now), p.Log(); age > 0 && log.FlushedTo() < log.LogEnd() && disks[log.Dir()] != nil {
 			disks[log.Dir()].Now = max(disks[log.Dir()].Now, age)
 		}
 		return true
@@ -142,7 +143,7 @@ func (f *following) ackIfDue(now int64) time.Duration {
 	if wait := time.Duration(f.ackDue - now); f.ackDue != 0 && wait > ackSlack {
 		return wait
 	}
-	if f.ackDue != 0 && p.mu.following == f && f.state == streaming && p.unflushedAge.at(now) <= MaxLate {
+	if f.ackDue != 0 && p.mu.following == f && f.state == streaming && p.lateness(now) <= MaxLate {
 		f.ackLocked()
 	}
 	f.ackDue, f.ackListed = 0, false

@@ -71,7 +71,6 @@ type Partition struct {
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
 	acknowledged  atomic.Int64 // written under mu: see Acknowledged
 	role          atomic.Int64 // written under mu: the leader epoch and flags such as roleLeads
-	unflushedAge  unflushedAge
 
 	mu struct {
 		sync.Mutex
@@ -93,6 +92,8 @@ type Partition struct {
 
 		opensForReport    bool // logEnd waits for the log
 		hasWatchersToTell bool // reads may have a watcher that has not been told of a change
+
+		unflushedSince atomic.Uint32 // a stamp, which may be loaded without mu: see lateness
 	}
 	wasInSync bool        // the replica has been in the ISR since the start; guarded by Table.mu
 	listed    bool        // the partition is in Table.replicated; guarded by Table.mu
@@ -248,8 +249,8 @@ func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, byt
 		p.mu.flush.unflushed += int64(bytes)
 		p.countAppendLocked(int64(bytes), a.LastOffset-a.BaseOffset+1)
 		p.mu.flush.noteAppend(o.Now)
-		if p.mu.state.AllowsLate {
-			p.unflushedAge.noteAppend(p.table.o.Flush.o.Clock())
+		if p.mu.state.AllowsLate && c.Durability == config.Fsync {
+			p.noteUnflushedLocked(p.table.o.Flush.o.Clock())
 		}
 		now, later := p.dirtyLocked(c)
 		flushNow, flushLater = flushNow || now, later

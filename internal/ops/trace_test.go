@@ -33,6 +33,7 @@ import (
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
 //	link BROKER [PROBLEM]...
+//	unconfirmed BROKER TOPIC               its replica waits for a second witness
 //	gap PART [denied]
 //	show CHECK                             also prints that check if it has no finding
 //
@@ -132,6 +133,8 @@ func (c *tracedCluster) apply(words []string) {
 		}
 		s.At = time.Unix(1_800_000_000, 0)
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
+	case "unconfirmed":
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
 	case "link":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Links: []observe.Link{{Name: "old", Problems: words[2:]}}})
 	case "gap":

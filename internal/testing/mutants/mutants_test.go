@@ -37,6 +37,9 @@ const simulator = "internal/tools/sim TestSeeds -sim.hours 8"
 // tieredSimulator runs the seeds with a bucket.
 const tieredSimulator = "internal/tools/sim TestTieredSeeds -sim.tiered 200"
 
+// lateSimulator runs seeds in which one replica flushes late.
+const lateSimulator = "internal/tools/sim TestLateReplicas -sim.late 600"
+
 // guards lists the guards. killer is the test that fails without the guard: its package, its name
 // and its flags. The text with occurs once in file, and without replaces it.
 var guards = []struct{ name, killer, file, with, without string }{
@@ -52,6 +55,42 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"a restarted replica leads only after a comparison", "internal/tools/sim TestOutages", "meta/election.go",
 		" && !slices.Contains(c.comparison.Doubted, id)",
 		""},
+	{"late: a suspect does not lead alone", lateSimulator, "meta/late.go",
+		"	if c.was.AllowsLate {\n",
+		"	if false {\n"},
+	{"late: the wait of a lone suspect has no limit", lateSimulator, "meta/best_log.go",
+		"len(silent) > 0 && (loneSuspect || (needsThird && lacksCommitted))",
+		"len(silent) > 0 && needsThird && lacksCommitted"},
+	{"late: none below a minimum of two", lateSimulator, "meta/late.go",
+		"minISR >= leastFlushes && inSync > minISR",
+		"inSync > max(minISR, leastFlushes)"},
+	{"late: two witnesses with a suspect wait for the third", "meta TestTwoWitnessesWithASuspectWaitForTheThird", "meta/best_log.go",
+		"witnesses == 2 && suspects > 0",
+		"false"},
+	{"late: a reassignment shrinks after all flushes", "meta TestAReassignmentShrinksOnlyAfterAllHaveFlushed", "meta/late.go",
+		"		needed = max(minISR, leastFlushes)\n",
+		"		needed = 0\n"},
+	{"late: a suspect is no copy in a reassignment", "meta TestASuspectIsNoCopyInAReassignment", "meta/late.go",
+		"(c.allowsLate || overlap(elr, c.comparison.Suspects))",
+		"c.allowsLate"},
+	{"late: a suspect is no copy of a damaged leader", "meta TestASuspectDoesNotReplaceADamagedLeader", "meta/directories.go",
+		" && !c.hasOnlyASuspect()",
+		""},
+	{"late: never the only replica in a second rack", lateSimulator, "replica/late.go",
+		" && id != p.mu.leading.late.rackKeeper",
+		""},
+	{"late: the permission outlasts the setting", "replica TestThePermissionEndsAfterAllFlushes", "replica/late.go",
+		"if p.storedToLocked(c) >= max(p.highWatermark.Load(), p.mu.epochStart) {",
+		"if true {"},
+	{"late: it needs level 10", "meta TestALateReplicaNeedsLevelTen", "meta/alter_partition.go",
+		"ask.AllowsLate != nil && im.Level() < LateReplicaLevel",
+		"false"},
+	{"late: by one second at most", lateSimulator, "replica/late.go",
+		"len(s.marks) > 0 && now-s.marks[0].at > int64(MaxLate)",
+		"false"},
+	{"late: a recovery lowers the high watermark", "engine TestARecoveryLowersAHighWatermarkAboveTheEnd", "engine/open.go",
+		"l.lowerHighWatermark(end)",
+		"false"},
 	{"fillers: a new copy of a backup takes none in place of records", "test/losses TestCluster -story ^restored-and-lost$", "internal/tools/backup/fillers.go",
 		"if !s.mustKeep(r.earlier, b) {",
 		"if true {"},

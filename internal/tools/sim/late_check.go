@@ -70,9 +70,8 @@ func (l *lateness) checkCommit(leader *node) {
 			c.look(n)
 		}
 	}
-	stored := slices.DeleteFunc(slices.Clone(m.ISR), func(id int32) bool {
-		return !c.isUnknown(id) && max(c.safe(&c.logs[id]), l.hadFlushed[id]) < c.committedEnd()
-	})
+	storedTo := func(id int32) int64 { return max(c.safe(&c.logs[id]), l.hadFlushed[id]) }
+	stored := slices.DeleteFunc(slices.Clone(m.ISR), func(id int32) bool { return !c.isUnknown(id) && storedTo(id) < c.committedEnd() })
 	if len(stored) == len(m.ISR) {
 		return
 	}
@@ -81,7 +80,7 @@ func (l *lateness) checkCommit(leader *node) {
 	if late == leader.id {
 		w.sum.Late.LeaderCommits++
 	}
-	oldest := l.committedAt[len(below(c.committed, c.safe(&c.logs[late])))]
+	oldest := l.committedAt[len(below(c.committed, storedTo(late)))]
 	sharesRack := func(id int32) bool { return l.rack(id) == l.rack(stored[0]) }
 	switch {
 	case !wantsLate(leader.known.TopicByName(topicName)) || w.policy.minISR < 2 || len(stored) < max(w.policy.minISR, len(m.ISR)-1):
