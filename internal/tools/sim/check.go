@@ -79,6 +79,7 @@ func (c *checker) committedEnd() int64 { return end(c.committed) }
 // again.
 func (c *checker) remember(n *node) {
 	c.look(n)
+	c.w.late.noteStored(n)
 	s := &c.logs[n.id]
 	if c.w.policy.fsync() || n.lossy {
 		s.written = s.flushed
@@ -106,9 +107,7 @@ func (c *checker) halfCut(n *node, is bool) {
 
 // forget drops the known state after the disk or the replica was lost.
 func (c *checker) forget(n *node) {
-	if l := c.w.late; l != nil {
-		l.hadFlushed[n.id] = max(l.hadFlushed[n.id], c.safe(&c.logs[n.id]))
-	}
+	c.w.late.noteStored(n)
 	c.logs[n.id] = seen{}
 }
 

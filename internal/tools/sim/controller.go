@@ -172,7 +172,7 @@ func (c *controller) commit(what string, rs ...meta.Record) {
 		}
 		was := old.TopicByName(topicName)
 		if was != nil {
-			c.w.late.checkRemovals(was.Partition(0), p)
+			c.w.late.noteChange(was.Partition(0), p)
 		}
 		if was != nil && was.Partition(0).LastUncleanEpoch != p.LastUncleanEpoch {
 			c.w.tell("that was an unclean election: acknowledged records may be lost")

@@ -37,8 +37,8 @@ type lateness struct {
 	racks int
 	// committedAt has the time in ms at which each batch of checker.committed was committed.
 	committedAt []int64
-	// hadFlushed is the end of the stored records of each broker before it has lost its replica.
-	hadFlushed [Most + 1]int64
+	// hadStored is the largest end of the stored records that each broker has had before a loss.
+	hadStored [Most + 1]int64
 }
 
 // timer is a call of FlusherOptions.After.

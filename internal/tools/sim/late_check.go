@@ -51,6 +51,13 @@ func (l *lateness) checkCandidates() {
 	}
 }
 
+// noteStored runs before a broker may lose records, for which a leader may still count it. l may be nil.
+func (l *lateness) noteStored(n *node) {
+	if l != nil {
+		l.hadStored[n.id] = max(l.hadStored[n.id], l.w.check.safe(&l.w.check.logs[n.id]))
+	}
+}
+
 // noteCommits stores the time of the batches that were just committed. l may be nil.
 func (l *lateness) noteCommits() {
 	for l != nil && len(l.committedAt) < len(l.w.check.committed) {
@@ -70,7 +77,7 @@ func (l *lateness) checkCommit(leader *node) {
 			c.look(n)
 		}
 	}
-	storedTo := func(id int32) int64 { return max(c.safe(&c.logs[id]), l.hadFlushed[id]) }
+	storedTo := func(id int32) int64 { return max(c.safe(&c.logs[id]), l.hadStored[id]) }
 	stored := slices.DeleteFunc(slices.Clone(m.ISR), func(id int32) bool { return !c.isUnknown(id) && storedTo(id) < c.committedEnd() })
 	if len(stored) == len(m.ISR) {
 		return
@@ -92,11 +99,20 @@ func (l *lateness) checkCommit(leader *node) {
 	}
 }
 
-// checkRemovals runs for each change of the partition. l may be nil.
-func (l *lateness) checkRemovals(was, is *meta.Partition) {
-	if l == nil || slices.Equal(was.Replicas, is.Replicas) {
+// noteChange runs for each decision of the controller. l may be nil.
+func (l *lateness) noteChange(was, is *meta.Partition) {
+	if l == nil {
 		return
 	}
+	if was.AllowsLate != is.AllowsLate {
+		l.w.tell("one replica may be late: %t", is.AllowsLate)
+	}
+	if !slices.Equal(was.Replicas, is.Replicas) {
+		l.checkRemoval(was, is)
+	}
+}
+
+func (l *lateness) checkRemoval(was, is *meta.Partition) {
 	c := &l.w.check
 	if c.unclean || l.w.policy.unclean || l.w.outage.victim != nil || slices.ContainsFunc(was.Replicas, c.isUnknown) {
 		return
