@@ -70,7 +70,8 @@ func main() {
 	flag.IntVar(&s.pairs, "pairs", 0, "pairs of runs in each step; 0: as the step has it")
 	flag.StringVar(&s.commit, "commit", "", "the commit of the binary")
 	flag.BoolVar(&s.small, "small", false, "only try the machinery with tiny loads, and write the documents to DIR/page")
-	flag.StringVar(&s.profile, "profile", pageProfile, "the modelled volume: cloud, small, laptop or free")
+	flag.StringVar(&s.profile, "profile", pageProfile, "the modelled volume: cloud, uneven, small, laptop or free")
+	volumeGiB := flag.Int("volume-gib", 8, "the capacity of the volume of -serve-volume in GiB")
 	serveVolume := flag.Bool("serve-volume", false, "act as the modelled volume, whose steps start this process itself")
 	only := flag.String("steps", "", "measure only these tables or steps, such as java or java-keys, and print them")
 	pageOnly := flag.Bool("page", false, "measure nothing, and write the documents from the stored summary")
@@ -87,7 +88,7 @@ func main() {
 	case s.dir != "" && (s.old != "" || s.profile != pageProfile):
 		err = errors.New("the documents compare with Kafka on the profile " + pageProfile + ": omit -dir")
 	case *serveVolume:
-		err = volume.Serve(s.profile, !s.small)
+		err = volume.Serve(s.profile, *volumeGiB<<30, !s.small)
 	case *pageOnly:
 		var stored *summary.Summary
 		if stored, err = summary.Read("."); err == nil {

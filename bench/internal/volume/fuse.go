@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -66,9 +67,9 @@ type disk struct {
 }
 
 // Serve is the process that New starts. It responds to the FUSE requests on its standard input until
-// the volume is removed. With prefault it first touches all its memory, so that no page fault
-// delays a measured request.
-func Serve(profileName string, prefault bool) error {
+// the volume is removed. The capacity is in bytes, all of them in memory. With prefault it first
+// touches that memory, so that no page fault delays a measured request.
+func Serve(profileName string, capacity int, prefault bool) error {
 	if err := Check(profileName); err != nil {
 		return err
 	}
@@ -80,7 +81,8 @@ func Serve(profileName string, prefault bool) error {
 	if err != nil {
 		return fmt.Errorf("the volume needs %d GiB of memory: %w", capacity>>30, err)
 	}
-	d := &disk{limiter: limiter{profile: profiles[profileName]}, blocks: blocks}
+	random := rand.New(rand.NewPCG(rand.Uint64(), 0)) // each disk pauses at its own times
+	d := &disk{limiter: limiter{profile: profiles[profileName], random: random}, blocks: blocks}
 	ended := make(chan error, queueDepth)
 	for range queueDepth {
 		go func() { ended <- d.serve(unix.Stdin) }()
@@ -121,7 +123,7 @@ func (d *disk) handle(opcode uint32, in []byte) ([]byte, unix.Errno) {
 	case opInit:
 		return encode(initOut{Major: 7, Minor: 31, Flags: initFlags, MaxBackground: 128, CongestionThreshold: 96, MaxWrite: maxWrite, MaxPages: 256}), 0
 	case opGetattr:
-		return encode(attrOut{ValidSeconds: 3600, Inode: 1, Size: capacity, Mode: unix.S_IFREG | 0o600, Links: 1}), 0
+		return encode(attrOut{ValidSeconds: 3600, Inode: 1, Size: uint64(len(d.blocks)), Mode: unix.S_IFREG | 0o600, Links: 1}), 0
 	case opOpen:
 		return encode(openOut{Flags: openFlags}), 0
 	case opStatfs:
@@ -145,9 +147,11 @@ func (d *disk) handle(opcode uint32, in []byte) ([]byte, unix.Errno) {
 // await delays a read or a write as the profile demands, and returns its blocks. Both requests
 // begin with a file handle, a position and a size.
 func (d *disk) await(in []byte, latency time.Duration) []byte {
+	capacity := uint64(len(d.blocks))
 	from := min(native.Uint64(in[8:]), capacity)
 	to := min(from+uint64(native.Uint32(in[16:])), capacity)
-	sleepUntil(d.admit(time.Now(), int64(from), int(to-from)).Add(latency))
+	begin := d.admit(time.Now(), int64(from), int(to-from))
+	sleepUntil(d.completion(begin, latency))
 	return d.blocks[from:to]
 }
 

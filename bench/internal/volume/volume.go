@@ -26,10 +26,7 @@ import (
 	"github.com/millrace/millrace/internal/tools/sickdisk"
 )
 
-const (
-	capacity   = 8 << 30 // bytes, all of them in memory
-	queueDepth = 32
-)
+const queueDepth = 32
 
 // Check returns an error if this process cannot make a volume with the profile.
 func Check(profileName string) error {
@@ -43,7 +40,7 @@ func Check(profileName string) error {
 // undoes everything when its input ends, which also happens if this process is killed. That includes
 // the settings of the device, because they would outlive the volume, and the expiry of dirty pages.
 // That gets Linux's default of 30 s, because some virtual machines have 600 s, which hides the kernel's
-// write-back.
+// write-back. Of several volumes only the first changes the expiry, so they can end in any order.
 const mountScript = `trap '' PIPE
 unmount() {
   for _ in $(seq 200); do umount "$1" 2>/dev/null && return; sleep 0.05; done
@@ -65,7 +62,8 @@ tune "$block/queue/nr_requests" "$2"
 tune "$block/queue/write_cache" "$3"
 tune "$block/bdi/max_ratio" 100
 tune "$block/bdi/strict_limit" 0
-tune /proc/sys/vm/dirty_expire_centisecs 3000
+expiry=/proc/sys/vm/dirty_expire_centisecs
+[ "$(cat $expiry)" = 3000 ] || tune $expiry 3000
 mkfs.ext4 -q -m 0 -J size=256 -E nodiscard,lazy_itable_init=1,lazy_journal_init=1 "$device" >&2
 mount -o noatime,noinit_itable "$device" disk
 undo="unmount disk; $undo"
@@ -152,6 +150,9 @@ func (v *Volume) mount(p profile) error {
 
 // Path returns the directory at which the volume is mounted.
 func (v *Volume) Path() string { return filepath.Join(v.dir, "disk") }
+
+// Pid returns the id of the process that serves the blocks.
+func (v *Volume) Pid() int { return v.server.Process.Pid }
 
 // LimitDirtyPages limits the bytes that wait in the page cache for this volume. 0 lifts the limit.
 func (v *Volume) LimitDirtyPages(bytes int) error {
