@@ -93,9 +93,9 @@ audit: build ## each API in its largest ordinary form on one large node, where n
 KAFKABENCH = $(GO) run ./bench/internal/kafkabench -millrace $(BIN) -commit '$(COMMIT)' -pairs $(or $(PAIRS),0) $(if $(SMALL),-small)
 
 # The steps are kept by commit, so a second call continues an interrupted run.
-bench-kafka: build ## measure BENCHMARKS.md beside Apache Kafka, the sizing and the tuning, and write those pages; 45 minutes, resumable; needs root; STEPS="everyday java": only these, for bench-page; SMALL=1 DIR=folder: only try it there
+bench-kafka: build ## measure BENCHMARKS.md beside Apache Kafka, the sizing and the tuning, and write those pages; 45 minutes, resumable; needs root; STEPS="everyday java": only these, for bench-page; STEPS=three-replicas: measure and store only that table, in 8 minutes, with RATE records/s (200); SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
-	@$(KAFKABENCH) -steps '$(STEPS)' -dir $(or $(DIR),dist/bench-kafka/$(COMMIT)$(if $(PAIRS),-$(PAIRS))$(if $(SMALL),-small))
+	@$(KAFKABENCH) -steps '$(STEPS)' $(if $(RATE),-replicas-rate $(RATE)) -dir $(or $(DIR),dist/bench-kafka/$(COMMIT)$(if $(RATE),-rate$(RATE))$(if $(PAIRS),-$(PAIRS))$(if $(SMALL),-small))
 
 bench-neighbours: build ## print the latency of one client beside each of five noisy neighbours, beside Apache Kafka; 14 minutes; PAIRS=N CASES="alone large"
 	@test/compat/setup.sh kafka

@@ -53,11 +53,13 @@ type cluster struct {
 	warm      bool      // the cluster has had its first warm-up
 	parent    string    // directory in which dir is made
 	dir       string
+	disks     []string // a directory for the data of each node; nil: the data are in dir
+	settings  []string // further settings of each node
 	nodes     []*brokerproc.Process
 	addresses []string
 
 	// A single broker has a further listener with TLS. So do the nodes of a secure cluster, which also
-	// replicate over TLS. Only Millrace can be secure.
+	// replicate over TLS.
 	secure          bool
 	secureAddresses []string
 	trust           *tls.Config
@@ -162,6 +164,10 @@ func (c *cluster) start(ctx context.Context, nodes int) (err error) {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			return err
 		}
+		data := filepath.Join(dir, "data")
+		if c.disks != nil {
+			data = filepath.Join(c.disks[i], filepath.Base(c.dir))
+		}
 		listeners := "PLAINTEXT://" + at.Clients[i]
 		settings := slices.DeleteFunc(at.Settings(i), func(setting string) bool { return strings.HasPrefix(setting, "listeners=") })
 		if tlsSettings != nil {
@@ -169,6 +175,7 @@ func (c *cluster) start(ctx context.Context, nodes int) (err error) {
 			settings = append(settings, tlsSettings...)
 		}
 		settings = append(settings, fmt.Sprint("log.segment.delete.delay.ms=", deleteDelay.Milliseconds()))
+		settings = append(settings, c.settings...)
 		if c.frequentRetention {
 			settings = append(settings, fmt.Sprint("log.retention.check.interval.ms=", retentionInterval.Milliseconds()))
 		}
@@ -176,19 +183,21 @@ func (c *cluster) start(ctx context.Context, nodes int) (err error) {
 			if nodes > 1 {
 				listeners += ",CONTROLLER://" + at.Controllers[i]
 			}
-			if c.secure { // the loads for sizing leave the nodes too few cores to judge each other's speed
-				settings = append(settings, "millrace.demotion.enable=false", "broker.session.timeout.ms=20000")
-			}
 			settings = append(settings, "listeners="+listeners, "millrace.admin.listener=off") // three nodes cannot share its port
-			command := append([]string{c.binary, "server", "--data-dir", filepath.Join(dir, "data")}, brokerproc.Options(settings...)...)
+			command := append([]string{c.binary, "server", "--data-dir", data}, brokerproc.Options(settings...)...)
 			c.nodes = append(c.nodes, brokerproc.Listening(dir, at.Clients[i], command...))
 			continue
+		}
+		controllerProtocol := "PLAINTEXT"
+		if c.secure {
+			controllerProtocol = "SSL"
+			settings = append(settings, "inter.broker.listener.name=SSL")
 		}
 		// The later of two settings applies, so the port of the script is not used.
 		settings = slices.Concat([]string{kafkaScript, "start", dir, "1", "controller.quorum.voters=1@" + at.Controllers[0]}, settings, []string{
 			"listeners=" + listeners + ",CONTROLLER://" + at.Controllers[i], "advertised.listeners=" + listeners,
-			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL", "replica.socket.receive.buffer.bytes=-1",
-			"log.initial.task.delay.ms=1000"})
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:" + controllerProtocol, "replica.socket.receive.buffer.bytes=-1",
+			"log.initial.task.delay.ms=1000", "log.dirs=" + data})
 		node := brokerproc.Listening(dir, at.Clients[i], settings...)
 		node.Env = append(os.Environ(), "CLUSTER_ID=bWlsbHJhY2UtYmVuY2ghIQ")
 		c.nodes = append(c.nodes, node)

@@ -6,6 +6,8 @@
 //
 // The run consists of steps. Each step stores its rows in a file, so an interrupted run continues
 // with the next step. All steps must be of one build, and the documents show no other figures.
+// The exception is the step three-replicas. It runs only on request and replaces only its own table,
+// which names its commit.
 //
 // With -old it compares two builds of Millrace instead, and only prints the tables. `make
 // bench-against` runs that.
@@ -43,6 +45,8 @@ type session struct {
 	pairs   int      // pairs of runs in each step; 0: the step's own number
 	only    []string // names of tables or of steps; empty: those of the documents
 
+	replicasRate int // records a second in the step three-replicas
+
 	frequentRetention bool // a selected step needs retentionInterval
 
 	running map[int][2]*cluster // running clusters by the number of nodes
@@ -71,6 +75,7 @@ func main() {
 	flag.StringVar(&s.commit, "commit", "", "the commit of the binary")
 	flag.BoolVar(&s.small, "small", false, "only try the machinery with tiny loads, and write the documents to DIR/page")
 	flag.StringVar(&s.profile, "profile", pageProfile, "the modelled volume: cloud, uneven, small, laptop or free")
+	flag.IntVar(&s.replicasRate, "replicas-rate", defaultReplicasRate, "records a second in the step three-replicas")
 	volumeGiB := flag.Int("volume-gib", 8, "the capacity of the volume of -serve-volume in GiB")
 	serveVolume := flag.Bool("serve-volume", false, "act as the modelled volume, whose steps start this process itself")
 	only := flag.String("steps", "", "measure only these tables or steps, such as java or java-keys, and print them")
@@ -85,6 +90,8 @@ func main() {
 	switch {
 	case s.pairs < 0:
 		err = errors.New("the number of pairs must not be negative")
+	case s.replicasRate <= 0:
+		err = errors.New("the rate of three-replicas must be positive")
 	case s.dir != "" && (s.old != "" || s.profile != pageProfile):
 		err = errors.New("the documents compare with Kafka on the profile " + pageProfile + ": omit -dir")
 	case *serveVolume:
@@ -95,7 +102,7 @@ func main() {
 			err = stored.Write(".", ".")
 		}
 	case *partial:
-		err = s.writeDocuments()
+		err = s.writeDocuments(".")
 	default:
 		err = s.run(ctx)
 	}
@@ -113,25 +120,29 @@ type start struct {
 // begin notes the commit and the machine in the directory, or checks that its steps are of this
 // commit.
 func (s *session) begin() error {
-	if s.commit == "" || (!s.small && len(s.only) == 0 && strings.HasSuffix(s.commit, "-dirty")) {
+	if s.commit == "" || (!s.small && (len(s.only) == 0 || s.storesReplicas()) && strings.HasSuffix(s.commit, "-dirty")) {
 		return fmt.Errorf("the page names one commit, and the binary is of %q: commit the changes first", s.commit)
 	}
 	if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
 	first, err := stored(filepath.Join(s.dir, "start.json"), func() (start, error) {
-		f := host.Read(os.TempDir())
-		machine := fmt.Sprintf("%s, %s. An fdatasync of 4 KiB takes %.0f us", f, f.Go, f.Costs.Sync)
-		run := summary.Run{Command: "make bench-kafka", Commit: s.commit, Date: time.Now().UTC().Format(time.DateOnly), Machine: machine}
-		if s.pairs > 0 {
-			run.Command += fmt.Sprint(" PAIRS=", s.pairs)
-		}
-		return start{run, s.small}, nil
+		return start{s.describeRun("make bench-kafka", os.TempDir()), s.small}, nil
 	})
 	if err == nil && (first.Commit != s.commit || first.Small != s.small) {
 		return fmt.Errorf("%s has steps of commit %s (small: %v): remove it, or choose another DIR", s.dir, first.Commit, first.Small)
 	}
 	return err
+}
+
+// describeRun returns the origin of figures that are measured now, with the data in dataDir.
+func (s *session) describeRun(command, dataDir string) summary.Run {
+	if s.pairs > 0 {
+		command += fmt.Sprint(" PAIRS=", s.pairs)
+	}
+	f := host.Read(dataDir)
+	machine := fmt.Sprintf("%s, %s. An fdatasync of 4 KiB takes %.0f us", f, f.Go, f.Costs.Sync)
+	return summary.Run{Command: command, Commit: s.commit, Date: time.Now().UTC().Format(time.DateOnly), Machine: machine}
 }
 
 // selected returns the steps that the user has named. The default is the steps of the documents, or
@@ -156,7 +167,7 @@ func (s *session) selected() ([]step, error) {
 func (s *session) prepare(ctx context.Context, steps []step) error {
 	has := func(name string) bool { return slices.ContainsFunc(steps, func(st step) bool { return st.is(name) }) }
 	s.frequentRetention = has("peak")
-	if has("volume") || has(summary.SickTable) {
+	if has("volume") || has(summary.SickTable) || has(summary.ReplicasTable) {
 		if err := volume.Check(s.profile); err != nil {
 			return err
 		}
@@ -200,13 +211,15 @@ func (s *session) run(ctx context.Context) error {
 	}
 	fmt.Printf("%s\n%s", all.Markdown(s.names()), all.UsageMarkdown(s.names()))
 	switch {
+	case s.storesReplicas() && len(failures) == 0:
+		return s.storeReplicas(".", &all)
 	case s.dir == "" || len(s.only) > 0:
 		return errors.Join(failures...)
 	case len(failures) > 0:
 		return fmt.Errorf("%w\nthe same command continues with the missing steps, and `make bench-page DIR=%s` writes the documents without them",
 			errors.Join(failures...), s.dir)
 	}
-	return s.writeDocuments()
+	return s.writeDocuments(".")
 }
 
 // storedStep returns the rows of a step. It does not measure a stored step again.
@@ -239,8 +252,8 @@ func (s *session) measureStep(ctx context.Context, st step) (t summary.Table, er
 func (s *session) fileOf(st step) string { return filepath.Join(s.dir, st.String()+".json") }
 
 // writeDocuments replaces the summary and the documents by the steps in the directory. No earlier
-// figure remains, so all tables are of one commit.
-func (s *session) writeDocuments() error {
+// figure remains, so all tables are of one commit, except the table that names its own.
+func (s *session) writeDocuments(root string) error {
 	first, err := stored(filepath.Join(s.dir, "start.json"), func() (start, error) { return start{}, fmt.Errorf("%s has no steps", s.dir) })
 	if err != nil {
 		return err
@@ -260,15 +273,24 @@ func (s *session) writeDocuments() error {
 		}
 		all.Tables[st.table].Add(part)
 	}
+	if earlier, err := summary.Read(root); err == nil && earlier.Tables[summary.ReplicasTable] != nil {
+		all.Tables[summary.ReplicasTable] = earlier.Tables[summary.ReplicasTable]
+	}
 	if ids := all.MissingInReadme(); len(ids) > 0 {
 		log.Printf("the README lacks the rows %s", ids)
 	}
-	to := "."
-	if first.Small {
+	return s.write(root, all)
+}
+
+// write writes a summary and its documents to the repository at root. Those of a small run go to
+// the directory of the steps instead.
+func (s *session) write(root string, all *summary.Summary) error {
+	to := root
+	if all.Small {
 		to = filepath.Join(s.dir, "page")
 	}
 	log.Printf("writing %s", filepath.Join(to, "BENCHMARKS.md"))
-	return all.Write(".", to)
+	return all.Write(root, to)
 }
 
 // stored returns the value in a file. If there is no such file, it makes the value and stores it.

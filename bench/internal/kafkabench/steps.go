@@ -38,11 +38,12 @@ func backlog(bytes int64) bench.Spec {
 }
 
 // onRequest has the tables and steps that the documents leave out, because a run has only time for
-// those that tell most. Three JVMs on two cores also never finish compiling, so the latencies with
-// three replicas favour Millrace.
+// those that tell most. Three JVMs on two cores also do not finish compiling in the usual warm-up,
+// so the table replicas favours Millrace. The step three-replicas has a long one, and is stored by
+// a run of its own.
 var onRequest = []string{"java", "loads-tls", "loads-single", "transactions", "durability", "peak", "groups", "slow", "replicas",
 	"footprint-connections", "footprint-partitions", "volume-keys", "volume-peak",
-	"neighbours-catchup", "neighbours-describe", "neighbours-exporter", "neighbours-churn"}
+	"neighbours-catchup", "neighbours-describe", "neighbours-exporter", "neighbours-churn", summary.ReplicasTable}
 
 // buildSteps has the tables and steps that compare two builds by default.
 var buildSteps = []string{"everyday", "bursts", "loads", "java", "transactions-100", "peak", "footprint-start", "replicas", "failover", "footprint-memory"}
@@ -57,7 +58,7 @@ func (s *session) documentSteps() []step {
 // start of three nodes until their memory is read. The neighbours leave thousands of topics in them.
 func (s *session) steps() []step {
 	return slices.Concat(s.singleBrokerSteps(), s.replicatedSteps(), []step{{"footprint", "memory", 1, s.idleMemory}},
-		s.volumeSteps(), s.sizingSteps(), s.tuningSteps(), s.neighbourSteps(), s.sickSteps())
+		s.volumeSteps(), s.sizingSteps(), s.tuningSteps(), s.neighbourSteps(), s.sickSteps(), []step{{"three", "replicas", 0, s.threeReplicas}})
 }
 
 // latencies returns the percentiles of a load, followed by other figures. The short runs that

@@ -104,13 +104,18 @@ func (s *session) measureOnVolume(ctx context.Context, vc volumeCase) (t summary
 	return t, err
 }
 
-// startOnVolume makes the volume, starts both brokers on it, and warms up Kafka's JIT compiler.
-func (s *session) startOnVolume(ctx context.Context) error {
+// newVolume makes a volume whose blocks a copy of this program serves, with further flags.
+func (s *session) newVolume(profile string, flags ...string) (*volume.Volume, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if s.volume, err = volume.New(s.profile, self, "-serve-volume", "-profile", s.profile, fmt.Sprint("-small=", s.small)); err != nil {
+	return volume.New(profile, append([]string{self, "-serve-volume", "-profile", profile, fmt.Sprint("-small=", s.small)}, flags...)...)
+}
+
+// startOnVolume makes the volume, starts both brokers on it, and warms up Kafka's JIT compiler.
+func (s *session) startOnVolume(ctx context.Context) (err error) {
+	if s.volume, err = s.newVolume(s.profile); err != nil {
 		return err
 	}
 	s.onVolume = s.newClusters(s.volume.Path())

@@ -30,6 +30,7 @@ func (s *Summary) page() (page string, err error) {
 	unused := maps.Clone(s.Tables)
 	delete(unused, SizingTable)
 	delete(unused, TuningTable)
+	delete(unused, ReplicasTable)
 	page = placeholder.ReplaceAllStringFunc(pageText, func(line string) string {
 		switch name := strings.Trim(line, "{}\n"); name {
 		case "lead":
@@ -50,13 +51,14 @@ func (s *Summary) page() (page string, err error) {
 			return text
 		}
 	})
+	page = strings.Replace(page, "{{"+ReplicasTable+"}}\n", replicasMarkdown(s.table(ReplicasTable)), 1)
 	for name := range unused {
 		err = errors.Join(err, fmt.Errorf("page.txt has no place for the table %s", name))
 	}
 	return page, err
 }
 
-// all returns the content of all tables, in the order of the page.
+// all returns the content of all tables of the summary's run, in the order of the page.
 func (s *Summary) all() *Table {
 	all := new(Table)
 	for _, name := range placeholder.FindAllStringSubmatch(pageText, -1) {
@@ -72,7 +74,8 @@ func (s *Summary) lead() string {
 	if len(s.Tables) == 0 {
 		return "`make bench-kafka` measures all tables that compare with Kafka.\n"
 	}
-	lead := wrap(fmt.Sprintf("All tables that compare with Kafka were measured by `%s` with commit %s on %s.", s.Run.Command, s.Run.Commit, s.Run.Date), "")
+	lead := wrap(fmt.Sprintf("The tables that compare with Kafka were measured by `%s` with commit %s on %s, unless they name another run.",
+		s.Run.Command, s.Run.Commit, s.Run.Date), "")
 	if s.Small {
 		lead += "\n**This run had SMALL=1. Its figures mean nothing.**\n"
 	}

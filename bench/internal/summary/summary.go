@@ -23,7 +23,8 @@ const Schema = "millrace.bench.summary/v4"
 // Path is the place of the summary in the repository.
 const Path = "bench/results/summary.json"
 
-// Summary has everything that the documents show. All its figures are of one run.
+// Summary has everything that the documents show. All its figures are of one run, except those of
+// a table that has its own.
 type Summary struct {
 	Schema string `json:"schema"`
 	// Small is set for a run that only tries the machinery. Its figures mean nothing.
@@ -42,6 +43,7 @@ type Run struct {
 
 // Table has the rows of one table, and remarks below it.
 type Table struct {
+	Run   Run      `json:"run,omitzero"` // set only if the table is not of the run of the summary
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`
 	Usage []Usage  `json:"usage,omitempty"` // usage of each workload; the manual has one table for all
@@ -54,6 +56,7 @@ type Table struct {
 
 // Add appends the content of another table.
 func (t *Table) Add(part Table) {
+	t.Run = cmp.Or(part.Run, t.Run)
 	t.Rows = append(t.Rows, part.Rows...)
 	t.Notes = append(t.Notes, part.Notes...)
 	t.Usage = append(t.Usage, part.Usage...)

@@ -120,6 +120,7 @@ func TestEveryTableHasItsPlace(t *testing.T) {
 
 func TestAPartOfTheStepsMakesAPage(t *testing.T) {
 	s := invented()
+	s.Tables[ReplicasTable] = inventedReplicas(1, false)
 	delete(s.Tables, "bursts")
 	page, err := s.page()
 	if err != nil || strings.Count(page, notMeasured) != 1 {

@@ -1,0 +1,57 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// ReplicasTable is the name of the table "Three replicas", and of the step that measures it. It has
+// the same figures for each of the FsyncReplicas, one setting after the other. The README and the
+// manual do not quote it, because it is of another run than their figures.
+const ReplicasTable = "three-replicas"
+
+// FsyncReplicas has the values of millrace.fsync.replicas that the table compares with Kafka.
+var FsyncReplicas = [2]string{"all", "all-but-one"}
+
+// IdleID is the id of the first setting's row with the idle cores.
+const IdleID = "idle"
+
+// starvedIdleCores is the number of idle cores below which the latencies of a run are mostly waits
+// for a processor.
+const starvedIdleCores = 0.5
+
+// replicasMarkdown returns the figures of Kafka beside those of both settings, the ratios unless
+// Kafka was starved, and the origin of the figures.
+func replicasMarkdown(t *Table) string {
+	if len(t.Rows) == 0 {
+		return notMeasured
+	}
+	figures := [][]string{{"figure", Brokers[0], "Millrace, `" + FsyncReplicas[0] + "`", "Millrace, `" + FsyncReplicas[1] + "`"}}
+	ratios := [][]string{{"Millrace divided by Kafka", "ratio", "from", "to", "better"}}
+	starved := false
+	perSetting := len(t.Rows) / len(FsyncReplicas)
+	for i, first := range t.Rows[:perSetting] {
+		second := t.Rows[perSetting+i]
+		first.Label = strings.TrimPrefix(first.Label, FsyncReplicas[0]+", ")
+		first.Disturbed = first.Disturbed || second.Disturbed
+		figures = append(figures, []string{first.label(), first.cell(0), first.cell(1), second.cell(1)})
+		if first.ID == IdleID {
+			starved = first.Behind[0] || slices.ContainsFunc(first.Pairs, func(idle [2]float64) bool { return idle[0] < starvedIdleCores })
+			continue
+		}
+		for setting, r := range []Row{first, second} {
+			ratios = append(ratios, append([]string{first.Label + ", `" + FsyncReplicas[setting] + "`"}, r.verdict(Brokers)...))
+		}
+	}
+	text := markdown(figures) + "\n"
+	if starved {
+		text += wrap(fmt.Sprintf("**Kafka was starved of CPU time, so this table gives no ratio.** It left less than %v cores idle in a run, "+
+			"or did not keep up. Its latencies include waits for a processor, and would be lower on a larger machine.", starvedIdleCores), "")
+	} else {
+		text += fmt.Sprintf("Kafka left at least %v cores idle in each run, so it does not count as starved of CPU time.\n\n", starvedIdleCores)
+		text += markdown(ratios)
+	}
+	origin := fmt.Sprintf("Measured by `%s` with commit %s on %s. Machine: %s. ", t.Run.Command, t.Run.Commit, t.Run.Date, t.Run.Machine)
+	return t.withNotes(text + "\n" + wrap(origin+legend(text), ""))
+}
