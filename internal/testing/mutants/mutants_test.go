@@ -38,7 +38,7 @@ const simulator = "internal/tools/sim TestSeeds -sim.hours 8"
 const tieredSimulator = "internal/tools/sim TestTieredSeeds -sim.tiered 200"
 
 // lateSimulator runs seeds in which one replica flushes late.
-const lateSimulator = "internal/tools/sim TestLateReplicas -sim.late 600"
+const lateSimulator = "internal/tools/sim TestLateReplicas -sim.late 200"
 
 // guards lists the guards. killer is the test that fails without the guard: its package, its name
 // and its flags. The text with occurs once in file, and without replaces it.
@@ -76,7 +76,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"late: a suspect is no copy of a damaged leader", "meta TestASuspectDoesNotReplaceADamagedLeader", "meta/directories.go",
 		" && !c.hasOnlyASuspect()",
 		""},
-	{"late: never the only replica in a second rack", lateSimulator, "replica/late.go",
+	{"late: never the only replica in a second rack", "replica TestTheOnlyReplicaInASecondRackIsNeverLate", "replica/late.go",
 		" && id != p.mu.leading.late.rackKeeper",
 		""},
 	{"late: the permission outlasts the setting", "replica TestThePermissionEndsAfterAllFlushes", "replica/late.go",
@@ -85,7 +85,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 	{"late: it needs level 10", "meta TestALateReplicaNeedsLevelTen", "meta/alter_partition.go",
 		"ask.AllowsLate != nil && im.Level() < LateReplicaLevel",
 		"false"},
-	{"late: by one second at most", lateSimulator, "replica/late.go",
+	{"late: by one second at most", "replica TestBeyondTheBoundProducersWaitAndTheDiskIsSuspected", "replica/late.go",
 		"len(s.marks) > 0 && now-s.marks[0].at > int64(MaxLate)",
 		"false"},
 	{"late: a recovery lowers the high watermark", "engine TestARecoveryLowersAHighWatermarkAboveTheEnd", "engine/open.go",

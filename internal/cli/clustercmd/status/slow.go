@@ -169,6 +169,9 @@ func (d *slowDocument) text(since time.Duration) string {
 	}
 	for _, disk := range d.Saturated {
 		fmt.Fprintf(&b, "%-10s%s\n", "now", cli.Printable(disk.Sentence()))
+		if !d.hasWaitedFor(disk.Node) { // a replica may be allowed to flush late
+			fmt.Fprintf(&b, "%-10snone of the slow requests has waited for it\n", "")
+		}
 	}
 	for _, s := range d.Stalls {
 		s.write(&b)
@@ -182,6 +185,16 @@ func (d *slowDocument) text(since time.Duration) string {
 		fmt.Fprintf(&b, "and %s more; --limit 0 lists all\n", text.Thousands(int64(d.MoreStalls)))
 	}
 	return b.String()
+}
+
+// hasWaitedFor reports whether a slow request may have waited for the disk of a broker.
+func (d *slowDocument) hasWaitedFor(node int32) bool {
+	for _, t := range d.Totals {
+		if slices.Contains(t.Nodes, node) {
+			return true
+		}
+	}
+	return false
 }
 
 // write describes a stall by its slowest request.

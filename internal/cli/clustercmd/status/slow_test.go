@@ -22,6 +22,18 @@ func TestSlowBeginsWithASaturatedDisk(t *testing.T) {
 	}
 }
 
+func TestSlowDoesNotBlameADiskForWhichNoRequestHasWaited(t *testing.T) {
+	for follower, blamed := range map[int32]bool{2: true, 3: false} {
+		report := observe.Report{
+			Saturated: []observe.SaturatedDisk{{Node: 2, Directory: "/data"}},
+			Slow:      []recorder.Slow{{Node: 1, Cause: recorder.Follower, Follower: follower}},
+		}
+		if got := new(slowFilter).document(&report).text(time.Hour); strings.Contains(got, "none of the slow requests has waited for it") == blamed {
+			t.Errorf("a request has waited for broker %d:\n%s", follower, got)
+		}
+	}
+}
+
 func TestSlowNamesTheOccupantAsText(t *testing.T) {
 	address := netip.MustParseAddrPort("192.0.2.1:7")
 	for want, o := range map[string]recorder.Occupant{
