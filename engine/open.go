@@ -327,7 +327,8 @@ func (l *Log) prepare(o *opened) (err error) {
 	}
 	// A power failure has removed records below a mark. After another one, the old LogStart would
 	// hide the records that are appended from now on, and the old high watermark would cover them.
-	if l.offsets.logStart.Load() > end || lowered {
+	// Without Config.Durable, the first flush of the log syncs the table in time.
+	if l.offsets.logStart.Load() > end || (lowered && l.files.config.Load().Durable) {
 		return l.files.dir.syncTable()
 	}
 	return nil

@@ -224,13 +224,24 @@ func (x *contest) rank(a, b *report) int {
 		},
 		// The last epoch of a short log may be the corruption at which its recovery has stopped.
 		func(a, b *report) bool { return x.isShort(b) && !x.isShort(a) && x.counted(a).End > x.counted(b).End },
-		// If the gap is real, the other witness has all committed records, too.
-		func(a, b *report) bool { return a.reachesGapOf(b) && !x.isShort(a) },
+		x.disputesGap,
 	)
 	if order != 0 {
 		return order
 	}
 	return compareEnds(x.counted(a), x.counted(b))
+}
+
+// disputesGap reports whether witness a outranks a log that ends with an unverified gap. If the gap is
+// real, a has all committed records, too. A suspect may have been late instead, so it needs a second log
+// that reaches the gap.
+func (x *contest) disputesGap(a, b *report) bool {
+	reaches := func(r *report) bool { return r.reachesGapOf(b) && !x.isShort(r) }
+	if !reaches(a) {
+		return false
+	}
+	confirms := func(r *report) bool { return r != a && x.isEligible(r) && reaches(r) }
+	return !contains(x.comparison.Suspects, a.broker) || slices.ContainsFunc(x.reports, confirms)
 }
 
 // hasCorruptEpoch reports whether a log ends with a leader epoch that the partition has not reached.

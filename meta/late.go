@@ -89,8 +89,8 @@ func (c *change) copiesOnDisk(elr []int32) int {
 }
 
 // keepsEnoughCopies reports whether a change that removes replicas leaves min.insync.replicas copies of
-// the committed records, or as many as there were. While a replica may be late, one that has just left
-// the ISR may hold the second copy, so the change waits until the leader gives the permission back.
+// the committed records on disk, or one for each present member of the ISR and the ELR. While a replica
+// may be late or is a suspect, one that has left the ISR may hold the second copy, so the change waits.
 func (c *change) keepsEnoughCopies(minISR int) bool {
 	needed := min(minISR, len(c.was.ISR)+len(c.was.ELR))
 	if c.allowsLate {

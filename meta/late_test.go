@@ -198,6 +198,19 @@ func TestAStoredHighWatermarkProvesThatASuspectIsShort(t *testing.T) {
 	c.expect(1, 2)
 }
 
+// A cluster link copies the gaps of a compacted topic, so the last committed batch may follow one.
+func TestOnlyTwoSuspectsOutrankAnUnverifiedGap(t *testing.T) {
+	gap := withUnverifiedGap(5, wholeLog)
+	for leader, second := range map[int32]LogEnd{1: gap, 2: lateLog} {
+		c := newLate(t)
+		c.crashAll()
+		c.start(1, gap)
+		c.start(2, second)
+		c.start(3, lateLog)
+		c.expect(leader)
+	}
+}
+
 // The controller takes the permission from the partition, whatever its own settings say.
 func TestSuspicionDoesNotDependOnTheSettings(t *testing.T) {
 	c := newLate(t)

@@ -130,11 +130,15 @@ func (c *change) revert() *Refusal {
 	case len(c.isr)+len(elr) == 0:
 		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because it would require an unclean leader election.",
 			c.topic.Name, c.number)
-	case !removesNone && !c.keepsEnoughCopies(minISR):
+	case removesNone || c.keepsEnoughCopies(minISR):
+		return nil
+	case c.copiesOnDisk(elr) < len(c.isr)+len(elr):
+		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because one of its old replicas may have "+
+			"flushed late, which leaves too few copies. Try again in a few seconds, or when another old replica is in sync.", c.topic.Name, c.number)
+	default:
 		return refused(wire.InvalidReplicaAssignment, "Unable to revert partition assignment for %s:%d because only %d of its old replicas have all "+
 			"records, of the %d that min.insync.replicas asks for.", c.topic.Name, c.number, c.copiesOnDisk(elr), minISR)
 	}
-	return nil
 }
 
 // ReassigningPartition is a partition with a reassignment in progress.

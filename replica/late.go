@@ -26,8 +26,10 @@ type lateState struct {
 	// asked is set when the leader has asked for a change of AllowsLate. A refused request is repeated
 	// only after the next Tick or image.
 	asked bool
-	// spared is the replica with the least progress at the last attempt to commit, or NoFollower.
-	spared int32
+	// spared is the replica whose flush the last attempt to commit has passed, if hasSpared is set.
+	// NoFollower stands for the leader.
+	spared    int32
+	hasSpared bool
 	// marks say when the records were committed that some replica has not flushed, oldest first.
 	marks []lateMark
 }
@@ -37,7 +39,7 @@ type lateMark struct{ from, at int64 }
 
 func (s *lateState) update(m *meta.Partition, im *meta.Image) {
 	s.inSync = m.SettledISRSize()
-	s.asked = false
+	s.asked, s.hasSpared = false, false
 	s.rackKeeper = meta.NoLeader
 	if !m.AllowsLate {
 		return
@@ -96,10 +98,10 @@ func (p *Partition) committableLocked(c *config.TopicConfig) (to int64, slowest 
 		return flushedByAll, late
 	}
 	// The requests have waited for either of two flushes. The one that has ended counts, not the late one.
-	if p.mu.acks.slowest == late {
+	if p.mu.acks.slowest == late && l.late.hasSpared {
 		p.mu.acks.slowest = l.late.spared
 	}
-	l.late.spared = late
+	l.late.spared, l.late.hasSpared = late, true
 	return to, slowest
 }
 

@@ -12,8 +12,8 @@ import (
 // the disk is, and tells the leader of the records that wait for an overdue flush.
 
 // ackDelay is the time after which a follower acknowledges records that no flush has acknowledged. A
-// healthy disk is faster, so the leader gets no additional frames. A slower one costs a frame on each
-// stream every few ms. Records that are nearly due go with those that are.
+// healthy disk is mostly faster, so the leader gets few additional frames. A slower one costs a frame
+// on each stream every few ms. Records that are due within ackSlack go with those that are due now.
 const (
 	ackDelay = 3 * time.Millisecond
 	ackSlack = time.Millisecond
@@ -133,11 +133,11 @@ func (d *delayedAcks) send() {
 }
 
 // ackIfDue returns the time after which it has to be called again, or 0. Beyond MaxLate only flushes
-// are acknowledged, so that the leader stops sending to a disk that stands still.
+// are acknowledged, so that the leader stops sending to a stalled disk.
 func (f *following) ackIfDue(now int64) time.Duration {
 	p := f.p
 	if !p.mu.TryLock() { // a blocked write must not delay the other partitions
-		return ackSlack
+		return ackDelay
 	}
 	defer p.mu.Unlock()
 	if wait := time.Duration(f.ackDue - now); f.ackDue != 0 && wait > ackSlack {

@@ -253,9 +253,10 @@ func TestTheLeaderWaitsForThePermission(t *testing.T) {
 	if x.commitsWithoutThird() {
 		t.Fatal("a replica is late, and the controller does not know")
 	}
+	w := x.partition(1).mu.acks.last
 	x.grant(true)
-	if p := x.partition(1); p.HighWatermark() != p.Log().LogEnd() {
-		t.Fatal("the permission does not commit the waiting record")
+	if w.queued || w.Times.Follower != 3 {
+		t.Fatalf("the record has waited for the third disk until the permission came: %+v", w)
 	}
 }
 

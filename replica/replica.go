@@ -430,7 +430,8 @@ func (t *Table) configure(tp *Topic, set map[string]string) bool {
 		t.o.Log.Warn("some settings of a topic are not valid here", "topic", tp.Name, "err", err)
 	}
 	if tp.Internal {
-		// Offsets and transactions are flushed whatever the settings say, and on the broker's terms.
+		// Offsets and transactions are flushed whatever the settings say. Only the broker's setting
+		// lets one of their replicas be late.
 		defaults, _ := t.o.Config(nil) // without settings of a topic there is no error
 		c.Durability, c.AllButOne = config.Fsync, defaults.AllButOne
 	}

@@ -136,8 +136,8 @@ func (s *Snapshot) witnessClause(offline []client.PartitionName) string {
 	if len(waiting) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", waiting for a second witness (%s): broker %s has crashed, and with %s=all-but-one it may lack acknowledged records",
-		client.FormatPartitions(waiting), text.JoinNumbers(suspects), meta.FsyncReplicasSetting)
+	return fmt.Sprintf(", waiting for a second witness (%s): with %s=all-but-one, broker %s may have lost acknowledged records in a crash",
+		client.FormatPartitions(waiting), meta.FsyncReplicasSetting, text.JoinNumbers(suspects))
 }
 
 // offlineRemedy names the brokers for which offline partitions wait, and the command that ends the
@@ -147,6 +147,10 @@ func (s *Snapshot) offlineRemedy(offline []client.PartitionName) (remedy, hint s
 	if absent := s.absentReplicas((*client.PartitionState).Offline); absent != nil {
 		remedy = fmt.Sprintf("start broker %s, which may have the records of the offline partitions; if that is impossible, %s",
 			text.JoinNumbers(absent), election)
+		return remedy, remedy
+	}
+	if s.witnessClause(offline) != "" { // all brokers run, so the awaited replica is on a failed disk
+		remedy = "repair or replace the failed log directory, and restart its broker; if that is impossible, " + election
 		return remedy, remedy
 	}
 	remedy = "start the brokers of these partitions; millrace cluster partitions --offline lists them; if all run and one logs a corrupt log " +

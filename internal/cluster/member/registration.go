@@ -122,13 +122,14 @@ func (br *Broker) registration(im *meta.Image) (_ *controllerRequest, err error)
 	}
 	r := &meta.Registration{ClusterID: br.o.Metadata.ClusterID(), Broker: b, PreviousEpoch: br.start.previousEpoch, Level: meta.NewestLevel}
 	r.Intact, r.KnowsDefaults = !br.tailLost(), true
-	r.StoppedCleanly = !slices.ContainsFunc(br.o.Dirs, func(d *engine.Dir) bool { return d.BrokerEpoch() != r.PreviousEpoch })
 	r.Copied = br.quorum.Restored() && slices.ContainsFunc(br.o.All, func(d *engine.Dir) bool { return !d.Clean() })
 	r.Copied = r.Copied || slices.ContainsFunc(br.o.All, (*engine.Dir).JournalWasDamaged)
 	if was := im.Broker(br.id); was != nil && br.refetchSource != nil {
 		// The proof of the previous epoch was in the lost log. The replicas may lead where no other can.
 		r.PreviousEpoch, r.Copied = was.Epoch, true
 	}
+	hasCrashed := func(d *engine.Dir) bool { return d.BrokerEpoch() < 0 || d.BrokerEpoch() != r.PreviousEpoch }
+	r.StoppedCleanly = !slices.ContainsFunc(br.o.Dirs, hasCrashed)
 	r.Broker.Directories, r.Broker.Cordoned = br.o.Dirs.Working(), br.cordons().Directories
 	r.Missing = br.options.Missing || len(br.o.Dirs.Working()) < len(br.o.Dirs)
 	return &controllerRequest{Register: r}, nil

@@ -170,7 +170,7 @@ func (d *slowDocument) text(since time.Duration) string {
 	for _, disk := range d.Saturated {
 		fmt.Fprintf(&b, "%-10s%s\n", "now", cli.Printable(disk.Sentence()))
 		if !d.hasWaitedFor(disk.Node) { // a replica may be allowed to flush late
-			fmt.Fprintf(&b, "%-10snone of the slow requests has waited for it\n", "")
+			fmt.Fprintf(&b, "%-10snone of the listed requests has waited for it\n", "")
 		}
 	}
 	for _, s := range d.Stalls {
