@@ -124,6 +124,10 @@ func (s *socket) Close() error {
 // NetConn returns the socket after Detach, as tls.Conn.NetConn does.
 func (s *socket) NetConn() net.Conn { return s.direct }
 
+// SetNetConn replaces the socket after Detach, so that the new owner can drive crypto/tls in its own
+// way. No other call of the connection may be running.
+func (s *socket) SetNetConn(conn net.Conn) { s.direct = conn }
+
 // LocalAddr implements net.Conn, as do the next four.
 func (s *socket) LocalAddr() net.Addr {
 	if s.direct == nil {

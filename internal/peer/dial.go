@@ -142,7 +142,7 @@ func (d *Dialer) connect(ctx context.Context, address string, control func(netwo
 	}
 	if d.TLS != nil {
 		if config := d.TLS(host); config != nil {
-			secure := tls.Client(conn, config)
+			secure := tls.Client(&dialedCarrier{conn}, config)
 			if err := secure.HandshakeContext(ctx); err != nil {
 				_ = conn.Close()
 				return nil, &SetupError{Address: address, err: err}

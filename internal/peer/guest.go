@@ -20,13 +20,10 @@ type Guest struct {
 	err    error
 }
 
-// errNothing is the result of a read that may not wait.
-var errNothing = errors.New("no bytes have arrived")
-
 // Host calls read with a Guest, which gives frames of up to largest bytes to receive. receive must not
-// block. The Guest is nil with TLS, and without a thread.
+// block. The Guest is nil without a thread.
 func (s *Stream) Host(t *solo.Thread, largest int, receive func(h *Header, body []byte) error, read func(*Guest) error) (err error) {
-	if s.socket == nil || t == nil {
+	if t == nil {
 		return read(nil)
 	}
 	g := &Guest{s: s, largest: min(largest, readBuffer-HeaderSize), receive: receive}
@@ -41,7 +38,7 @@ func (s *Stream) Host(t *solo.Thread, largest int, receive func(h *Header, body 
 // Stay returns when the caller has to read the next frame by itself, or with the error of receive or of
 // the socket.
 func (g *Guest) Stay() error {
-	if g == nil || g.s.r.Buffered() > 0 {
+	if g == nil || g.s.r.Buffered() > 0 || g.s.sessionHasMore() {
 		return nil
 	}
 	g.heard = time.Now()
@@ -79,5 +76,9 @@ func (g *Guest) serve() (stay bool) {
 		err = g.receive(&g.header, frame[HeaderSize:size:size])
 	}
 	g.err = err
-	return err == nil
+	return err == nil && !s.sessionHasMore()
 }
+
+// sessionHasMore reports whether crypto/tls may hold a record or an error. The socket would not
+// become readable for those, so the thread would not notice them.
+func (s *Stream) sessionHasMore() bool { return s.session != nil && !s.session.drained }

@@ -13,15 +13,15 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 )
 
-// socket is the connection of a stream without TLS. It is outside of Go's poller, so that a frame
-// wakes only the thread that reads it. One goroutine reads, and one at a time sends.
+// socket is the TCP connection of a stream. It is outside of Go's poller, so that a frame wakes
+// only the thread that reads it. One goroutine reads, and one at a time sends.
 type socket struct {
 	file  *os.File // keeps the descriptor open until the last call of raw has returned
 	raw   syscall.RawConn
 	input *sleep.Input
 	full  bool // the last read has filled its buffer, so more bytes are likely
 	// noWait makes Read return errNothing instead of waiting. waited is the part of Silence that has
-	// passed before the next Read. A Guest sets both.
+	// passed before the next Read. A Guest sets both, and a session sets noWait.
 	noWait bool
 	waited time.Duration
 	// in and out are kept here to avoid a closure for each call.
@@ -29,6 +29,17 @@ type socket struct {
 
 	liveness *liveness
 }
+
+// nothingError is the type of errNothing. It is a temporary net.Error, after which crypto/tls keeps
+// the part of a record that it has, and continues with it at the next call.
+type nothingError struct{}
+
+func (nothingError) Error() string   { return "no bytes have arrived" }
+func (nothingError) Timeout() bool   { return true }
+func (nothingError) Temporary() bool { return true }
+
+// errNothing is the result of a read that may not wait.
+var errNothing net.Error = nothingError{}
 
 // call has the arguments and results of a system call.
 type call struct {
@@ -117,6 +128,17 @@ func (s *socket) send(fd uintptr) {
 	if c.err == unix.EAGAIN || c.err == unix.EINTR {
 		c.err = nil
 	}
+}
+
+// sendAll sends all bytes, and waits for room as push does.
+func (s *socket) sendAll(b []byte, flags int) error {
+	n, err := s.try(b, flags)
+	if err != nil || n == len(b) {
+		return err
+	}
+	return s.push(len(b)-n, func(fd, from int) (int, error) {
+		return unix.SendmsgN(fd, b[n+from:], nil, nil, flags|unix.MSG_NOSIGNAL)
+	})
 }
 
 // push calls send until length bytes have left. Each wait for room takes at most Silence.

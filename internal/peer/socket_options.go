@@ -24,22 +24,20 @@ const (
 
 // tuner sets the options of a stream's socket. The stream works without them, so errors are ignored.
 type tuner struct {
-	raw   syscall.RawConn // nil if the connection has no socket
+	raw   syscall.RawConn
 	paced bool
 }
 
 func newTuner(raw syscall.RawConn) tuner {
 	t := tuner{raw: raw}
-	if raw != nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
-	}
+	_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
 	t.paceLongPath()
 	return t
 }
 
 // paceLongPath turns pacing on if the path is long by now. The kernel cannot turn it off again.
 func (t *tuner) paceLongPath() {
-	if t.paced || t.raw == nil {
+	if t.paced {
 		return
 	}
 	_ = t.raw.Control(func(fd uintptr) {

@@ -22,75 +22,58 @@ const (
 )
 
 // Stream is one connection between two brokers, with or without TLS. One goroutine reads, and one
-// sends in Talk. Without TLS other goroutines may send in its place with Visit.
+// sends in Talk. Other goroutines may send in its place with Visit.
 type Stream struct {
-	conn   *tls.Conn // nil without TLS
-	socket *socket   // nil with TLS
-	r      *bufio.Reader
-	body   []byte
+	socket  *socket
+	session *session // nil without TLS
+	r       *bufio.Reader
+	body    []byte
 
 	liveness liveness
 
-	turn  sync.Mutex // held while sending; guards the fields below
-	out   []byte     // buffer for outgoing frames
-	piece []byte     // see scratch; nil before its first use
-	rest  []byte     // the part of out that a visit could not send
-	over  bool       // Close was called
-	tuner tuner
+	turn   sync.Mutex // held while sending; guards the fields below
+	out    []byte     // buffer for outgoing frames
+	piece  []byte     // see scratch; nil before its first use
+	unsent []byte     // the bytes of a visit that the socket has not taken, encrypted if there is TLS
+	rest   []byte     // frames that a visit has taken but not encrypted
+	over   bool       // Close was called
+	tuner  tuner
 }
 
-// NewStream returns a stream that owns the connection.
+// NewStream returns a stream that owns the connection. A connection with TLS must come from a
+// Dialer or from netio.
 func NewStream(conn net.Conn) (*Stream, error) {
-	s := &Stream{liveness: liveness{created: time.Now()}}
-	switch c := conn.(type) {
-	case *tls.Conn:
-		s.conn = c
-		if socket := socketBelow(c); socket != nil {
-			raw, _ := socket.SyscallConn() // it is nil after an error
-			s.tuner = newTuner(raw)
-		}
-		s.r = bufio.NewReaderSize(timedReader{c, &s.liveness}, readBuffer)
-	case *net.TCPConn:
-		var err error
-		if s.socket, err = takeSocket(c, &s.liveness); err != nil {
-			return nil, err
-		}
-		s.tuner = newTuner(s.socket.raw)
-		s.r = bufio.NewReaderSize(s.socket, readBuffer)
-	default:
+	var below carrier
+	secure, _ := conn.(*tls.Conn)
+	if secure != nil {
+		below, _ = secure.NetConn().(carrier)
+	}
+	if below != nil {
+		conn = below.NetConn()
+	}
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
 		return nil, fmt.Errorf("peer: %T is not a TCP connection", conn)
 	}
+	s := &Stream{liveness: liveness{created: time.Now()}}
+	var err error
+	if s.socket, err = takeSocket(tcp, &s.liveness); err != nil {
+		return nil, err
+	}
+	s.tuner = newTuner(s.socket.raw)
+	var source io.Reader = s.socket
+	if secure != nil {
+		s.session = newSession(secure, below, s.socket)
+		source = s.session
+	}
+	s.r = bufio.NewReaderSize(source, readBuffer)
 	return s, nil
-}
-
-// timedReader waits for bytes as long as liveness allows.
-type timedReader struct {
-	conn     net.Conn
-	liveness *liveness
-}
-
-func (r timedReader) Read(p []byte) (n int, err error) {
-	err = r.liveness.await(0, func(timeout time.Duration) error {
-		err := r.conn.SetReadDeadline(time.Now().Add(timeout))
-		if err == nil {
-			n, err = r.conn.Read(p)
-		}
-		if n > 0 {
-			return nil // A lasting error comes again with the next read.
-		}
-		return err
-	})
-	return n, err
 }
 
 // Close ends the stream, so Read and Write return. A later visit takes no frames, which belong to
 // the next stream. Any goroutine may call it that does not hold turn.
-func (s *Stream) Close() (err error) {
-	if s.socket != nil {
-		err = s.socket.close()
-	} else {
-		err = closeNow(s.conn)
-	}
+func (s *Stream) Close() error {
+	err := s.socket.close()
 	s.turn.Lock()
 	s.over = true
 	s.turn.Unlock()
@@ -153,21 +136,14 @@ func (s *Stream) Write(frames []byte, file vfs.Slice) error {
 	if len(frames)+file.Length >= maxUnsent {
 		s.tuner.paceLongPath()
 	}
-	if s.socket == nil {
+	if s.session != nil {
 		return s.encrypt(frames, file)
 	}
 	flags := 0
 	if file.Length > 0 {
 		flags = unix.MSG_MORE
 	}
-	n, err := s.socket.try(frames, flags)
-	if err == nil && n < len(frames) {
-		frames = frames[n:]
-		err = s.socket.push(len(frames), func(fd, from int) (int, error) {
-			return unix.SendmsgN(fd, frames[from:], nil, nil, flags|unix.MSG_NOSIGNAL)
-		})
-	}
-	if err != nil || file.Length == 0 {
+	if err := s.socket.sendAll(frames, flags); err != nil || file.Length == 0 {
 		return err
 	}
 	return s.socket.push(file.Length, func(fd, from int) (int, error) {
@@ -222,10 +198,11 @@ func (s *Stream) encrypt(frames []byte, file vfs.Slice) error {
 			}
 			n, at = n+m, at+m
 		}
-		if err := s.conn.SetWriteDeadline(time.Now().Add(Silence)); err != nil {
+		sealed, err := s.session.seal(b[:n])
+		if err != nil {
 			return err
 		}
-		if _, err := s.conn.Write(b[:n]); err != nil {
+		if err := s.socket.sendAll(sealed, 0); err != nil {
 			return err
 		}
 	}

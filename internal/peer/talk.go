@@ -59,6 +59,13 @@ func (s *Stream) sendHeartbeat() error {
 func (s *Stream) sendAll(next Next) error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
+	if unsent := s.unsent; len(unsent) > 0 {
+		s.unsent = nil
+		s.liveness.noteSending()
+		if err := s.socket.sendAll(unsent, 0); err != nil {
+			return err
+		}
+	}
 	for {
 		frames := s.rest
 		file := vfs.Slice{}
@@ -79,23 +86,32 @@ func (s *Stream) sendAll(next Next) error {
 	}
 }
 
+// maxVisitSeal is the most bytes that one visit encrypts. The visitor may be an event loop, so a
+// backlog or a large Piece is left to Talk. One result of Next for a follower that is in sync stays
+// below it.
+const maxVisitSeal = 192 << 10
+
 // Visit sends small frames in the place of Talk, on the goroutine that has just produced them,
 // which saves a switch of threads. It does not wait. If it returns false, the caller wakes Talk.
 func (s *Stream) Visit(next Next) bool {
-	if s.socket == nil || !s.turn.TryLock() {
-		return false // writing with TLS may wait, and Talk may already have called next
+	if !s.turn.TryLock() {
+		return false // Talk may already have called next
 	}
 	defer s.turn.Unlock()
-	if s.over || len(s.rest) > 0 {
+	if s.over || len(s.unsent) > 0 || len(s.rest) > 0 {
 		return false
 	}
-	for {
+	for taken := 0; ; {
 		frames, _, more := next(s.out[:0], false)
 		s.keep(frames)
 		if len(frames) > 0 {
 			s.liveness.noteSending()
-			if n, err := s.socket.try(frames, 0); err != nil || n < len(frames) {
-				s.rest = frames[n:] // Talk gets the same error
+			taken += len(frames)
+			if s.session != nil && taken > maxVisitSeal {
+				s.rest = frames
+				return false
+			}
+			if !s.try(frames) {
 				return false
 			}
 		}
@@ -106,6 +122,25 @@ func (s *Stream) Visit(next Next) bool {
 			return true
 		}
 	}
+}
+
+// try sends frames without waiting. If it returns false, Talk sends the rest, or gets the same
+// error.
+func (s *Stream) try(frames []byte) bool {
+	bytes := frames
+	if s.session != nil {
+		var err error
+		if bytes, err = s.session.seal(frames); err != nil {
+			s.rest = frames
+			return false
+		}
+	}
+	n, _ := s.socket.try(bytes, 0) // n is 0 after an error
+	if n < len(bytes) {
+		s.unsent = bytes[n:]
+		return false
+	}
+	return true
 }
 
 // keep stores the buffer for the next frames, unless it is large.
