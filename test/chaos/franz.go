@@ -25,19 +25,25 @@ type franz struct {
 }
 
 func startFranz(h *history, c *cluster, period time.Duration, groups ...string) (*franz, error) {
-	f := &franz{h: h, c: c, period: period, closing: make(chan struct{})}
-	f.ctx, f.cancel = context.WithCancel(context.Background())
 	producer, err := c.newClient(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(5*time.Millisecond))
 	if err != nil {
 		return nil, err
 	}
-	f.closed.Go(func() { f.produce(producer) })
+	f := startFranzProducer(h, c, period, producer)
 	for _, g := range groups {
 		if err := f.join(g); err != nil {
 			return nil, err
 		}
 	}
 	return f, nil
+}
+
+// startFranzProducer starts a client without group members. It closes the producer at its end.
+func startFranzProducer(h *history, c *cluster, period time.Duration, producer *kgo.Client) *franz {
+	f := &franz{h: h, c: c, period: period, closing: make(chan struct{})}
+	f.ctx, f.cancel = context.WithCancel(context.Background())
+	f.closed.Go(func() { f.produce(producer) })
+	return f
 }
 
 func (f *franz) produce(client *kgo.Client) {

@@ -17,6 +17,8 @@
 //
 // `chaos stuck` stops the disk of each node in turn, and limits the waits of the clients, see stuck.go.
 //
+// `chaos waits` kills leaders, and limits the waits of producers with default settings, see waits.go.
+//
 // `chaos failover` measures how long a partition has no leader, see failover.go.
 package main
 
@@ -45,7 +47,7 @@ var groups = []string{"payment", "inventory", "email", "analytics"}
 
 func main() {
 	commands := map[string]func(args []string) error{
-		"failover": failover, "transactions": transactions, "stuck": stuck, "bulk-writers": bulkWriters, "bulk-copier": bulkCopier,
+		"failover": failover, "transactions": transactions, "stuck": stuck, "waits": waits, "bulk-writers": bulkWriters, "bulk-copier": bulkCopier,
 	}
 	if len(os.Args) > 1 && commands[os.Args[1]] != nil {
 		exit(commands[os.Args[1]](os.Args[2:]))
@@ -253,8 +255,14 @@ func startClients(h *history, c *cluster, dir string, say func(string, ...any)) 
 	if err != nil {
 		return nil, err
 	}
-	clients = append(clients, f)
-	arguments := append([]string{strings.Join(c.at.Clients, ","), topic, fmt.Sprint(period.Milliseconds())}, groups[:2]...)
+	programs, err := startPrograms(h, c, dir, groups[:2], groups[2:], say)
+	return append([]client{f}, programs...), err
+}
+
+// startPrograms starts the clients of librdkafka and Java, if they are installed, as members of these
+// groups. A program without groups is only a producer, with the default settings of its library.
+func startPrograms(h *history, c *cluster, dir string, ofPython, ofJava []string, say func(string, ...any)) (clients []client, err error) {
+	arguments := append([]string{strings.Join(c.at.Clients, ","), topic, fmt.Sprint(period.Milliseconds())}, ofPython...)
 	if python := filepath.Join(cache(), "clients-python", "bin", "python3"); exists(python) {
 		p, err := startProgram(h, "librdkafka", append([]string{python, filepath.Join("test", "chaos", "clients", "shop.py")}, arguments...)...)
 		if err != nil {
@@ -271,7 +279,7 @@ func startClients(h *history, c *cluster, dir string, say func(string, ...any)) 
 		if out, err := build.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("javac: %w\n%s", err, out)
 		}
-		arguments = append(arguments[:3:3], groups[2:]...)
+		arguments = append(arguments[:3:3], ofJava...)
 		argv := []string{"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
 			"-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", classes + ":" + kafkaJars(), "Shop"}
 		p, err := startProgram(h, "java", append(argv, arguments...)...)

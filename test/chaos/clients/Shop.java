@@ -20,6 +20,8 @@ import org.apache.kafka.common.TopicPartition;
  * The Java client of the order system: a producer and members of groups. See ../programs.go for its output.
  *
  * <p>Shop BOOTSTRAP TOPIC PERIOD_MS GROUP...
+ *
+ * <p>Without a group, the producer has the default settings.
  */
 final class Shop {
     private static final String NAME = "java";
@@ -33,7 +35,7 @@ final class Shop {
         topic = args[1];
         long period = Long.parseLong(args[2]);
         List<Thread> threads = new ArrayList<>();
-        threads.add(new Thread(() -> produce(period)));
+        threads.add(new Thread(() -> produce(period, args.length > 3)));
         for (String group : Arrays.copyOfRange(args, 3, args.length)) {
             threads.add(new Thread(() -> consume(group)));
         }
@@ -76,9 +78,16 @@ final class Shop {
         return p;
     }
 
-    private static void produce(long period) {
-        KafkaProducer<String, String> p = new KafkaProducer<>(properties("enable.idempotence", "true", "acks", "all", "linger.ms", "5", "delivery.timeout.ms", "600000",
-                "max.block.ms", "600000", "request.timeout.ms", "5000", "key.serializer", STRINGS + "Serializer", "value.serializer", STRINGS + "Serializer"));
+    private static void produce(long period, boolean tuned) {
+        Properties config = new Properties();
+        if (tuned) {
+            config = properties("enable.idempotence", "true", "acks", "all", "linger.ms", "5", "delivery.timeout.ms", "600000",
+                    "max.block.ms", "600000", "request.timeout.ms", "5000");
+        }
+        config.put("bootstrap.servers", bootstrap);
+        config.put("key.serializer", STRINGS + "Serializer");
+        config.put("value.serializer", STRINGS + "Serializer");
+        KafkaProducer<String, String> p = new KafkaProducer<>(config);
         long seq = 0;
         for (; !closing; seq++) {
             long number = seq;

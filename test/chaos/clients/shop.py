@@ -1,6 +1,8 @@
 """The librdkafka client of the order system: a producer and members of groups. See ../programs.go for its output.
 
 shop.py BOOTSTRAP TOPIC PERIOD_MS GROUP...
+
+Without a group, the producer has the default settings.
 """
 
 import sys
@@ -26,11 +28,11 @@ def plain(problem):
 
 
 def produce():
-    p = ck.Producer({
-        "bootstrap.servers": bootstrap, "enable.idempotence": True, "acks": "all", "message.timeout.ms": 600_000, "linger.ms": 5, "retry.backoff.ms": 20,
+    tuned = {
+        "enable.idempotence": True, "acks": "all", "message.timeout.ms": 600_000, "linger.ms": 5, "retry.backoff.ms": 20,
         "retry.backoff.max.ms": 200, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "partitioner": "murmur2_random", "socket.timeout.ms": 5000,
-        "error_cb": lambda e: say(NAME, "trouble", plain(e)),
-    })
+    }
+    p = ck.Producer({"bootstrap.servers": bootstrap, "error_cb": lambda e: say(NAME, "trouble", plain(e)), **(tuned if groups else {})})
 
     def done(seq):
         def delivered(err, m):
