@@ -17,9 +17,9 @@ import (
 //     response waits until the topic exists. Some clients retry only after 250 ms. The group
 //     reader of segmentio's kafka-go would even wait for ever for a change. Internal topics are
 //     never created this way.
-//   - Right after the loss of another broker the response waits until its partitions have new
-//     leaders, for half a second at most. A client asks at that moment, and franz-go would use the
-//     old leader for five more seconds.
+//   - The response waits until the other brokers that it names as leaders have answered a probe. If
+//     one has just ended, it waits for the election (package leaderwait). A client asks at that
+//     moment, and franz-go would use the old leader for five more seconds.
 //   - A broker that has heard of its fence only from other nodes leaves itself out (isolation.go).
 //   - A broker without an advertised address has the address that the client has used to reach it.
 //   - Every broker accepts every admin request, so the controller in the response is the broker
@@ -56,14 +56,51 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 			n.respondMetadata(c, req, codes)
 		}
 	}
-	switch missing := n.missingTopics(c, req); {
-	case len(missing) > 0:
+	if missing := n.missingTopics(c, req); len(missing) > 0 {
 		n.broker.member.Client.CreateTopics(missing, respond)
-	case n.broker.member.Client.FailoverPending():
-		n.broker.member.Client.AfterFailover(func() { respond(nil) })
-	default:
+		return
+	}
+	afterWait := clientSmall // a worker also charges the response to the client's quota
+	if n.isLongMetadata(c, req) {
+		afterWait = long
+	}
+	resume := func() { c.resume(afterWait, func() { n.respondMetadata(c, req, nil) }) }
+	if !n.broker.member.Client.AfterFailover(n.namedLeaders(c, req), resume) {
 		respond(nil)
 	}
+}
+
+// namedLeaders returns the brokers that the response would name as leaders. For all topics and for a
+// long response it returns all active brokers, because an event loop has no time for the search.
+func (n *Node) namedLeaders(c *call, req *wire.MetadataRequest) (ids []int32) {
+	im := n.image()
+	if im.BrokerCount() < 2 {
+		return nil
+	}
+	if req.Topics == nil || n.isLongMetadata(c, req) {
+		im.EachBroker(func(b *meta.Broker) bool {
+			if !b.Fenced {
+				ids = append(ids, b.ID)
+			}
+			return true
+		})
+		return ids
+	}
+	seen := map[*meta.Topic]bool{}
+	for i := range req.Topics {
+		t := askedTopic(im, &req.Topics[i])
+		// A delay must not tell a client that a topic exists which it may not describe.
+		if t == nil || seen[t] || !c.allowedSilently(meta.OpDescribe, meta.ACLTopic, t.Name) {
+			continue
+		}
+		seen[t] = true
+		for p := range t.Partitions {
+			if id := t.Partitions[p].Leader; !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
 }
 
 // carriesRecords reports whether the client has produced or fetched over the connection.

@@ -8,7 +8,8 @@ type Lane uint8
 const (
 	// NoLane is the lane of requests that have a connection of their own.
 	NoLane Lane = iota
-	// LaneRaft has only Raft messages, so that no request delays them.
+	// LaneRaft has only Raft messages, and probes that are answered at once, so that no request
+	// delays them.
 	LaneRaft
 	// LaneControl has heartbeats and requests for the controller. No response waits for replicas.
 	LaneControl

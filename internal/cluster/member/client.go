@@ -18,8 +18,7 @@ type Client struct {
 	images     *images
 	controller *Controller // controller of this node
 
-	stopped  atomic.Bool // requests are not repeated any more
-	failover failoverWait
+	stopped atomic.Bool // requests are not repeated any more
 
 	suspicions suspicions
 

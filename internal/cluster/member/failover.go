@@ -4,33 +4,47 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/leaderwait"
+	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/quorum"
 )
 
 const (
-	// failoverWithin is the longest wait for a failover. It leaves time to elect a new controller
-	// first. Without a majority of the voters no failover comes.
-	failoverWithin = 500 * time.Millisecond
+	// failoverWithin is the time after the loss of a node in which its failover is expected.
+	failoverWithin = leaderwait.ElectionLimit
 	failoverPoll   = 2 * time.Millisecond
 )
 
-// FailoverPending reports whether this node has just lost its connection to a broker that is not
-// fenced yet. The image then probably names leaders that have ended.
-func (c *Client) FailoverPending() bool {
-	for id, l := range *c.links.all.Load() {
-		if !l.raft.LostWithin(failoverWithin) || c.stopped.Load() {
-			continue
+// watchLeader connects l.leader to the link for Raft messages, on which no response delays a probe.
+// All releases respond to the question, without a look at the disk or the quorum.
+func (ls *Links) watchLeader(id int32, l *nodeLinks) {
+	question := briefQuestion()
+	l.leader.Probe = func(done func()) { l.raft.Call(nodecall.Controller, question, func([]byte, error) { done() }) }
+	l.leader.ElectionPending = func() bool {
+		if !l.raft.LostWithin(failoverWithin) || ls.stopped() {
+			return false
 		}
-		if b := c.image().Broker(id); b != nil && !b.Fenced {
-			return true
-		}
+		b := ls.image().Broker(id)
+		return b != nil && !b.Fenced
 	}
-	return false
 }
 
-// AfterFailover calls then on another goroutine when no failover is pending, and after
-// failoverWithin at the latest.
-func (c *Client) AfterFailover(then func()) { c.failover.add(c.FailoverPending, then) }
+// AfterFailover calls then when each of these brokers has shown that it still runs, or has been
+// replaced, within the limits of package leaderwait. then must be short. It returns false without
+// that call if there is no other broker to wait for.
+func (c *Client) AfterFailover(brokers []int32, then func()) bool {
+	var leaders []*leaderwait.Leader
+	for _, id := range brokers {
+		if l := c.links.to(id); l != nil {
+			leaders = append(leaders, &l.leader)
+		}
+	}
+	if len(leaders) == 0 || c.stopped.Load() {
+		return false
+	}
+	leaderwait.After(leaders, then)
+	return true
+}
 
 // fenceAfterElection fences a dead controller as soon as this node has replaced it. Its partitions
 // would otherwise have no leader until the next refused connection.
@@ -63,8 +77,7 @@ func whenElected(self, dead int32, leader func() int32, then func()) {
 	})
 }
 
-// failoverWait holds the calls that wait for a failover. One timer serves all of them, because all
-// clients of the lost broker ask at once.
+// failoverWait holds the calls that wait for a failover. One timer serves all of them.
 type failoverWait struct {
 	mu      sync.Mutex
 	waiting []func()

@@ -24,9 +24,14 @@ const (
 	wrongNodeLogEvery = time.Minute
 )
 
+// briefQuestion returns the request that asks a node for its id and its cluster.
+func briefQuestion() []byte {
+	return (&controllerRequest{Who: true, details: details{Cluster: noCluster, Brief: true}}).encode()
+}
+
 // expectNode returns peer.Dialer.Verify for the controller listener of a node.
 func (ls *Links) expectNode(id int32, address string) func(net.Conn) error {
-	question := (&controllerRequest{Who: true, details: details{Cluster: noCluster, Brief: true}}).encode()
+	question := briefQuestion()
 	var loggedAt atomic.Pointer[time.Time]
 	return func(conn net.Conn) error {
 		response, err := nodecall.Exchange(conn, nodecall.Controller, question, maxIntroduction)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/cluster/leaderwait"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
@@ -21,6 +22,7 @@ type Links struct {
 	image   func() *meta.Image
 	dialer  *peer.Dialer
 	died    func(id int32) // called when the address of a node refuses connections
+	stopped func() bool    // reports whether Client.Stop was called
 	log     *slog.Logger
 	offerTo func(ctx context.Context, id int32, l *nodeLinks) // Member.offerTo
 	all     atomic.Pointer[map[int32]*nodeLinks]
@@ -44,6 +46,7 @@ type nodeLinks struct {
 	offers     sync.WaitGroup
 
 	outage outage
+	leader leaderwait.Leader // It is unused at a listener for clients.
 
 	mu          sync.Mutex
 	offersEnded bool
@@ -68,6 +71,7 @@ func (ls *Links) newControllerLinks(id int32, address string) *nodeLinks {
 		ls.died(id)
 	}})
 	l.lanes[nodecall.LaneRaft] = l.raft
+	ls.watchLeader(id, l)
 	l.openLanes()
 	ls.beginOffers(id, l)
 	return l

@@ -205,6 +205,7 @@ func New(o Options) *Member {
 	m.Controller.sessions.Sessions = m.Controller.newSessions()
 	m.Client.controller = m.Controller
 	m.Links.died = m.Controller.onNodeDied
+	m.Links.stopped = m.Client.stopped.Load
 	m.role = &controllerRole{start: m.start, client: m.Client}
 	m.Controller.sessions.watches = map[int32]*brokerWatch{}
 	m.Links.offerTo = m.offerTo

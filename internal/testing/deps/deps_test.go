@@ -168,6 +168,7 @@ var packages = []rule{
 	{0, "internal/security/credcache", ""},
 	{0, "internal/security/oauthclient", ""},
 	{0, "internal/security/awskeys", ""},
+	{0, "internal/cluster/leaderwait", ""},
 	{0, "internal/cluster/leftbehind", ""},
 	{0, "internal/security/kerberos", ""},
 	{0, "internal/security/certs", ""}, // private keys and certificates, names of clients

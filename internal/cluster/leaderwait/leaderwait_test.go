@@ -1,0 +1,91 @@
+package leaderwait
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const ms = time.Millisecond
+
+// waitOf returns the time for which a call waits.
+func waitOf(leaders ...*Leader) time.Duration {
+	began, waited := time.Now(), make(chan time.Duration, 1)
+	After(leaders, func() { waited <- time.Since(began) })
+	return <-waited
+}
+
+// running returns a leader that responds to each probe after a delay, and the count of the probes.
+func running(delay time.Duration) (*Leader, *atomic.Int64) {
+	probes := new(atomic.Int64)
+	probe := func(done func()) {
+		probes.Add(1)
+		time.AfterFunc(delay, done)
+	}
+	return &Leader{Probe: probe, ElectionPending: func() bool { return false }}, probes
+}
+
+// dead returns a leader that responds to no probe. Its connection is lost after lost, and its
+// election is pending from then until elected.
+func dead(lost, elected time.Duration) *Leader {
+	began := time.Now()
+	return &Leader{
+		Probe:           func(done func()) { time.AfterFunc(lost-time.Since(began), done) },
+		ElectionPending: func() bool { return time.Since(began) >= lost && time.Since(began) < elected },
+	}
+}
+
+func TestACallWaitsForTheElectionOrUntilALimit(t *testing.T) {
+	for name, c := range map[string]struct{ lost, elected, want time.Duration }{
+		"the connection was lost before": {0, 20 * ms, 20 * ms},
+		"the client has noticed first":   {6 * ms, 20 * ms, 20 * ms},
+		"no election comes":              {6 * ms, time.Hour, 6*ms + ElectionLimit},
+		"the broker has been replaced":   {0, 0, 0},
+		"the host is silent":             {time.Minute, time.Hour, ProbeLimit},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			other, _ := running(0)
+			if got := waitOf(other, dead(c.lost, c.elected)); got != c.want {
+				t.Errorf("%s: the call waited %v, want %v", name, got, c.want)
+			}
+			time.Sleep(time.Hour)
+		})
+	}
+}
+
+func TestCallsShareAProbeThatIsSentAfterThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, probes := running(10 * ms)
+		After([]*Leader{l}, func() {})
+		time.Sleep(4 * ms)
+		for range 100 {
+			After([]*Leader{l}, func() {})
+		}
+		if got, want := waitOf(l), 16*ms; got != want {
+			t.Errorf("the call waited %v, want %v", got, want)
+		}
+		time.Sleep(time.Hour)
+		if got := probes.Load(); got != 2 {
+			t.Errorf("%d probes were sent, want 2", got)
+		}
+	})
+}
+
+func TestASilentBrokerDelaysNoLaterCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := running(time.Second)
+		for range 2 { // The response to the probe ends the exception.
+			After([]*Leader{l}, func() {})
+			time.Sleep(ms)
+			if got, want := waitOf(l), ProbeLimit-ms; got != want {
+				t.Errorf("a call during the probe waited %v, want %v", got, want)
+			}
+			time.Sleep(ms)
+			if got := waitOf(l); got != 0 {
+				t.Errorf("a later call waited %v", got)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
