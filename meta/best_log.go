@@ -33,6 +33,8 @@ func (x *contest) electBest() bool {
 	witnesses, suspects := x.countWitnesses(eligible)
 	confirmed, silent := witnesses > 1, x.silent()
 	loneSuspect := witnesses == 1 && suspects == 1
+	// Without a witness, the best log may be that of a late replica which has since left the ISR.
+	needsAll := loneSuspect || (witnesses == 0 && (x.was.AllowsLate || len(x.comparison.Suspects) > 0))
 	// One of two witnesses may have been late, and the other may have lost its end without noticing.
 	needsThird := witnesses == 2 && suspects > 0
 	if x.now-eligible[0].first < x.waitFor(silent, confirmed, needsThird)*x.patience {
@@ -54,7 +56,7 @@ func (x *contest) electBest() bool {
 	}
 	// Reports with CommittedTo prove a loss. Without suspects, one witness outweighs them.
 	lacksCommitted := (witnesses == 0 || loneSuspect || needsThird) && x.lacksCommitted(best)
-	if len(silent) > 0 && (loneSuspect || (needsThird && lacksCommitted)) {
+	if len(silent) > 0 && (needsAll || (needsThird && lacksCommitted)) {
 		return x.electUnclean()
 	}
 	if lacksCommitted { // no replica has these records, so waiting would not help

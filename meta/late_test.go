@@ -152,6 +152,22 @@ func TestAReplicaOutsideTheELRReplacesALoneSuspect(t *testing.T) {
 	}
 }
 
+// The late broker is fenced first, and so is no suspect. Broker 1 knows that it has lost records.
+func TestALateReplicaOutsideTheELRDoesNotReplaceAShortWitness(t *testing.T) {
+	shortened := logOf(0, 3)
+	shortened.LostEnd = true
+	for _, damaged := range []LogEnd{{Unreadable: true}, {LostEnd: true}, shortened} {
+		c := newLate(t)
+		c.stop(3, 2, 1)
+		c.start(1, damaged)
+		c.start(3, lateLog)
+		c.pass(100)
+		c.expect(NoLeader)
+		c.start(2, wholeLog)
+		c.expect(2)
+	}
+}
+
 // Broker 1 has an older snapshot, and does not know it.
 func TestTwoWitnessesWithASuspectWaitForTheThird(t *testing.T) {
 	c := newLate(t)

@@ -136,8 +136,29 @@ func (s *Snapshot) witnessClause(offline []client.PartitionName) string {
 	if len(waiting) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", waiting for a second witness (%s): with %s=all-but-one, broker %s may have lost acknowledged records in a crash",
+	clause := fmt.Sprintf(", waiting for a second witness (%s): with %s=all-but-one, broker %s may have lost acknowledged records in a crash",
 		client.FormatPartitions(waiting), meta.FsyncReplicasSetting, text.JoinNumbers(suspects))
+	if len(suspects) > 1 {
+		clause += "; two intact witnesses go on by themselves within seconds"
+	}
+	if witnesses := s.absentWitnesses(waits); witnesses != nil {
+		clause += "; absent witnesses: " + text.JoinNumbers(witnesses)
+	}
+	return clause
+}
+
+// absentWitnesses returns the brokers that do not run and are in the ELR of one of the partitions.
+func (s *Snapshot) absentWitnesses(partitions map[client.PartitionName]bool) (ids []int32) {
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		for _, id := range p.ELR {
+			if n := s.Node(id); partitions[p.PartitionName] && (n == nil || !n.Up) && !slices.Contains(ids, id) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // offlineRemedy names the brokers for which offline partitions wait, and the command that ends the

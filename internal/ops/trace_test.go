@@ -28,7 +28,7 @@ import (
 //	controller ID [votes] [down]           a separate controller
 //	voter-behind ID, no-controller, configured BROKER VOTERS
 //	disk BROKER PATH [free=MiB] [failed] [cordoned] [damaged=TOPIC]
-//	partition TOPIC leader=ID replicas=IDS isr=IDS [adding=IDS] [min=N]
+//	partition TOPIC leader=ID replicas=IDS isr=IDS [elr=IDS] [adding=IDS] [min=N]
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
@@ -109,6 +109,7 @@ func (c *tracedCluster) apply(words []string) {
 		s.addLogDirs([]client.BrokerDirs{{Broker: id(), Dirs: c.dirs[id()]}})
 	case "partition":
 		p := client.PartitionState{PartitionName: client.PartitionName{Topic: words[1]}, Leader: number("leader", -1), Replicas: list("replicas"), ISR: list("isr")}
+		p.ELR = list("elr")
 		if adding := list("adding"); adding != nil {
 			p.Move = &client.Move{PartitionName: p.PartitionName, Adding: adding}
 		}

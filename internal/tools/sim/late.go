@@ -1,7 +1,10 @@
 package sim
 
 import (
+	"errors"
+	"io/fs"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"time"
 
@@ -186,7 +189,7 @@ func (l *lateness) lateMember() *node {
 }
 
 // stopAll ends all brokers while one is late. That one returns first. Each other broker stays away for
-// a while, in which the waits of the comparison run out, and one may lose its disk.
+// a while, in which the waits of the comparison run out, and one may lose its disk or its log.
 func (l *lateness) stopAll(late *node) {
 	w := l.w
 	w.tell("all brokers end while broker %d is late", late.id)
@@ -206,9 +209,32 @@ func (l *lateness) stopAll(late *node) {
 		}
 	}
 	w.again(late)
-	if other := w.nodes[l.r.IntN(len(w.nodes))]; other != late && l.r.IntN(3) == 0 {
+	replicas := w.controller.partition().Replicas
+	other := w.node(replicas[l.r.IntN(len(replicas))])
+	switch x := l.r.IntN(4); {
+	case other == late || !w.spare(other):
+	case x == 0:
 		w.loseDisk(other)
+	case x == 1 && w.transactions == nil && w.tiering == nil:
+		other.loseLogKnowingly()
 	}
+}
+
+// loseLogKnowingly removes the partition directory of a broker that does not run, and leaves the marker
+// of a lost end. Without the marker the loss might go unnoticed, which is the fault of type outage.
+func (n *node) loseLogKnowingly() {
+	n.w.tell("broker %d loses the directory of its partition, and knows that", n.id)
+	n.w.check.forget(n)
+	n.lossy = true
+	n.away = 0
+	marker, err := n.disk.OpenFile("/d/millrace-lost-end-0-0-"+topicID.String(), os.O_RDWR|os.O_CREATE, 0o644)
+	if err == nil {
+		err = errors.Join(marker.Close(), n.disk.RemoveAll("/d/"+topicName+"-0"))
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the broker may never have started on this disk
+		n.w.fail("damage of broker %d: %v", n.id, err)
+	}
+	n.disk = n.disk.CrashClone(n.w.r, 100)
 }
 
 // countSuspect runs when a broker has registered. l may be nil.

@@ -35,8 +35,11 @@ func (l *lateness) checkCandidates() {
 		if c.isUnknown(id) || c.hasStored(id) {
 			continue
 		}
-		late = append(late, id)
 		n, s := w.node(id), &c.logs[id]
+		if n.remembersLoss() && !slices.Contains(p.ISR, id) { // it is no witness
+			continue
+		}
+		late = append(late, id)
 		isSuspect := p.Comparison != nil && slices.Contains(p.Comparison.Suspects, id)
 		hasInLog := s.end >= c.committedEnd() && c.same(s, c.committedEnd())
 		switch {
@@ -114,7 +117,8 @@ func (l *lateness) noteChange(was, is *meta.Partition) {
 
 func (l *lateness) checkRemoval(was, is *meta.Partition) {
 	c := &l.w.check
-	if c.unclean || l.w.policy.unclean || l.w.outage.victim != nil || slices.ContainsFunc(was.Replicas, c.isUnknown) {
+	hasLoss := func(id int32) bool { return c.isUnknown(id) || l.w.node(id).remembersLoss() }
+	if c.unclean || l.w.policy.unclean || l.w.outage.victim != nil || slices.ContainsFunc(was.Replicas, hasLoss) {
 		return
 	}
 	copies := func(ids []int32) int {
