@@ -50,6 +50,12 @@ func TestDataOfRelease0_6_0(t *testing.T) {
 	openDataOf(t, "0.6.0")
 }
 
+// Release 0.7.0 adds the fillers of accepted losses.
+func TestDataOfRelease0_7_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.7.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {
@@ -68,6 +74,9 @@ func openDataOf(t *testing.T, release string) {
 			b.Command[0] = old
 			b.Set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 			b.StartAndAwait()
+			if release >= "0.7.0" {
+				loseFirstRecord(t, b, dir)
+			}
 			want := fillEverything(t, b, dir)
 			settings, newGroups := securitySettings(t, b), ""
 			if release >= "0.3.0" {
@@ -118,6 +127,10 @@ func openDataOf(t *testing.T, release string) {
 			if source != nil {
 				produceAndAwaitCopy(t, source, b, "after the upgrade")
 			}
+			if release >= "0.7.0" {
+				commands(t, dir).Expect(0, "log stat", "lossy-0: accepted loss: 0")
+				wantOutput(t, commands(t, "-b", b.Kafka), "kept\n", "consume", "lossy", "-e")
+			}
 			// The open transaction hides the last record until a new producer with its id aborts it.
 			endTransaction(t, b.Client(kgo.TransactionalID("open")), "after", kgo.TryCommit)
 			want = append(want, "behind the open transaction", "after")
@@ -140,6 +153,17 @@ func openDataOf(t *testing.T, release string) {
 			b.Stop()
 		})
 	}
+}
+
+// loseFirstRecord creates the topic "lossy" with an accepted loss, which the record "kept" follows.
+func loseFirstRecord(t *testing.T, b *broker, dir string) {
+	t.Helper()
+	commands(t, "-b", b.Kafka).Succeed("lost\n", "produce", "lossy")
+	b.Stop()
+	noError(t, os.RemoveAll(filepath.Join(dir, "lossy-0")))
+	b.StartAndAwait()
+	commands(t, "-b", b.Kafka).Succeed("kept\n", "produce", "lossy")
+	commands(t, "-b", b.Kafka).Must(0, "cluster accept-loss --yes", "accepted the loss")
 }
 
 // produceAndAwaitCopy writes a record to the topic "linked" of the source of a link, and waits until
