@@ -40,6 +40,7 @@ var (
 	faults  = flag.Int("faults", 1, "moments at which each kind of system call fails")
 	fills   = flag.Int("fills", 1, "how often a tmpfs is filled and emptied; an ext4 is filled twice as often")
 	damages = flag.Int("damages", 0, "damaged files on one of three nodes")
+	late    = flag.Int("late", 0, "power cuts, and as many kills, of three nodes while one disk is late; 42 cover all cases")
 	named   = flag.String("millrace", "", "the binary under test; default: MILLRACE_TEST_BINARY, or else it is built")
 	seed    = flag.Uint64("seed", 0, "of all that is random here; 0: MILLRACE_TEST_SEED, or else 1")
 )

@@ -1,12 +1,15 @@
 package crash
 
 import (
+	"errors"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"unsafe"
 
@@ -26,17 +29,33 @@ var kinds = map[string][]string{
 type disk struct {
 	t               *testing.T
 	kind, image, at string
+	below           *disk // has the image of a disk that can stall; otherwise nil
 }
 
 // newDisk creates a disk of the given size in MiB, or skips the test.
 func newDisk(t *testing.T, kind string, mib int64) *disk {
+	t.Helper()
+	return newDiskIn(t, base, kind, mib)
+}
+
+// newStallingDisk creates a disk whose image is on a second file system. A freeze of that one stalls
+// the writes of the device, while the page cache above it still accepts data, as with a real disk.
+func newStallingDisk(t *testing.T, kind string, mib int64) *disk {
+	t.Helper()
+	below := newDisk(t, "ext4 without journal", 2*mib)
+	d := newDiskIn(t, below.at, kind, mib)
+	d.below = below
+	return d
+}
+
+func newDiskIn(t *testing.T, parent, kind string, mib int64) *disk {
 	t.Helper()
 	needDisks(t)
 	mkfs := kinds[kind]
 	if _, err := exec.LookPath(mkfs[0]); err != nil {
 		t.Skipf("SKIPPED: %s is not installed", mkfs[0])
 	}
-	dir, err := os.MkdirTemp(base, "disk-")
+	dir, err := os.MkdirTemp(parent, "disk-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,6 +86,59 @@ func (d *disk) command(most int, args []string, name string) {
 	c := exec.Command(name, args...)
 	if out, err := c.CombinedOutput(); err != nil && (c.ProcessState == nil || c.ProcessState.ExitCode() > most) {
 		d.t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, out)
+	}
+}
+
+// freezeScript keeps the file system at $1 frozen until its input ends. That also happens if the test
+// is killed, which would otherwise leave processes that hang in the kernel.
+const freezeScript = `trap '' PIPE
+fsfreeze --freeze "$1" || exit
+echo
+read -r _
+fsfreeze --unfreeze "$1"`
+
+// freeze blocks all changes of the file system until thaw is called. Further calls of thaw do nothing.
+func (d *disk) freeze() (thaw func()) {
+	d.t.Helper()
+	script := exec.Command("sh", "-c", freezeScript, "sh", d.at)
+	script.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Ctrl-C must not reach it
+	script.Stderr = os.Stderr
+	input, inputErr := script.StdinPipe()
+	output, outputErr := script.StdoutPipe()
+	if err := errors.Join(inputErr, outputErr, script.Start()); err != nil {
+		d.t.Fatal(err)
+	}
+	thaw = sync.OnceFunc(func() {
+		if err := errors.Join(input.Close(), script.Wait()); err != nil {
+			d.t.Errorf("thaw %s: %v", d.at, err)
+		}
+	})
+	d.t.Cleanup(thaw)
+	if _, err := output.Read(make([]byte, 1)); err != nil {
+		d.t.Fatalf("freeze %s: %v", d.at, err)
+	}
+	return thaw
+}
+
+// stall holds the writes of a disk from newStallingDisk until resume is called.
+func (d *disk) stall() (resume func()) {
+	d.t.Helper()
+	return d.below.freeze()
+}
+
+// snapshot copies the disk while it is in use. restore brings that state back, for which none of the
+// files may be open.
+func (d *disk) snapshot() (restore func()) {
+	d.t.Helper()
+	saved := d.below.image + ".snapshot"
+	thaw := d.freeze()
+	d.command(0, []string{d.image, saved}, "cp")
+	thaw()
+	return func() {
+		d.t.Helper()
+		d.unmount()
+		d.command(0, []string{"--remove-destination", saved, d.image}, "cp")
+		d.back()
 	}
 }
 

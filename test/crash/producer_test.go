@@ -178,6 +178,16 @@ func (p *producer) more(n int64) {
 	}
 }
 
+// ackedEnds returns the number of acknowledged records of each partition.
+func (p *producer) ackedEnds() (ends [partitions]int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for partition, acked := range p.acked {
+		ends[partition] = int64(len(acked))
+	}
+	return ends
+}
+
 // awaitJournals waits until all nodes write to their journal, which takes a second. The producer
 // is slow meanwhile, because the full rate would only cost processor time.
 func (p *producer) awaitJournals(nodes []*node) {

@@ -2,6 +2,7 @@ package crash
 
 import (
 	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"testing"
 
@@ -38,25 +39,10 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 		d.powerCut(r, nodes[0], i%2 == 1)
 		p.abandon()
 
-		var stat struct {
-			Partitions []struct {
-				Partition string `json:"partition"`
-				End       int64  `json:"end_offset"`
-			} `json:"partitions"`
-		}
-		out := tool.Must(0, "log stat -o json")
-		if err := json.Unmarshal([]byte(out), &stat); err != nil {
-			t.Fatalf("log stat: %v\n%s", err, out)
-		}
+		stored := storedEnds(t, data)
 		for partition, acked := range p.acked {
-			name := topic + "-" + string(rune('0'+partition))
-			want := sent[partition] + int64(len(acked))
-			found := len(acked) == 0
-			for _, s := range stat.Partitions {
-				found = found || (s.Partition == name && s.End >= want)
-			}
-			if !found {
-				t.Errorf("%s: %d records are acknowledged, but log stat shows %+v", name, want, stat.Partitions)
+			if want := sent[partition] + int64(len(acked)); len(acked) > 0 && stored[partition] < want {
+				t.Errorf("partition %d: %d records are acknowledged, but log stat shows %d", partition, want, stored[partition])
 			}
 		}
 		tool.Expect(1, "log repair --yes", "start the broker once")
@@ -71,4 +57,28 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 	}
 	nodes[0].Stop()
 	tool.Expect(0, "log verify") // after a clean stop
+}
+
+// storedEnds returns the end offsets that `log stat` finds in a log directory, including its journal.
+// A missing partition ends at 0.
+func storedEnds(t *testing.T, dir string) (ends [partitions]int64) {
+	t.Helper()
+	var stat struct {
+		Partitions []struct {
+			Partition string `json:"partition"`
+			End       int64  `json:"end_offset"`
+		} `json:"partitions"`
+	}
+	out, _ := brokertest.Tool{T: t, Program: millrace}.Succeed("", "log", "stat", "-o", "json", dir)
+	if err := json.Unmarshal([]byte(out), &stat); err != nil {
+		t.Fatalf("log stat: %v\n%s", err, out)
+	}
+	for _, s := range stat.Partitions {
+		for partition := range ends {
+			if s.Partition == fmt.Sprint(topic, "-", partition) {
+				ends[partition] = s.End
+			}
+		}
+	}
+	return ends
 }
