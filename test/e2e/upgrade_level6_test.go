@@ -27,7 +27,7 @@ type levelSix struct {
 }
 
 // levelSixRecords match the records of level 6 in the text of a metadata log.
-var levelSixRecords = []string{`millrace\.level=[6-9]`, `register controller 4`, `register broker .*millrace\.durability=`, `cordoned=`, `token "`,
+var levelSixRecords = []string{`millrace\.level=([6-9]|\d\d)`, `register controller 4`, `register broker .*millrace\.durability=`, `cordoned=`, `token "`,
 	`interval\.ms=`, `listeners=`}
 
 // newLevelSix prepares the settings with which the first two nodes are upgraded.

@@ -38,7 +38,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // of the old release is left, leadership returns to the preferred replicas, a throttled
 // reassignment moves a partition, and an unclean election takes place. No acknowledged record of
 // the producer is lost, and the cluster keeps its defaults. The schema registry waits for the last node,
-// and so do the features of level 6.
+// and so do the features of the levels 6 and 10.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"} {
@@ -83,6 +83,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		c.Nodes[i].Command[0] = path
 		if path == millrace {
 			c.Nodes[i].Set("delegation.token.secret.key=the-key-of-this-test")
+		}
+		if path == millrace && release == "0.7.0" {
+			c.Nodes[i].Set(allButOne)
 		}
 		if i == 0 { // this node never goes back
 			c.Nodes[i].Set("millrace.schemas.listener=127.0.0.1:0")
@@ -130,6 +133,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	if six != nil {
 		six.mustRefuse("when all nodes of the cluster are upgraded")
 		six.mustRefuseTokens()
+	}
+	if release == "0.7.0" {
+		c.mustRefuseLateReplicas()
 	}
 	if release < "0.4.0" {
 		registryOf(c.Nodes[0]).Want(schemas.NoLeader, "POST /subjects/s/versions", brokertest.AvroBody("R"), "Upgrade the other nodes")
@@ -189,6 +195,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	if release >= "0.4.0" {
 		restart(stays, old) // the old release can read all that the new one has written
 	}
+	if release == "0.7.0" {
+		c.mustHaveNoLateReplicas()
+	}
 	restart(stays, millrace)
 	wait.ForNoError(t, "a transaction after the upgrade of all nodes", func() error { return c.transact("stale") })
 	wait.ForNoError(t, "the registry after the upgrade of all nodes", func() error {
@@ -199,6 +208,9 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	}
 	if six != nil {
 		six.mustWork()
+	}
+	if release == "0.7.0" {
+		c.mustAllowLateReplicas()
 	}
 	s.end()
 	t.Logf("%d records", s.count.Load())
