@@ -59,7 +59,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 			truth(d.Limited), "directory", d.Path)
 		out.gauge("millrace_disk_late_seconds", "Age of the oldest record that the disk has not flushed, in partitions that use "+
 			"millrace.fsync.replicas=all-but-one. Beyond one second producers wait.", d.Lateness.Now.Seconds(), "directory", d.Path)
-		out.histogram("millrace_disk_late_flush_seconds", "That age at the end of each flush of such a partition. It shows the pauses that producers were spared.",
+		out.histogram("millrace_disk_late_flush_seconds", "That age at the end of each flush of such a partition. "+
+			"It shows the pauses that producers were spared.",
 			&d.Lateness.Flushes, "directory", d.Path)
 		diskWork(out, d.Path, &d.IO)
 	}

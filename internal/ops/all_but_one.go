@@ -64,7 +64,9 @@ func (a *AllButOne) AddPartitions(ctx context.Context, cl *client.Cluster, parti
 
 // addChanged is AddPartitions after a change of a resource, which the responding broker may not have
 // applied yet. changed has the new values.
-func (a *AllButOne) addChanged(ctx context.Context, cl *client.Cluster, partitions []client.PartitionState, of client.Resource, changed map[string]string) error {
+func (a *AllButOne) addChanged(
+	ctx context.Context, cl *client.Cluster, partitions []client.PartitionState, of client.Resource, changed map[string]string,
+) error {
 	factors := map[string]int{} // the smallest replication factor of each topic
 	for i := range partitions {
 		p := &partitions[i]

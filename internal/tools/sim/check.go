@@ -378,7 +378,8 @@ func (c *checker) complete() {
 	}
 	p := c.w.controller.partition()
 	for _, id := range append(slices.Clone(p.ISR), p.ELR...) {
-		if s := &c.logs[id]; !c.isUnknown(id) && !c.hasStored(id) {
+		if !c.isUnknown(id) && !c.hasStored(id) {
+			s := &c.logs[id]
 			c.w.fail("candidate completeness: broker %d may be elected and has [%d,%d), committed is %d", id, s.start, c.safe(s), c.committedEnd())
 		}
 	}

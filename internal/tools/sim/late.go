@@ -72,7 +72,8 @@ func (l *lateness) settings(topic string) []meta.Record {
 	if l == nil {
 		return nil
 	}
-	return []meta.Record{meta.ConfigRecord{Resource: meta.Resource{Type: meta.TopicResource, Name: topic}, Name: meta.FsyncReplicasSetting, Value: "all-but-one"}}
+	resource := meta.Resource{Type: meta.TopicResource, Name: topic}
+	return []meta.Record{meta.ConfigRecord{Resource: resource, Name: meta.FsyncReplicasSetting, Value: "all-but-one"}}
 }
 
 func wantsLate(t *meta.Topic) bool { return t.Config[meta.FsyncReplicasSetting] == "all-but-one" }

@@ -74,7 +74,8 @@ func (l *lateness) checkCommit(leader *node) {
 		return
 	}
 	l.noteCommits()
-	w, c, m := l.w, &l.w.check, leader.view()
+	w, c := l.w, &l.w.check
+	m := leader.view()
 	for _, id := range m.ISR { // several brokers may have made progress in this event
 		if n := w.node(id); n.up && n != leader {
 			c.look(n)
