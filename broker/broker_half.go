@@ -49,6 +49,7 @@ type brokerHalf struct {
 	cordons      *cordon.Dirs
 	tier         *tier.Service // nil without a bucket
 	visitor      netio.Visitor // lets the goroutines of the flusher send responses
+	ackTimer     sleep.Alarm   // see replica.FlusherOptions.After
 	solo         *solo.Thread  // does all work of a light load; nil if the process has other work
 	groups       *coord.Groups
 	protocols    groupProtocols
@@ -177,7 +178,7 @@ func (h *brokerHalf) open(m *member.Member) {
 		Next:   h.workers.Flush.Next,
 		Rest:   h.workers.Rest.Go,
 		Later:  h.later,
-		After:  h.after,
+		After:  h.ackTimer.Set,
 		Soon:   h.afterReads,
 		Inline: h.solo.Later,
 		Clock:  recorder.Now,
@@ -316,6 +317,7 @@ func (h *brokerHalf) stop() {
 func (h *brokerHalf) close() error {
 	h.clientListeners.Stop()
 	h.solo.Close()
+	h.ackTimer.Close()
 	err := h.server.Close()
 	h.mover.Stop()
 	h.cleaner.Stop()
@@ -336,11 +338,8 @@ func (h *brokerHalf) close() error {
 
 // later runs job after replica.LazyAfter ms. The flusher uses it for topics with the durability
 // `replicated`.
-func (h *brokerHalf) later(job func()) { h.after(replica.LazyAfter*time.Millisecond, job) }
-
-// after runs job after a delay, unless the broker is stopping by then.
-func (h *brokerHalf) after(delay time.Duration, job func()) {
-	time.AfterFunc(delay, func() {
+func (h *brokerHalf) later(job func()) {
+	time.AfterFunc(replica.LazyAfter*time.Millisecond, func() {
 		if !h.stopping.Load() {
 			job()
 		}

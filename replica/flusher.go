@@ -19,8 +19,8 @@ type FlusherOptions struct {
 	// Later runs job about LazyAfter from now. It is used for the background flushes of
 	// `replicated` topics.
 	Later func(job func())
-	// After runs job after a short delay. A second call comes only when the job of the first has begun.
-	// It must not block. nil means Later.
+	// After runs job after a short delay, in place of the job of the previous call. A delay of 0 only
+	// cancels that one, which may run all the same. After must not block. nil means Later.
 	After func(delay time.Duration, job func())
 	// Soon runs f when the requests that have already arrived are appended, or returns false. f does
 	// not block. nil means that it always returns false.
@@ -77,7 +77,11 @@ func NewFlusher(o FlusherOptions) *Flusher {
 		o.Rest = o.Go
 	}
 	if o.After == nil {
-		o.After = func(_ time.Duration, job func()) { o.Later(job) }
+		o.After = func(delay time.Duration, job func()) {
+			if delay > 0 {
+				o.Later(job)
+			}
+		}
 	}
 	if o.Soon == nil {
 		o.Soon = func(func()) bool { return false }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/wire"
@@ -37,8 +38,6 @@ type following struct {
 	held                []held // records that wait for background work of the log
 	heldBytes           int
 	unacked             int64 // bytes appended since the last acknowledgement
-	ackDue              int64 // ns: see delayAckLocked; 0: no acknowledgement is due
-	ackListed           bool  // delayedAcks has this follower
 	trimming            bool  // trim is deleting the records that the leader has deleted
 	known               bool  // the follower has subscribed: the leader knows the end of this log
 	incomplete          bool  // the log ends below the CompactedTo that it has from a leader
@@ -53,6 +52,10 @@ type following struct {
 	// lastFailure says why the last records were not appended. It is empty if they were.
 	lastFailure string
 	failedTwice bool // the same failure has happened twice in a row
+
+	// These are written under delayedAcks.mu, too.
+	ackDue  int64 // ns: see delayAckLocked; 0: no acknowledgement is due
+	ackLink list.Link[following]
 
 	// Guarded by Receiver.mu.
 	ackQueued, later  bool
@@ -402,7 +405,8 @@ func (f *following) ackLocked() {
 	if p.Log().Failed() {
 		return
 	}
-	f.unacked, f.ackDue = 0, 0
+	f.unacked = 0
+	f.endAckDelayLocked()
 	buffered := p.hasBuffered() // before FlushedTo, which a flush may raise meanwhile
 	f.receiver.ack(f, p.Log().LogEnd(), p.Log().FlushedTo(), buffered)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/base/list"
 	"github.com/millrace/millrace/internal/metric"
 )
 
@@ -78,74 +79,80 @@ func (t *Table) Lateness() map[*engine.Dir]*Lateness {
 	return disks
 }
 
-// delayedAcks has the followers with records that are not acknowledged. One timer serves all of them,
-// and it runs only while there are any. Its lock is a leaf.
+// delayedAcks has the followers with records that are not acknowledged, in the order of their deadlines.
+// One timer serves all of them, and is cancelled when none is left. Partition.mu is locked before mu.
 type delayedAcks struct {
 	o   *FlusherOptions
 	job func() // send, as a func value
 
-	mu          sync.Mutex
-	list, spare []*following
-	armed       bool // the timer or send is running
+	mu      sync.Mutex
+	waiting list.List[following]
 }
 
 // delayAckLocked has the records that were just appended acknowledged after ackDelay at the latest.
 func (f *following) delayAckLocked(now int64) {
-	if f.ackDue == 0 {
-		f.ackDue = now + int64(ackDelay)
-	}
-	if f.ackListed {
+	if f.ackDue != 0 {
 		return
 	}
-	f.ackListed = true
 	d := &f.p.table.o.Flush.acks
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.list = append(d.list, f)
-	if !d.armed {
-		d.armed = true
+	if d.waiting.Empty() {
 		d.o.After(ackDelay, d.job)
+	}
+	f.ackDue = now + int64(ackDelay)
+	d.waiting.PushBack(f, &f.ackLink)
+}
+
+// endAckDelayLocked takes the follower off the list.
+func (f *following) endAckDelayLocked() {
+	if f.ackDue == 0 {
+		return
+	}
+	d := &f.p.table.o.Flush.acks
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f.ackDue = 0
+	d.waiting.Remove(&f.ackLink)
+	if d.waiting.Empty() {
+		d.o.After(0, d.job)
 	}
 }
 
 // send acknowledges the records that are due, and starts the timer for the others.
 func (d *delayedAcks) send() {
+	var room [64]*following
+	now, due, next := d.o.Clock(), room[:0], ackDelay
 	d.mu.Lock()
-	list := d.list
-	d.list, d.spare = d.spare[:0], nil
-	d.mu.Unlock()
-	now := d.o.Clock()
-	waiting, next := list[:0], ackDelay
-	for _, f := range list {
-		if wait := f.ackIfDue(now); wait > 0 {
-			waiting = append(waiting, f)
-			next = min(next, wait)
+	for f := d.waiting.First(); f != nil; f = f.ackLink.Next() {
+		if wait := time.Duration(f.ackDue - now); wait > ackSlack {
+			next = min(wait, ackDelay)
+			break
 		}
+		due = append(due, f)
+	}
+	d.mu.Unlock()
+	for _, f := range due {
+		f.sendDelayedAck(now)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.list = append(d.list, waiting...)
-	clear(list)
-	d.spare = list
-	if d.armed = len(d.list) > 0; d.armed {
+	if !d.waiting.Empty() {
 		d.o.After(next, d.job)
 	}
 }
 
-// ackIfDue returns the time after which it has to be called again, or 0. Beyond MaxLate only flushes
-// are acknowledged, so that the leader stops sending to a stalled disk.
-func (f *following) ackIfDue(now int64) time.Duration {
+// sendDelayedAck leaves the follower on the list if its partition is locked, because a blocked write
+// must not delay the others. Beyond MaxLate only flushes are acknowledged, so that the leader stops
+// sending to a stalled disk.
+func (f *following) sendDelayedAck(now int64) {
 	p := f.p
-	if !p.mu.TryLock() { // a blocked write must not delay the other partitions
-		return ackDelay
+	if !p.mu.TryLock() {
+		return
 	}
 	defer p.mu.Unlock()
-	if wait := time.Duration(f.ackDue - now); f.ackDue != 0 && wait > ackSlack {
-		return wait
-	}
 	if f.ackDue != 0 && p.mu.following == f && f.state == streaming && p.lateness(now) <= MaxLate {
 		f.ackLocked()
 	}
-	f.ackDue, f.ackListed = 0, false
-	return 0
+	f.endAckDelayLocked()
 }

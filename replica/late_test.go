@@ -14,7 +14,7 @@ type lateTrio struct {
 	*watchedPair
 	stalled [3]bool
 	flushes []func() // the flushes that wait for a stalled disk
-	timers  []func()
+	timer   func()   // the job of the follower's timer; nil: it does not run
 }
 
 // newLateTrio returns a leader that has not asked for the permission yet.
@@ -23,7 +23,12 @@ func newLateTrio(t *testing.T, minISR string, level int16) *lateTrio {
 	for id := 1; id <= 2; id++ {
 		o := &x.tables[id].o.Flush.o
 		o.Clock = func() int64 { return x.now * int64(time.Millisecond) }
-		o.After = func(_ time.Duration, job func()) { x.timers = append(x.timers, job) }
+		o.After = func(delay time.Duration, job func()) {
+			x.timer = nil
+			if delay > 0 {
+				x.timer = job
+			}
+		}
 		o.Go = func(job func()) {
 			if x.stalled[id] {
 				x.flushes = append(x.flushes, job)
@@ -67,13 +72,12 @@ func (x *lateTrio) resume() {
 	x.work()
 }
 
-// pass moves the clock by so many ms, and runs the timers and the watch.
+// pass moves the clock by so many ms, and runs the timer and the watch.
 func (x *lateTrio) pass(ms int) {
 	for range ms {
 		x.now++
-		timers := x.timers
-		x.timers = nil
-		for _, job := range timers {
+		if job := x.timer; job != nil {
+			x.timer = nil
 			job()
 		}
 		x.tables[1].o.Watch.Look()
@@ -140,13 +144,8 @@ func TestOnlyAnOverdueFlushCostsAnAcknowledgement(t *testing.T) {
 	x.append(10)
 	x.settle()
 	x.catchUp()
-	x.now += 10
-	for _, job := range x.timers {
-		job()
-	}
-	x.timers = x.timers[1:]
-	if kinds := x.toLeader(); len(kinds) > 0 || len(x.timers) > 0 {
-		t.Fatalf("a healthy follower sends %v, and keeps %d timers", kinds, len(x.timers))
+	if x.timer != nil {
+		t.Fatal("the flush has acknowledged the record, and the timer still runs")
 	}
 	x.stalled[2] = true
 	done := x.append(10)

@@ -44,7 +44,7 @@ type lateness struct {
 	hadStored [Most + 1]int64
 }
 
-// timer is a call of FlusherOptions.After.
+// timer is the last call of FlusherOptions.After. job is nil if it has run or was cancelled.
 type timer struct {
 	at  int64
 	job func()
@@ -83,7 +83,7 @@ func (n *node) flusherOptions(later func(job func())) replica.FlusherOptions {
 	if n.w.late == nil {
 		return replica.FlusherOptions{Go: later, Later: later, Inline: n.newInline(later)}
 	}
-	n.stalled, n.timers = 0, nil
+	n.stalled, n.timer = 0, timer{}
 	var onDisk func(job func())
 	onDisk = func(job func()) {
 		later(func() {
@@ -98,7 +98,10 @@ func (n *node) flusherOptions(later func(job func())) replica.FlusherOptions {
 		Go: onDisk, Later: later, Inline: n.newInline(onDisk),
 		Clock: func() int64 { return n.w.now * int64(time.Millisecond) },
 		After: func(delay time.Duration, job func()) {
-			n.timers = append(n.timers, timer{n.w.now + delay.Milliseconds(), job})
+			n.timer = timer{}
+			if delay > 0 {
+				n.timer = timer{n.w.now + delay.Milliseconds(), job}
+			}
 		},
 	}
 }
@@ -107,9 +110,8 @@ func (n *node) flusherOptions(later func(job func())) replica.FlusherOptions {
 func (l *lateness) step() {
 	w := l.w
 	for _, n := range w.nodes {
-		if n.runs() && len(n.timers) > 0 && n.timers[0].at <= w.now {
-			due := n.timers[0]
-			n.timers = n.timers[1:]
+		if due := n.timer; due.job != nil && due.at <= w.now && n.runs() {
+			n.timer = timer{}
 			w.tell("timer of %d", n.id)
 			due.job()
 		}

@@ -59,7 +59,7 @@ type node struct {
 	watcher   *watcher        // nil while no consumer is at the end of its replica
 	writes    vfs.ManualQueue // the submitted writes to the journal
 	jobs      []func()        // background work, run in any order
-	timers    []timer
+	timer     timer
 	receivers []*replica.Receiver
 	requests  []*request // requests on their way to the controller
 
