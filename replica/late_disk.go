@@ -122,7 +122,8 @@ func (f *following) endAckDelayLocked() {
 // send acknowledges the records that are due, and starts the timer for the others.
 func (d *delayedAcks) send() {
 	var room [64]*following
-	now, due, next := d.o.Clock(), room[:0], ackDelay
+	due := room[:0]
+	now, next := d.o.Clock(), ackDelay
 	d.mu.Lock()
 	for f := d.waiting.First(); f != nil; f = f.ackLink.Next() {
 		if wait := time.Duration(f.ackDue - now); wait > ackSlack {
