@@ -214,7 +214,7 @@ compile-clients:
 	@test/compat/setup.sh quick
 	@$(GOTESTSUM) --version
 
-sim: ## simulate clusters for HOURS of simulated time (default 2), and 3,000 with a late replica, and check the invariants after every event
+sim: ## simulate clusters for HOURS of simulated time (default 2), then 3,000 clusters with a late replica; the invariants are checked after every event
 	$(GO) test ./internal/tools/sim -vet=off -count=1 -v -run 'TestSeeds|TestTieredSeeds|TestTransactions|TestLateReplicas|TestSameSeedSameStory' -timeout 90m -sim.late 3000 -sim.hours $(HOURS) $(if $(SEED),-sim.seed $(SEED))
 
 crash: crash-memory crash-disks ## random power cuts, torn writes, disk errors and kills; FULL=1: 1,000 cuts and 2,000 kills for a release
