@@ -44,7 +44,9 @@ func (x *contest) electBest() bool {
 	for _, r := range x.reports {
 		// Two witnesses settle the matter, unless both are known to be short or were not yet confirmed.
 		inQuestion := !confirmed || needsThird || contains(x.comparison.Pending, r.broker) || r.HighWatermark > x.counted(best).End
-		if inQuestion && !x.isEligible(r) && x.extends(r, best) {
+		// Two logs may continue a suspect in different ways. A late commit has the epoch of its leader, so the later one is right.
+		isLater := suspects > 0 && x.extends(r, witness) && compareEnds(x.counted(r), x.counted(best)) > 0
+		if inQuestion && !x.isEligible(r) && (x.extends(r, best) || isLater) {
 			best = r
 		}
 	}

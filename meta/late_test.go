@@ -152,6 +152,19 @@ func TestAReplicaOutsideTheELRReplacesALoneSuspect(t *testing.T) {
 	}
 }
 
+// One broker returns with an older snapshot, whose last records a later leader has replaced.
+func TestTheLaterOfTwoLogsReplacesALoneSuspect(t *testing.T) {
+	for _, ids := range [][2]int32{{1, 2}, {2, 1}} {
+		outdated, whole := ids[0], ids[1]
+		c := newLate(t)
+		c.stop(whole, outdated, 3)
+		c.start(3, lateLog)
+		c.restart(outdated, logOf(0, 7), wiped)
+		c.start(whole, LogEnd{StoredTo: 9, Epochs: []EpochEnd{{1, 9}, {0, 5}}})
+		c.expect(whole)
+	}
+}
+
 // The late broker is fenced first, and so is no suspect. Broker 1 knows that it has lost records.
 func TestALateReplicaOutsideTheELRDoesNotReplaceAShortWitness(t *testing.T) {
 	shortened := logOf(0, 3)

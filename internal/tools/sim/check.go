@@ -392,7 +392,8 @@ func (c *checker) acked(n *node, next int64) {
 	if c.unclean {
 		return
 	}
-	if n.given {
+	// A stalled leader may hand over before it learns of the failure. The others have flushed the records.
+	if n.given && (n.view().Leader == n.id || c.w.late == nil) {
 		c.w.fail("failed sync: broker %d acknowledges up to %d, and its disk has failed", n.id, next)
 	}
 	if n.view().Leader != n.id {
