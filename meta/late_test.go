@@ -54,6 +54,14 @@ func (c *compared) crashAll() {
 	c.stop(1, 2, 3)
 }
 
+// passAllLimits lets every time limit run out. It takes small steps, because old reports are dropped.
+func (c *compared) passAllLimits() {
+	c.t.Helper()
+	for range 2 * recoveryWait {
+		c.pass(1)
+	}
+}
+
 func (c *compared) reassign(replicas ...int32) wire.Code {
 	c.t.Helper()
 	rs, results := AlterPartitionReassignments(c.im, []PartitionReassignment{{Topic: "t", Replicas: replicas, Cancel: replicas == nil}}, false, &c.rules)
@@ -77,13 +85,13 @@ func TestASuspectDoesNotLeadAlone(t *testing.T) {
 	c := newLate(t)
 	c.crashAll()
 	c.start(3, lateLog)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 	if !c.im.AwaitsSecondWitness(c.partition(), 3) || c.im.AwaitsSecondWitness(c.partition(), 1) {
 		t.Errorf("only broker 3 should say that it waits: %v", c.partition())
 	}
 	c.restart(2, LogEnd{}, wiped)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 	c.start(1, wholeLog)
 	c.expect(1)
@@ -133,7 +141,7 @@ func TestACleanStopDoesNotClearASuspect(t *testing.T) {
 	c.start(3, lateLog)
 	c.stop(3)
 	c.restart(3, lateLog, cleanly)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 }
 
@@ -143,7 +151,7 @@ func TestAReplicaOutsideTheELRReplacesALoneSuspect(t *testing.T) {
 	c.stop(1, 2, 3)
 	c.start(3, lateLog)
 	c.restart(2, LogEnd{}, wiped)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 	c.start(1, wholeLog)
 	c.expect(1)
@@ -174,7 +182,7 @@ func TestALateReplicaOutsideTheELRDoesNotReplaceAShortWitness(t *testing.T) {
 		c.stop(3, 2, 1)
 		c.start(1, damaged)
 		c.start(3, lateLog)
-		c.pass(100)
+		c.passAllLimits()
 		c.expect(NoLeader)
 		c.start(2, wholeLog)
 		c.expect(2)
@@ -211,7 +219,7 @@ func TestAStoredHighWatermarkProvesThatASuspectIsShort(t *testing.T) {
 	c.crashAll()
 	c.start(3, short)
 	c.start(1, logOf(0, 4))
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 	c.restart(2, LogEnd{}, wiped)
 	c.expect(3)
@@ -248,7 +256,7 @@ func TestSuspicionDoesNotDependOnTheSettings(t *testing.T) {
 	}
 	c.stop(1, 2, 3)
 	c.start(3, lateLog)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 	c.start(1, wholeLog)
 	c.start(2, wholeLog)
@@ -334,7 +342,7 @@ func TestTheEndOfThePermissionMakesSuspectsOfTheELR(t *testing.T) {
 	c.askForLate(false)
 	c.stop(1)
 	c.start(3, lateLog)
-	c.pass(100)
+	c.passAllLimits()
 	c.expect(NoLeader)
 }
 
