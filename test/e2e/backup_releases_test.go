@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/meta"
 )
 
 // lossyTopics are the topics of damageLossyTopics. Each has the records 0 to 3.
@@ -60,13 +62,13 @@ func wantLostRecords(t *testing.T, program, backup string) {
 	node.Stop()
 }
 
-// A cluster of three is at level 9, where only fillers record a loss. Release 0.6.0 refuses it.
+// A cluster of three is at the newest level, where only fillers record a loss. Release 0.6.0 refuses it.
 func TestBackupsOfBothReleasesKeepWhatEitherReleaseHasLost(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		nodes     int
 		isOldNode bool
-	}{"single node": {1, false}, "level 9": {3, false}, "node of 0.6.0": {1, true}} {
+	}{"single node": {1, false}, "three nodes": {3, false}, "node of 0.6.0": {1, true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			oldProgram, cluster := releaseBinary(t, "0.6.0"), newLinkCluster(t, test.nodes)
@@ -83,7 +85,7 @@ func TestBackupsOfBothReleasesKeepWhatEitherReleaseHasLost(t *testing.T) {
 				old.Must(0, "backup "+byOld+brokers)
 				byNew = copyOfDir(t, byOld)
 			} else {
-				old.Expect(1, "backup "+byOld+brokers, "the cluster has level 9")
+				old.Expect(1, "backup "+byOld+brokers, fmt.Sprint("the cluster has level ", meta.NewestLevel))
 			}
 
 			// The client id of a file must not hide the fillers from the command.

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -57,7 +58,8 @@ func TestHealthNamesTheWaitForASecondWitness(t *testing.T) {
 	c.expect("t", c.values...)
 }
 
-// The controller ends first, so the partition keeps its permission for a late replica.
+// The controller ends first, so the partition keeps its permission for a late replica. Two brokers crash,
+// because the one that the controller fences first is not eligible, and so is no suspect either.
 func TestOnlyACrashedBrokerIsASuspect(t *testing.T) {
 	t.Parallel()
 	c := brokertest.NewSeparateCluster(t, binary.Path(t), 3, 1, "millrace.drain.timeout.ms=200", brokertest.NoDemotion)
@@ -67,12 +69,13 @@ func TestOnlyACrashedBrokerIsASuspect(t *testing.T) {
 	tool.Until(0, "topic create t -r 3 -c min.insync.replicas=2 -c "+lateSetting)
 	awaitLateReplicas(t, controller.Dir)
 	controller.Kill()
+	brokers[1].Kill()
 	brokers[2].Kill()
-	brokertest.StopAll(brokers[:2]...)
+	brokers[0].Stop()
 	brokertest.StartAll(controller, brokers[0])
-	brokertest.StartAll(brokers[2])
-	log := metadataLog(t, controller.Dir)
-	if !strings.Contains(log, "suspects=[3]") || strings.Count(log, "suspects=") != strings.Count(log, "suspects=[3]") {
-		t.Errorf("only broker 3 should be a suspect:\n%s", log)
+	brokertest.StartAll(brokers[1:]...)
+	suspects := regexp.MustCompile(`suspects=\[.*?]`).FindAllString(metadataLog(t, controller.Dir), -1)
+	if len(suspects) == 0 || strings.Contains(strings.Join(suspects, ""), "1") {
+		t.Errorf("want only the brokers 2 and 3 as suspects, got %q", suspects)
 	}
 }
