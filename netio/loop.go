@@ -79,6 +79,7 @@ type loop struct {
 	// turnBegan and turnEnds are on the clock of recorder.Now.
 	turnBegan, turnEnds int64
 	turnTimes           turnTimes
+	yields              yields
 	occupancy           occupancy
 
 	sweepFunc func()

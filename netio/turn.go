@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -128,14 +126,6 @@ func (l *loop) runBacklog() {
 		l.looked = 0
 	}
 	l.backlog = slices.Delete(l.backlog, 0, done)
-}
-
-// yieldProcessor lets other threads that wait for this core run first. A loop with a backlog never
-// sleeps, so the thread of a flush would otherwise wait for the kernel's next tick, up to 10 ms.
-func (l *loop) yieldProcessor() {
-	l.workFor(nil)
-	_, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // it cannot fail
-	l.looked = 0
 }
 
 // askToContinue arranges another pass for the work that is left.
