@@ -45,7 +45,7 @@ func (n *common) openDisks() (err error) {
 		AllProducers:  n.memoryBudgets().producers,
 		OpenLimit:     &n.openLogs,
 		ReserveBytes:  reserveBytes,
-		Cache:         newCache(n.config, n.options.MemoryLimit, n.openLogs.Most),
+		Cache:         newCache(n.config, n.options.cacheMemoryLimit(), n.openLogs.Most),
 	}
 	o.Dir.MayOpenLog = machine.Partition.HasDescriptor
 	o.Dir.MayOpenSegment = machine.OldSegment.HasDescriptor

@@ -1,6 +1,10 @@
 package broker
 
 import (
+	"os"
+	"runtime/debug"
+
+	"github.com/millrace/millrace/internal/base/cgroup"
 	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/recorder"
@@ -16,8 +20,32 @@ func newCache(c *config.Config, memoryLimit, openLogs int64) *segment.Cache {
 	} else if bytes = c.Int64(config.PageCacheBytes); bytes < 0 {
 		return nil
 	}
-	// The second descriptors come from the tenth that mostOpenLogs leaves free.
-	cache := segment.NewCache(segment.CacheOptions{Bytes: bytes, DirectFiles: int(min(max(openLogs/50, 1), 256))})
+	cache := segment.NewCache(segment.CacheOptions{
+		Bytes:       bytes,
+		BufferBytes: mostBuffers(bytes, memoryLimit),
+		// The second descriptors come from the tenth that mostOpenLogs leaves free.
+		DirectFiles: int(min(max(openLogs/50, 1), 256)),
+	})
 	cache.SetClock(recorder.Now)
 	return cache
+}
+
+// mostBuffers returns the limit of the write buffers in bytes. Unlike the page cache they cannot be
+// reclaimed, so no budget raises them above an eighth of the memory. They lie outside of Go's heap,
+// whose limit is three quarters of the memory unless GOMEMLIMIT says otherwise.
+func mostBuffers(budget, memoryLimit int64) int64 {
+	most := debug.SetMemoryLimit(-1) / 6
+	if usable := machine.UsableMemory(memoryLimit); usable > 0 {
+		most = min(most, usable/8)
+	}
+	return min(budget/2, max(most, config.LeastPageCache/2))
+}
+
+// cacheMemoryLimit returns the limit for newCache. A program that embeds a node seldom passes the
+// limit of its container.
+func (o *Options) cacheMemoryLimit() int64 {
+	if o.MemoryLimit == 0 && o.Shared {
+		return cgroup.Read(os.DirFS("/")).MemoryBytes
+	}
+	return o.MemoryLimit
 }

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"math"
 	"os"
+	"runtime/debug"
 	"strings"
 	"testing"
 
@@ -34,6 +36,23 @@ func TestThePageCacheBudgetFollowsTheMemory(t *testing.T) {
 	}
 	if _, err := config.Text("millrace.page.cache.bytes=0"); err == nil || !strings.Contains(err.Error(), "-1 to switch") {
 		t.Errorf("a budget of 0: %v", err)
+	}
+}
+
+func TestTheWriteBuffersFitIntoTheMemoryWhateverTheBudget(t *testing.T) {
+	const mib, unlimited = 1 << 20, math.MaxInt64
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct{ budget, memory, heap, want int64 }{
+		{2048 * mib, 128 * mib, unlimited, 16 * mib},
+		{2048 * mib, 0, 768 * mib, 128 * mib},
+		{2048 * mib, 32 * mib, unlimited, 8 * mib},
+		{20 * mib, 1024 * mib, unlimited, 10 * mib},
+		{1 << 60, 0, unlimited, machine.UsableMemory(0) / 8},
+	} {
+		debug.SetMemoryLimit(c.heap)
+		if got := mostBuffers(c.budget, c.memory); got != c.want {
+			t.Errorf("%+v: buffers of %d bytes", c, got)
+		}
 	}
 }
 

@@ -408,7 +408,8 @@ var Broker = []Setting{
 	{Name: "millrace.oauthbearer.allow.unsigned", Type: Boolean, Default: "false",
 		Doc: "Whether OAUTHBEARER accepts tokens without a signature, which everybody can make. For development only."},
 	{Name: PageCacheBytes, Type: Long, Null: true, Min: -1, Max: maxLong,
-		Doc: "Memory in which records are kept for readers: the page cache, and the write buffers, which take at most half. " +
+		Doc: "Memory in which records are kept for readers: the page cache, and the write buffers, which take at most half of it " +
+			"and an eighth of the memory. " +
 			"If it is not set, a quarter of the memory of the machine or cgroup. " +
 			"-1 sends all appends through the page cache and leaves it to the kernel, which suits topics that are read again and again."},
 	{Name: "millrace.quorum.trust.copy", Type: Boolean, Default: "false",

@@ -44,6 +44,7 @@ func Read(root fs.FS) (l Limits) {
 			}
 			if slices.Contains(controllers, "memory") {
 				l.lowerMemory(numbers("memory", "memory.limit_in_bytes"))
+				l.lowerMemory(inheritedMemory(root, path.Join(mountPoint, "memory", group, "memory.stat")))
 			}
 			if slices.Contains(controllers, "cpu") {
 				if quota := numbers("cpu", "cpu.cfs_quota_us"); quota != nil {
@@ -58,10 +59,23 @@ func Read(root fs.FS) (l Limits) {
 	return l
 }
 
-// readNumbers returns the numbers of a file, or nil if it has a word such as "max" or -1.
-func readNumbers(root fs.FS, name string) (numbers []float64) {
+// inheritedMemory returns the limit that version 1 reports for the groups above, which a container
+// cannot see. Amazon ECS sets the limit of a task there.
+func inheritedMemory(root fs.FS, name string) []float64 {
 	text, _ := fs.ReadFile(root, name)
-	for word := range strings.FieldsSeq(string(text)) {
+	_, rest, _ := strings.Cut(string(text), "hierarchical_memory_limit ")
+	line, _, _ := strings.Cut(rest, "\n")
+	return parseNumbers(line)
+}
+
+func readNumbers(root fs.FS, name string) []float64 {
+	text, _ := fs.ReadFile(root, name)
+	return parseNumbers(string(text))
+}
+
+// parseNumbers returns the numbers of a text, or nil if it has a word such as "max" or -1.
+func parseNumbers(text string) (numbers []float64) {
+	for word := range strings.FieldsSeq(text) {
 		n, err := strconv.ParseInt(word, 10, 64)
 		if err != nil || n <= 0 {
 			return nil

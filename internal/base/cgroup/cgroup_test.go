@@ -21,6 +21,9 @@ func TestRead(t *testing.T) {
 			"memory/memory.limit_in_bytes": "9223372036854771712\n", "cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"}, Limits{}},
 		{"a container of version 1", "4:memory:/docker/abc\n3:cpu,cpuacct:/docker/abc\n2:cpuset:/\n0::/\n", map[string]string{
 			"memory/memory.limit_in_bytes": "536870912\n", "cpu/cpu.cfs_quota_us": "200000\n", "cpu/cpu.cfs_period_us": "100000\n"}, Limits{512 << 20, 2}},
+		{"a limit above a container of version 1", "4:memory:/ecs/task/abc\n", map[string]string{
+			"memory/memory.limit_in_bytes": "9223372036854771712\n",
+			"memory/memory.stat":           "rss 4096\nhierarchical_memory_limit 134217728\nhierarchical_memsw_limit 268435456\n"}, Limits{MemoryBytes: 128 << 20}},
 		{"a group outside the namespace", "0::/../other\n", map[string]string{"memory.max": "1000\n"}, Limits{MemoryBytes: 1000}},
 	} {
 		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(c.groups)}}
