@@ -110,6 +110,9 @@ func (s *Segment) slice(offset, bound int64, maxBytes int, minOne, block bool, e
 	if s.o.Cache != nil {
 		s.noteReader(start, end)
 	}
+	if f.direct != nil {
+		f.direct.NoteReader(start)
+	}
 	if f.missed.Load() && start < f.hot(size) && slice.Fd() >= 0 {
 		s.readAhead(f, slice, size, waited)
 	}

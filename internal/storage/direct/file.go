@@ -43,6 +43,8 @@ type File struct {
 	written atomic.Int64
 	// bypassed is the end of the last direct write.
 	bypassed atomic.Int64
+	// replaced is the end of the last piece that has left the ring without being in the page cache.
+	replaced atomic.Int64
 	failed   atomic.Bool
 	// refused means that a write has found no space. The waiting bytes go to the page cache.
 	refused atomic.Bool
@@ -258,10 +260,20 @@ func (f *File) evictLocked(p *piece) bool {
 		return false
 	}
 	f.from.Store(p.to)
+	if !p.held {
+		f.replaced.Store(p.to)
+	}
 	if f.evicted++; f.evicted == len(f.pieces) {
 		f.pieces, f.evicted = f.pieces[:0], 0
 	}
 	return true
+}
+
+// NoteReader lets the ring grow if a larger one would have had the bytes from position on.
+func (f *File) NoteReader(position int64) {
+	if r := f.ring; position < f.replaced.Load() && f.to.Load()-position <= r.pool.ringLimit() {
+		r.wantedTo.Store(r.pool.clock() + keepFor)
+	}
 }
 
 // Waiting reports whether appended bytes are not in the file yet. They would not survive kill -9.

@@ -47,7 +47,7 @@ const (
 
 // Times in ms.
 const (
-	// keepFor is the time for which a ring grows rather than replace a piece.
+	// keepFor is the time for which a ring keeps a piece for readers that lag.
 	keepFor = 3000
 	// growEvery spreads the growth, because the first use of memory costs more CPU time than the appends.
 	growEvery = 64
@@ -57,7 +57,8 @@ const (
 
 // Ring is the memory that the files of one disk share. It is a queue of chunks, in which new pieces
 // replace the oldest chunk. That chunk stays while one of its pieces is not written or is borrowed, and
-// while it is younger than keepFor. The ring then grows up to its limit, so its size follows the intake.
+// the ring then grows up to its limit. It also grows while readers miss pieces that it has replaced,
+// until it has keepFor of the intake. Without such readers the new memory would only cost CPU time.
 //
 // Readers borrow for the time of one copy or system call, so a slow client holds no memory.
 type Ring struct {
@@ -65,6 +66,8 @@ type Ring struct {
 	disk any
 
 	written atomic.Int64
+	// wantedTo is the time until which the ring grows, because a reader has missed a piece.
+	wantedTo atomic.Int64
 
 	mu     sync.Mutex // the mutex also guards File.pieces and File.err
 	chunks []*chunk   // oldest first; the last one gets the new pieces
@@ -164,7 +167,10 @@ func (r *Ring) advanceLocked(bytes int) (ok, prepares bool) {
 	*c = chunk{memory: c.memory, pieces: c.pieces[:0], start: start}
 	r.chunks = append(r.chunks, c)
 
-	isShort := len(r.chunks) > before || r.chunks[0].isYoung(now)
+	isShort := len(r.chunks) > before
+	if r.chunks[0].isYoung(now) {
+		isShort = now < r.wantedTo.Load()
+	}
 	if isShort && r.size >= LeastRing && r.mayGrowLocked(size) && r.spare == nil && !r.preparing && now-r.grewAt >= growEvery {
 		r.preparing, r.grewAt = true, now
 		r.size += mostChunk

@@ -19,12 +19,13 @@ type intake struct {
 	*File
 	t   *testing.T
 	now *int64 // ms
+	lag int64  // MiB by which a reader follows
 }
 
 func newIntake(t *testing.T, pool *Pool, disk any, now *int64) intake {
 	f := NewFile(nowhere{}, pool.Ring(disk), func() {}, inline)
 	f.direct = nowhere{}
-	return intake{f, t, now}
+	return intake{f, t, now, 0}
 }
 
 func (x intake) run(seconds, mibPerSecond int64) {
@@ -38,6 +39,7 @@ func (x intake) run(seconds, mibPerSecond int64) {
 			if err := x.WriteOut(); err != nil {
 				x.t.Fatal(err)
 			}
+			x.NoteReader(max(x.to.Load()-x.lag*mib, 0))
 			*x.now += 1000 / mibPerSecond
 		}
 		x.ring.pool.Trim()
@@ -47,21 +49,24 @@ func (x intake) run(seconds, mibPerSecond int64) {
 // buffered returns the MiB that readers find in the ring.
 func (x intake) buffered() int64 { return (x.to.Load() - x.from.Load()) / mib }
 
-func TestARingKeepsThreeSecondsOfItsIntake(t *testing.T) {
+func TestARingKeepsThreeSecondsOfItsIntakeForAReaderThatLags(t *testing.T) {
 	var now int64
 	pool := NewPool(112*mib, 1, func() int64 { return now })
 	defer pool.Close()
 	x := newIntake(t, pool, nil, &now)
 	for _, step := range []struct {
-		what                       string
-		seconds, rate, least, most int64 // MiB in the ring and of memory
+		what                            string
+		seconds, rate, lag, least, most int64 // MiB in the ring and of memory
 	}{
-		{"a light load", 40, 1, 24, 32},
-		{"a stream", 4, 20, 60, 80},
-		{"the same stream later", 8, 20, 60, 80},
-		{"more than the limit allows", 3, 50, 104, 112},
-		{"a light load again", 20, 2, 24, 40},
+		{"a light load", 40, 1, 1, 24, 32},
+		{"a stream with a reader at its end", 6, 20, 1, 24, 32},
+		{"a reader that lags beyond the limit", 4, 20, 150, 24, 32},
+		{"a reader that lags", 4, 20, 50, 60, 80},
+		{"the same stream later", 8, 20, 50, 60, 80},
+		{"more than the limit allows", 3, 50, 100, 104, 112},
+		{"a light load again", 20, 2, 1, 24, 40},
 	} {
+		x.lag = step.lag
 		x.run(step.seconds, step.rate)
 		if x.buffered() < step.least || pool.Memory() > step.most*mib {
 			t.Errorf("%s: the ring has %d MiB in %d MiB of memory", step.what, x.buffered(), pool.Memory()/mib)
