@@ -70,7 +70,7 @@ func feedAll(t testing.TB, stream []byte, piece func() int, maxFrame int) (frame
 		for i := range buf[:n] {
 			buf[i] = 0xee // the transport uses its buffer again
 		}
-		for c.held || l.behind {
+		for c.held || l.hasWorkLeft {
 			l.begin()
 			c.Unhold()
 			l.end()
@@ -83,7 +83,7 @@ func feedAll(t testing.TB, stream []byte, piece func() int, maxFrame int) (frame
 		}
 		r.Discard()
 	}
-	for l.pass(); l.behind; {
+	for l.pass(); l.hasWorkLeft; {
 		l.continuePass()
 	}
 	if closed == nil && c.out.slots != 0 {

@@ -52,7 +52,7 @@ func (g *gnetLoop) serve() (stay bool) {
 		_, _ = unix.Write(g.tasksEvent, one[:]) // a full counter is an event, too
 	}
 	g.woken.Store(false)
-	l.turn.Lock()
+	l.passMu.Lock()
 	l.away = true
 	l.openPass()
 	for _, e := range scratch.events[:max(n, 0)] {
@@ -70,7 +70,7 @@ func (g *gnetLoop) serve() (stay bool) {
 	l.closePass()
 	l.away = false
 	mustClose := l.closeAsked
-	l.turn.Unlock()
+	l.passMu.Unlock()
 	if mustClose {
 		g.execute()
 	}

@@ -21,7 +21,7 @@ import (
 // loop gets a connection only when its handshake is complete.
 //
 // A handshake costs up to a millisecond of CPU, and anybody who can connect may ask for one. So only
-// a few compute at a time, and the others wait for their turn. A goroutine gives its turn back while
+// a few compute at a time, and the others wait for a slot. A goroutine gives its slot back while
 // it waits for its client. The number of unfinished handshakes is limited, too. At the limit the
 // connection is closed that has waited for its client for the longest time.
 //
@@ -29,7 +29,7 @@ import (
 // the others. So each failed handshake is followed by a rest as long as its computation. The clients
 // of a whole cluster that connect again after a restart are not slowed down.
 type handshakes struct {
-	turns   chan struct{}
+	slots   chan struct{}
 	running sync.WaitGroup
 
 	mu      sync.Mutex
@@ -66,7 +66,7 @@ type handshake struct {
 	responded bool // the server has sent something
 	// since is the time at which the handshake began to wait for its client, moved back by all earlier
 	// waits. So a client that sends byte after byte counts as silent. It is zero while the handshake
-	// computes, or waits for its turn.
+	// computes, or waits for a slot.
 	since  time.Time
 	waited time.Duration // sum of the earlier waits
 
@@ -75,7 +75,7 @@ type handshake struct {
 }
 
 func (h *handshakes) init() {
-	h.turns = make(chan struct{}, max(sleep.Cores()/2, 1))
+	h.slots = make(chan struct{}, max(sleep.Cores()/2, 1))
 }
 
 // enter registers a new connection. It waits while there is no room. It returns nil after stop.
@@ -150,10 +150,10 @@ func (h *handshakes) stop() {
 	h.mu.Unlock()
 }
 
-// take waits for the turn to compute, and for the rest after failed handshakes.
+// take waits for a slot to compute in, and for the rest after failed handshakes.
 func (one *handshake) take() {
 	h := one.all
-	h.turns <- struct{}{}
+	h.slots <- struct{}{}
 	h.mu.Lock()
 	rest := min(h.rest, longestRest)
 	h.rest -= rest
@@ -166,10 +166,10 @@ func (one *handshake) take() {
 
 func (one *handshake) give() {
 	one.computed += time.Since(one.began)
-	<-one.all.turns
+	<-one.all.slots
 }
 
-// waitFor runs f, which waits for the client, without the turn.
+// waitFor runs f, which waits for the client, without its slot.
 func (one *handshake) waitFor(f func([]byte) (int, error), p []byte) (int, error) {
 	one.wait()
 	one.give()

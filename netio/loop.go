@@ -16,8 +16,8 @@ import (
 // can continue or close have done so, or when its turn is over (turn.go).
 //
 // Waking a sleeping loop costs a write, a switch of threads and two calls of epoll. That is more
-// than most items in the inbox cost. So a loop that is awake runs the pass of a sleeping loop at
-// the end of its own. This is a visit. The holder of turn runs the pass.
+// than most items in the inbox cost. So a Visitor may run the pass of a sleeping loop. The holder
+// of passMu runs the pass.
 type loop struct {
 	server *Server
 	index  int
@@ -47,26 +47,25 @@ type loop struct {
 	// sockets is held while conns or the descriptor of one of them changes, for refuseClients.
 	sockets sync.Mutex
 
-	turn       sync.Mutex // turn is held during a pass. The fields below belong to its holder.
-	away       bool       // the holder is a visitor and not the loop's own goroutine
-	conns      []*Conn
-	armed      map[uint64]*Conn // connections registered with poll, by ID
-	visits     []*loop          // loops to visit at the end of the pass
-	spare      []item
-	dirty      []*Conn // connections with finished responses to send
-	ready      []*Conn // connections that can continue with bytes that have arrived
-	closing    []*Conn
-	backlog    []continuation
-	behind     bool  // the last pass has left work
-	event      bool  // an event of a connection began the pass
-	current    *Conn // the connection of that event
-	closeAsked bool  // a pass that may close any connection has been requested
-	tick       int64
-	draining   bool
-	buffers    buffers
-	replies    []*Reply // free list
-	replyRoom  int      // bytes that the Buf of further free replies may have
-	send       sendScratch
+	passMu      sync.Mutex // passMu is held during a pass. The fields below belong to its holder.
+	away        bool       // the holder is a visitor and not the loop's own goroutine
+	conns       []*Conn
+	armed       map[uint64]*Conn // connections registered with poll, by ID
+	spare       []item
+	dirty       []*Conn // connections with finished responses to send
+	ready       []*Conn // connections that can continue with bytes that have arrived
+	closing     []*Conn
+	backlog     []continuation
+	hasWorkLeft bool  // the last pass has ended with its turn
+	event       bool  // an event of a connection began the pass
+	current     *Conn // the connection of that event
+	closeAsked  bool  // a pass that may close any connection has been requested
+	tick        int64
+	draining    bool
+	buffers     buffers
+	replies     []*Reply // free list
+	replyRoom   int      // bytes that the Buf of further free replies may have
+	send        sendScratch
 	// Buffers for connections with TLS, allocated at the first use: decrypted requests, responses
 	// to encrypt, and encrypted responses.
 	plain, unsealed, sealed []byte
@@ -101,14 +100,12 @@ const (
 // waker makes a loop run a pass soon. Any goroutine may call it.
 type waker interface{ wake() }
 
-// item is one task for a loop: a finished response, a func, a visit, or a socket that is writable
-// again.
+// item is one task for a loop: a finished response, a func, or a socket that is writable again.
 type item struct {
 	reply  *Reply
 	f      func()
 	conn   *Conn // the connection for which f runs; may be nil
 	late   bool  // f waits for the sockets that are ready
-	visit  *loop
 	id     uint64
 	events uint32
 }
@@ -134,13 +131,10 @@ func (l *loop) push(it item) {
 	wake := !l.inbox.awake
 	l.inbox.awake = true
 	l.inbox.Unlock()
-	if wake && !l.requestVisit() {
+	if wake && !l.server.options.Visitor.ask(visit{loop: l}) {
 		l.waker.wake()
 	}
 }
-
-// requestVisit asks a loop that is awake to visit this one.
-func (l *loop) requestVisit() bool { return l.server.handOver(item{visit: l}) }
 
 // Soon runs f at the end of the current pass of any loop, or at the end of a visitor's work. It
 // returns false and does not run f when none is awake. f must not block.
@@ -159,9 +153,9 @@ func (l *loop) runLate() {
 	l.late, l.lateAsked = l.late[:0], false
 }
 
-// handOver gives an item to a loop or a visitor that is awake.
+// handOver gives a func to a loop or a visitor that is awake.
 func (s *Server) handOver(it item) bool {
-	if n := s.leastOccupied(it.visit); n != nil {
+	if n := s.leastOccupied(); n != nil {
 		n.inbox.Lock()
 		// While awake is set, a pass will read the inbox again.
 		taken := n.receptiveSince.Load() != 0 && n.inbox.awake && !n.inbox.stopped
@@ -173,43 +167,7 @@ func (s *Server) handOver(it item) bool {
 			return true
 		}
 	}
-	return s.options.Visitor.ask(it)
-}
-
-// maxVisited is the largest number of items that a visitor handles. For more items a wake-up pays
-// off, because two loops then work at the same time.
-const maxVisited = 8
-
-// runVisit runs a pass on the goroutine of another loop or of a visitor. If there is too much to
-// do, it wakes the loop instead. The visit is a part of the caller's turn, which ends at turnEnds.
-func (l *loop) runVisit(turnEnds int64) {
-	mine := l.turn.TryLock()
-	l.inbox.Lock()
-	n := len(l.inbox.items)
-	l.inbox.Unlock()
-	switch {
-	case n == 0 && !mine: // its own pass has started and has taken all items
-		return
-	case !mine:
-		l.waker.wake()
-		return
-	case n > 0 && n <= maxVisited && !l.behind:
-		l.away = true
-		l.openPass()
-		l.turnEnds = min(l.turnEnds, turnEnds)
-		l.work()
-		l.closePass()
-		l.away = false
-		l.turn.Unlock()
-		return
-	case n > 0:
-		l.turn.Unlock()
-		l.waker.wake()
-		return
-	}
-	// A pass emptied the inbox and ended before this visit began, so no further visit has been
-	// requested.
-	l.turn.Unlock()
+	return s.options.Visitor.ask(visit{f: it.f})
 }
 
 func (l *loop) post(f func()) { l.push(item{f: f}) }
@@ -219,9 +177,9 @@ func (l *loop) begin() {
 	if l.depth++; l.depth > 1 {
 		return
 	}
-	l.turn.Lock()
+	l.passMu.Lock()
 	l.openPass()
-	if !l.behind {
+	if !l.hasWorkLeft {
 		l.receptiveSince.Store(l.began)
 	}
 }
@@ -247,7 +205,7 @@ func (l *loop) end() {
 		l.depth--
 		return
 	}
-	if c := l.current; c != nil && l.behind {
+	if c := l.current; c != nil && l.hasWorkLeft {
 		c.flush() // its responses pass the work that was left
 	}
 	l.work()
@@ -258,7 +216,7 @@ func (l *loop) end() {
 	}
 	l.closePass()
 	l.depth--
-	l.turn.Unlock()
+	l.passMu.Unlock()
 }
 
 // work handles the items and the connections that are due, and asks for another pass if the turn is
@@ -272,12 +230,12 @@ func (l *loop) work() {
 			l.inbox.awake = left
 			l.receptiveSince.Store(0)
 			l.inbox.Unlock()
-			l.behind = left || len(l.dirty)+len(l.ready)+len(l.backlog) > 0
+			l.hasWorkLeft = left || len(l.dirty)+len(l.ready)+len(l.backlog) > 0
 			break
 		}
 		l.inbox.Unlock()
 	}
-	if l.behind {
+	if l.hasWorkLeft {
 		l.askToContinue()
 	}
 }
@@ -296,17 +254,6 @@ func (l *loop) runNewWork() {
 	l.inbox.Unlock()
 	l.handle(items)
 	l.runDueWork()
-	for _, n := range l.visits {
-		if l.turnIsOver() {
-			n.waker.wake()
-			continue
-		}
-		l.workFor(nil)
-		n.runVisit(l.turnEnds)
-		l.looked = 0
-	}
-	clear(l.visits)
-	l.visits = l.visits[:0]
 }
 
 func (l *loop) closePass() {
@@ -360,8 +307,6 @@ func (l *loop) handleItem(it *item) (worked bool) {
 		it.f()
 		l.looked = 0
 		return true
-	case it.visit != nil:
-		l.visits = append(l.visits, it.visit)
 	case l.armed[it.id] != nil: // otherwise it has closed meanwhile
 		l.armed[it.id].writable(it.events)
 		return true
@@ -551,8 +496,8 @@ func (l *loop) cut() {
 // stop finishes the loop after its goroutine has ended. Items that are pushed later are handled on
 // the goroutine that pushes them.
 func (l *loop) stop() {
-	l.turn.Lock() // a visitor may hold it
-	defer l.turn.Unlock()
+	l.passMu.Lock() // a visitor may hold it
+	defer l.passMu.Unlock()
 	// Half-closed connections remain, because the transport does not close them.
 	for len(l.conns) > 0 {
 		c := l.conns[0]

@@ -12,7 +12,7 @@ import (
 // occupancy divides the time of a loop's passes among the requests, so that a slow request can name the
 // one that has delayed it. Receiving a request, its handler, the funcs of Post and Later, and sending its
 // response are all work for that request. A span of work ends when the loop turns to another connection
-// or API, or when its pass ends. The holder of loop.turn owns the fields.
+// or API, or when its pass ends. The holder of loop.passMu owns the fields.
 type occupancy struct {
 	spans recorder.Occupancy
 

@@ -28,9 +28,9 @@ var (
 // eachLoop calls f with the number of finished passes of each loop, and whether a pass is running.
 func (s *Server) eachLoop(f func(index int, passes int64, busy bool)) {
 	for _, l := range s.loops {
-		idle := l.turn.TryLock()
+		idle := l.passMu.TryLock()
 		if idle {
-			l.turn.Unlock()
+			l.passMu.Unlock()
 		}
 		f(l.index, l.published.passes.Load(), !idle)
 	}

@@ -95,7 +95,7 @@ type sharedLoop struct {
 	loop   *loop
 	engine *sharedEngine
 	woken  chan struct{}
-	// own is held by the goroutine that counts as the loop's own. It is taken before loop.turn.
+	// own is held by the goroutine that counts as the loop's own. It is taken before loop.passMu.
 	own       sync.Mutex
 	buffer    []byte // guarded by own; nil before the first read
 	continues bool   // guarded by own; the next wake-up runs loop.continuePass
@@ -119,13 +119,13 @@ func (g *sharedLoop) run() {
 		}
 		g.own.Lock()
 		g.loop.pass()
-		behind := g.continues
-		if behind {
+		continues := g.continues
+		if continues {
 			g.continues = false
 			g.loop.continuePass()
 		}
 		g.own.Unlock()
-		if behind {
+		if continues {
 			runtime.Gosched() // the readers of the sockets go first
 		}
 	}

@@ -140,10 +140,10 @@ func (l *loop) endTurns() { l.turnEnds = math.MaxInt64 }
 
 // leastOccupied returns the loop that can take an item soonest, or nil. That is a loop which is awake,
 // has no work left from an earlier turn, and has begun its turn last. It is often the caller's own.
-func (s *Server) leastOccupied(except *loop) (best *loop) {
+func (s *Server) leastOccupied() (best *loop) {
 	var latest int64
 	for _, l := range s.loops {
-		if since := l.receptiveSince.Load(); since > latest && l != except {
+		if since := l.receptiveSince.Load(); since > latest {
 			best, latest = l, since
 		}
 	}

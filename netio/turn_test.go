@@ -246,7 +246,7 @@ func TestWorkIsNotHandedToAnOccupiedLoop(t *testing.T) {
 	first.begin()
 	first.receptiveSince.Add(-1)
 	second.begin()
-	if s.leastOccupied(nil) != second {
+	if s.leastOccupied() != second {
 		t.Error("the loop that has begun its turn last is not chosen")
 	}
 	second.end()

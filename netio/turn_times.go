@@ -19,7 +19,7 @@ import (
 type turnTimes struct {
 	wall, cpu metric.Histogram
 
-	// The last reading belongs to the holder of the loop's turn.
+	// The last reading belongs to the holder of loop.passMu.
 	readAt     int64 // on the clock of recorder.Now
 	thread     int
 	used       int64 // ns

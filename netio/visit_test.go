@@ -11,7 +11,7 @@ type sleeper struct{ woken int }
 func (s *sleeper) wake() { s.woken++ }
 
 func twoLoops() (s *Server, busy, idle *loop, alarm *sleeper) {
-	s = &Server{options: Options{turnTime: time.Hour}.withDefaults()}
+	s = &Server{options: Options{turnTime: time.Hour, Visitor: new(Visitor)}.withDefaults()}
 	busy, idle = newLoop(s, 0), newLoop(s, 1)
 	s.loops = []*loop{busy, idle}
 	alarm = &sleeper{}
@@ -20,45 +20,33 @@ func twoLoops() (s *Server, busy, idle *loop, alarm *sleeper) {
 	return s, busy, idle, alarm
 }
 
-// A loop that is awake runs the pass of a sleeping loop at the end of its own, without waking it.
-func TestALoopAtWorkVisitsASleeper(t *testing.T) {
-	_, busy, idle, alarm := twoLoops()
-	var done []string
+// A visitor runs the pass of a sleeping loop without waking it. Another loop does not.
+func TestAVisitorRunsThePassOfASleeper(t *testing.T) {
+	s, busy, idle, alarm := twoLoops()
+	visited := false
+	s.options.Visitor.Begin()
+	idle.post(func() { visited = idle.away })
+	s.options.Visitor.End()
+	if !visited || idle.away || idle.inbox.awake || alarm.woken != 0 {
+		t.Errorf("visited %v, woken %d times", visited, alarm.woken)
+	}
 	busy.begin()
-	idle.post(func() {
-		done = append(done, "first")
-		if !idle.away {
-			t.Error("the visitor does not know that it is one")
-		}
-		idle.post(func() { done = append(done, "more of it") })
-		busy.post(func() { done = append(done, "back") })
-	})
-	idle.post(func() { done = append(done, "second") })
-	if len(done) != 0 {
-		t.Error("done in the middle of the other's pass")
-	}
+	idle.post(func() { t.Error("another loop has run the pass") })
 	busy.end()
-	if len(done) != 4 || done[0] != "first" || done[1] != "second" || alarm.woken != 0 {
-		t.Errorf("done %q, woken %d times", done, alarm.woken)
-	}
-	if idle.away || idle.inbox.awake || busy.inbox.awake {
-		t.Error("somebody is still at work")
-	}
-	idle.post(func() {})
 	if alarm.woken != 1 {
-		t.Errorf("nobody was at work, and it was woken %d times", alarm.woken)
+		t.Errorf("no visitor was there, and it was woken %d times", alarm.woken)
 	}
 }
 
 // Much to do is worth a wake-up: then two loops work at the same time.
 func TestMuchIsNotDoneOnAVisit(t *testing.T) {
-	_, busy, idle, alarm := twoLoops()
+	s, _, idle, alarm := twoLoops()
 	done := 0
-	busy.begin()
+	s.options.Visitor.Begin()
 	for range maxVisited + 1 {
 		idle.post(func() { done++ })
 	}
-	busy.end()
+	s.options.Visitor.End()
 	if done != 0 || alarm.woken != 1 {
 		t.Errorf("%d done, woken %d times", done, alarm.woken)
 	}
@@ -70,21 +58,21 @@ func TestMuchIsNotDoneOnAVisit(t *testing.T) {
 
 // A loop that has got up by itself meanwhile is not visited, and nothing is lost.
 func TestAVisitThatFindsNobodyAsleep(t *testing.T) {
-	_, busy, idle, alarm := twoLoops()
+	s, _, idle, alarm := twoLoops()
 	done := 0
-	busy.begin()
+	s.options.Visitor.Begin()
 	idle.post(func() { done++ })
 	idle.pass() // an event of its own came first
-	busy.end()
+	s.options.Visitor.End()
 	if done != 1 || alarm.woken != 0 {
 		t.Errorf("%d done, woken %d times", done, alarm.woken)
 	}
 
-	busy.begin()
+	s.options.Visitor.Begin()
 	idle.post(func() { done++ })
-	idle.turn.Lock() // it is at work now, and may have looked into its inbox already
-	busy.end()
-	idle.turn.Unlock()
+	idle.passMu.Lock() // it is at work now, and may have looked into its inbox already
+	s.options.Visitor.End()
+	idle.passMu.Unlock()
 	if alarm.woken != 1 {
 		t.Errorf("woken %d times, want once: its pass may not see the item", alarm.woken)
 	}
@@ -92,7 +80,7 @@ func TestAVisitThatFindsNobodyAsleep(t *testing.T) {
 
 // gnet closes a socket on its loop's goroutine only.
 func TestAVisitorClosesNothing(t *testing.T) {
-	s, busy, idle, alarm := twoLoops()
+	s, _, idle, alarm := twoLoops()
 	s.drain.done = make(chan struct{})
 	closed := 0
 	s.handler = funcs{closed: func(*Conn, error) { closed++ }}
@@ -101,9 +89,9 @@ func TestAVisitorClosesNothing(t *testing.T) {
 	idle.begin()
 	c.opened(-1, nowhere{})
 	idle.end()
-	busy.begin()
+	s.options.Visitor.Begin()
 	idle.post(func() { c.Close(ErrIdle) })
-	busy.end()
+	s.options.Visitor.End()
 	if closed != 0 || alarm.woken != 1 {
 		t.Errorf("closed %d, woken %d times", closed, alarm.woken)
 	}

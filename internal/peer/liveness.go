@@ -39,7 +39,7 @@ type liveness struct {
 	wokeAt   atomic.Int64 // time.Duration from created to the end of the last idle period
 	created  time.Time
 
-	// The following fields are guarded by Stream.turn.
+	// The following fields are guarded by Stream.sendMu.
 	mayIdle func() bool // nil: this end is always active
 	spoke   bool        // a frame was sent since the last tick
 	spokeAt time.Time   // time of the last tick that found spoke set

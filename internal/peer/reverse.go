@@ -45,8 +45,8 @@ const (
 type Reverse struct {
 	onBlocked func(silent bool)
 	offer     chan net.Conn // holds the offer of the other node, unless it is in use
-	turn      chan struct{} // the channel has an element while a goroutine talks over the offer
-	takenAt   time.Time     // time of the last successful take; guarded by turn
+	talking   chan struct{} // the channel has an element while a goroutine talks over the offer
+	takenAt   time.Time     // time of the last successful take; guarded by talking
 
 	fresh   atomic.Bool // the offer has had no ping yet, so the other node expects one soon
 	blocked atomic.Bool // offers are preferred to direct connections
@@ -58,7 +58,7 @@ type Reverse struct {
 // NewReverse returns a Reverse without offers. onBlocked is called when this node begins to use the
 // offers. silent means that the direct connections are open, but carry no bytes.
 func NewReverse(onBlocked func(silent bool)) *Reverse {
-	return &Reverse{onBlocked: onBlocked, offer: make(chan net.Conn, 1), turn: make(chan struct{}, 1)}
+	return &Reverse{onBlocked: onBlocked, offer: make(chan net.Conn, 1), talking: make(chan struct{}, 1)}
 }
 
 // Hold keeps an offer of the other node, in place of an earlier one. It does not block. It must not be
@@ -127,8 +127,8 @@ func (r *Reverse) preferOffers() {
 // ping reports whether the other node has an offer here, and echoes.
 func (r *Reverse) ping(ctx context.Context, b byte) bool {
 	select {
-	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
+	case r.talking <- struct{}{}:
+		defer func() { <-r.talking }()
 	default:
 		return false
 	}
@@ -168,8 +168,8 @@ func echoes(ctx context.Context, conn net.Conn, b byte) bool {
 // take returns the socket of an offer, or nil if the other node has made none or does not respond.
 func (r *Reverse) take(ctx context.Context) *net.TCPConn {
 	select {
-	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
+	case r.talking <- struct{}{}:
+		defer func() { <-r.talking }()
 	case <-ctx.Done():
 		return nil
 	}

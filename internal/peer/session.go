@@ -31,7 +31,7 @@ type session struct {
 	// drained means that crypto/tls holds neither a complete record nor an error, so the next Read
 	// has a result only if the socket is readable. It belongs to the reader.
 	drained bool
-	sealed  []byte // the last result of seal; guarded by Stream.turn
+	sealed  []byte // the last result of seal; guarded by Stream.sendMu
 }
 
 // ciphertext is the connection that crypto/tls uses for a stream.

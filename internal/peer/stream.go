@@ -31,7 +31,7 @@ type Stream struct {
 
 	liveness liveness
 
-	turn   sync.Mutex // held while sending; guards the fields below
+	sendMu sync.Mutex // held while sending; guards the fields below
 	out    []byte     // buffer for outgoing frames
 	piece  []byte     // see scratch; nil before its first use
 	unsent []byte     // the bytes of a visit that the socket has not taken, encrypted if there is TLS
@@ -71,12 +71,12 @@ func NewStream(conn net.Conn) (*Stream, error) {
 }
 
 // Close ends the stream, so Read and Write return. A later visit takes no frames, which belong to
-// the next stream. Any goroutine may call it that does not hold turn.
+// the next stream. Any goroutine may call it that does not hold sendMu.
 func (s *Stream) Close() error {
 	err := s.socket.close()
-	s.turn.Lock()
+	s.sendMu.Lock()
 	s.over = true
-	s.turn.Unlock()
+	s.sendMu.Unlock()
 	return err
 }
 
@@ -131,7 +131,7 @@ func (s *Stream) More() bool {
 }
 
 // Write sends frames. The body of the last one may be in a file, which goes by sendfile. The caller
-// keeps the slice. It holds turn, or Talk has not begun.
+// keeps the slice. It holds sendMu, or Talk has not begun.
 func (s *Stream) Write(frames []byte, file vfs.Slice) error {
 	if len(frames)+file.Length >= maxUnsent {
 		s.tuner.paceLongPath()

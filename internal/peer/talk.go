@@ -47,8 +47,8 @@ func untilNext(period time.Duration) time.Duration {
 // sendHeartbeat sends a heartbeat if one is due. None is due after a visit, which may have sent only a
 // part of a frame.
 func (s *Stream) sendHeartbeat() error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.sendMu.Lock()
+	defer s.sendMu.Unlock()
 	heartbeat, due := s.liveness.tick()
 	if !due {
 		return nil
@@ -57,8 +57,8 @@ func (s *Stream) sendHeartbeat() error {
 }
 
 func (s *Stream) sendAll(next Next) error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.sendMu.Lock()
+	defer s.sendMu.Unlock()
 	if unsent := s.unsent; len(unsent) > 0 {
 		s.unsent = nil
 		s.liveness.noteSending()
@@ -94,10 +94,10 @@ const maxVisitSeal = 192 << 10
 // Visit sends small frames in the place of Talk, on the goroutine that has just produced them,
 // which saves a switch of threads. It does not wait. If it returns false, the caller wakes Talk.
 func (s *Stream) Visit(next Next) bool {
-	if !s.turn.TryLock() {
+	if !s.sendMu.TryLock() {
 		return false // Talk may already have called next
 	}
-	defer s.turn.Unlock()
+	defer s.sendMu.Unlock()
 	if s.over || len(s.unsent) > 0 || len(s.rest) > 0 {
 		return false
 	}
