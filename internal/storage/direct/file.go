@@ -176,7 +176,7 @@ func (f *File) Append(b []byte, position int64) error {
 		return ErrNoRoom
 	}
 	n := copy(p.memory, f.last[:before])
-	n += copyBatch(p.memory[n:], b)
+	n += copy(p.memory[n:], b)
 	clear(p.memory[n:])
 	copy(f.last, p.memory[n-n%block:n])
 	f.lastEnd = end
