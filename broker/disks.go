@@ -36,7 +36,7 @@ func (n *common) openDisks() (err error) {
 		Go:            n.workers.Files.Go,
 		Rest:          n.workers.Rest.Go,
 		Background:    n.workers.Background.Go,
-		Disks:         &iosched.Disks{Clock: recorder.Now},
+		Disks:         &iosched.Disks{Clock: recorder.Now, Kind: iosched.Kind(n.config.String("millrace.disk.kind"))},
 		Each:          work.Each,
 		Pause:         func() { time.Sleep(deletionPause) },
 		Log:           n.log,

@@ -6,9 +6,11 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -56,6 +58,24 @@ func TestTheWriteBuffersFitIntoTheMemoryWhateverTheBudget(t *testing.T) {
 	}
 }
 
+func TestASettingPinsTheKindOfTheDisks(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"fast", "limited"} {
+		n := startNode(t, "millrace.disk.kind="+kind)
+		disk := n.disks.Data[0].Disk()
+		for range 1000 { // these commits would show the other kind
+			if kind == "fast" {
+				disk.Committed(1, int64(time.Second), true)
+			} else {
+				disk.Committed(1<<30, 1, true)
+			}
+		}
+		if got := iosched.StateOf(disk).Limited; got != (kind == "limited") {
+			t.Errorf("%s: limited is %v", kind, got)
+		}
+	}
+}
+
 // Only batches that are acknowledged after their flush bypass the page cache. A consumer gets the
 // same records from the buffers and, later, from the disk.
 func TestWhichBatchesBypassThePageCache(t *testing.T) {
@@ -90,7 +110,7 @@ func TestWhichBatchesBypassThePageCache(t *testing.T) {
 		wasLimited := false // a slow or busy disk keeps all batches in the page cache
 		for offset := range int64(batches) {
 			wantCode(t, client.produce(produceRequest(9, c.acks, "t", id, 0, batchOf(t, record.None, large(offset)))).ErrorCode, wire.None)
-			wasLimited = wasLimited || n.disks.Data[0].Disk().Limited()
+			wasLimited = wasLimited || iosched.StateOf(n.disks.Data[0].Disk()).Limited
 			check(offset)
 		}
 		if direct := n.disks.Cache.Stats().Direct; (direct > 0 && !c.direct) || (direct == 0 && c.direct && !wasLimited) {

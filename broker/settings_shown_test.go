@@ -129,6 +129,7 @@ var observedElsewhere = map[string]string{
 	"millrace.controller.allow.plaintext":                         "test/e2e/TestAPlaintextClusterIsSecuredWithoutAStop",
 	"millrace.slow.request.ms":                                    "broker/TestTheLimitOfSlowRequestsIsASetting",
 	"millrace.demotion.enable":                                    "test/e2e/TestAHangingFollowerIsDemotedAndRecalled",
+	"millrace.disk.kind":                                          "broker/TestASettingPinsTheKindOfTheDisks",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.link.dir":                                           "test/e2e/TestALinkLogsInWithTLSAndSCRAM",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",

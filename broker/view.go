@@ -186,7 +186,7 @@ func (v View) Node() NodeStats {
 		s.Producers.Refused += refused
 		d := DirectoryStats{Path: dir.Path(), Offline: dir.Err() != nil, Cordoned: n.cordons.Has(dir.Path()), Total: -1, Free: -1}
 		d.IO, _ = dir.Disk().Stats()
-		d.Limited = dir.Disk().Limited()
+		d.Limited = iosched.StateOf(dir.Disk()).Limited
 		if late := lateness[dir]; late != nil {
 			d.Lateness = *late
 		}

@@ -23,12 +23,12 @@ type DirOptions struct {
 	// them. nil: Go.
 	Rest func(job func())
 	// Background runs write-back and checkpoints, about ten jobs at a time for each directory. They wait
-	// for their turns at the disk. nil: Rest.
+	// for permits of the I/O scheduler. nil: Rest.
 	Background func(job func())
 	// Disks has the I/O schedulers of the node. nil: background work does not yield to commits.
 	Disks *iosched.Disks
 	// Pause sleeps for some milliseconds. A deletion calls it after each few MiB that it has freed,
-	// so that flushes get their turn at the disk. nil: files are freed at once.
+	// so that flushes do not wait for long. nil: files are freed at once.
 	Pause func()
 	// Each calls do for 0 to n-1, several at a time, and returns when all calls have returned. Close
 	// uses it: the file system may take milliseconds to free the space that was allocated ahead.

@@ -26,7 +26,7 @@ func (l *Log) Flush() (flushedTo int64, err error) {
 func (l *Log) Sync() (flushedTo int64, err error) {
 	d := l.files.dir
 	if l.SyncsInBackground() {
-		if d.disk.Committing() || l.isCatchingUp() {
+		if iosched.StateOf(d.disk).Committing || l.isCatchingUp() {
 			l.writeBack(iosched.WriteBack)
 		}
 		return l.syncFiles()

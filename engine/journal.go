@@ -4,9 +4,8 @@ import (
 	"io/fs"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/journal"
-	"github.com/millrace/millrace/internal/storage/threshold"
-	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -14,7 +13,7 @@ import (
 // buffers. Commit copies it into the write-ahead log (package journal). From then on it is durable,
 // and FlushedTo covers it. The segments are synced later, by a checkpoint, and syncedTo follows. So
 // even after kill -9 the journal may have the only copy of durable batches (see journal_replay.go).
-// A log with many new bytes syncs its own files instead (writepath.Bypasses).
+// A log with many new bytes syncs its own files instead (writepath.Disk.Bypasses).
 //
 // A recovery must not restore batches that were truncated or deleted. So every change of a log
 // other than an append first syncs its files, and then writes a void entry. This entry cancels all
@@ -75,7 +74,7 @@ type JournalStats struct {
 // JournalStats returns the counters of the journal.
 func (d *Dir) JournalStats() JournalStats {
 	s := d.journal.Stats()
-	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, threshold.Bytes(writepath.MostJournaled) * d.slowFactor(), s.Submitted, s.Waits, s.Size}
+	return JournalStats{s.Writes, s.Bytes, s.Voids, s.Synced, iosched.StateOf(d.disk).JournalLimit(), s.Submitted, s.Waits, s.Size}
 }
 
 // leaveJournal makes the journal forget a log, before its records are removed or replaced. The

@@ -10,7 +10,7 @@ import (
 )
 
 // checkpointBurst limits the logs that a checkpoint syncs together while they have unwritten bytes, because
-// a sync takes no turns at the disk.
+// a sync bypasses the I/O scheduler.
 const checkpointBurst = 6
 
 // failCheckpoint takes the directory offline, unless a later checkpoint may succeed. It returns err.
@@ -21,14 +21,14 @@ func (d *Dir) failCheckpoint(err error) error {
 	return err
 }
 
-// syncLogs syncs the files of the logs. It first writes their records back in turns, so that the syncs
+// syncLogs syncs the files of the logs. It first writes their records back with permits, so that the syncs
 // find little to write, and can run together.
 //
 // On a fast disk such a burst would take ten times as long as a commit. There the logs are synced one at a
 // time, with pauses, while the journal has room for that.
 func (d *Dir) syncLogs(logs []*Log) error {
 	disk := d.disk
-	for ; len(logs) > 0 && !d.closed.Load() && !disk.Limited() && disk.Committing() && d.journal.Usage().HasAmpleRoom(); logs = logs[1:] {
+	for ; len(logs) > 0 && !d.closed.Load() && iosched.StateOf(disk).PacesBackground() && d.journal.Usage().HasAmpleRoom(); logs = logs[1:] {
 		began := d.o.Clock()
 		logs[0].writeBackJournaled()
 		if err := logs[0].settle(); err != nil {

@@ -3,8 +3,8 @@ package engine
 import (
 	"errors"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/journal"
-	"github.com/millrace/millrace/internal/storage/threshold"
 	"github.com/millrace/millrace/internal/storage/writepath"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -54,39 +54,21 @@ func (l *Log) SharesFlush() bool {
 	if o == nil || o.journal.durable.segment != o.list.active() {
 		return true
 	}
-	bytes := o.list.active().Size() - o.journal.durable.at
-	if o.journal.bypassed {
-		if latency, behind := l.files.dir.disk.Behind(); behind {
-			return !writepath.KeepsBypassing(bytes, o.journal.previous, latency)
-		}
-	}
-	return !l.files.dir.bypasses(bytes, writepath.ManyLogs)
+	return !l.bypassesLocked(o.list.active().Size() - o.journal.durable.at)
 }
 
-// bypasses is writepath.Bypasses for the present state of the disk, which small commits need not ask.
-func (d *Dir) bypasses(bytes int64, logs int) bool {
-	return writepath.Bypasses(bytes, logs) && writepath.Bypasses(bytes/d.slowFactor(), logs)
+// bypassesLocked reports whether the open log should sync its own files for so many new bytes.
+func (l *Log) bypassesLocked(bytes int64) bool {
+	last := &l.mu.o.journal
+	return iosched.StateOf(l.files.dir.disk).Bypasses(writepath.Flush{Bytes: bytes, Previous: last.previous, Bypassed: last.bypassed})
 }
 
-func (d *Dir) slowFactor() int64 {
-	if latency, behind := d.disk.Behind(); behind {
-		return writepath.SlowFactor(latency)
-	}
-	return 1
-}
-
-// KeepsBypassing is for a directory in which several logs are syncing their own files. now tells whether
-// this log should do so next, and soon whether its last commit was large enough to expect that.
+// KeepsBypassing reports, in both results, whether the next flush is Sync while the disk is congested.
+//
+// Deprecated: Use SharesFlush instead.
 func (l *Log) KeepsBypassing() (now, soon bool) {
-	latency, behind := l.files.dir.disk.Behind()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	o := l.mu.o
-	if !behind || o == nil || o.journal.durable.segment != o.list.active() {
-		return false, false
-	}
-	now = writepath.KeepsBypassing(o.list.active().Size()-o.journal.durable.at, o.journal.previous, latency)
-	return now, now || o.journal.previous >= threshold.Bytes(writepath.LeastBypass)
+	now = iosched.StateOf(l.files.dir.disk).Congested && !l.SharesFlush()
+	return now, now
 }
 
 // Commit makes everything durable that was appended to the logs before the call, with one flush for
@@ -147,7 +129,7 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 			break
 		}
 	}
-	takes := first >= 0 && !l.files.dir.bypasses(bytes, part.Logs)
+	takes := first >= 0 && !l.bypassesLocked(bytes)
 	l.mu.Unlock()
 	if !takes {
 		return taken{}, false

@@ -26,7 +26,7 @@ func overloaded(t *testing.T) variant {
 	c := new(overloadCounts)
 	t.Cleanup(func() {
 		threshold.Shrink(0)
-		t.Logf("while the disk was behind: %d crashes, %d flushes without the journal, %d requests of write-back and %d of checkpoints",
+		t.Logf("while the disk was congested: %d crashes, %d flushes without the journal, %d requests of write-back and %d of checkpoints",
 			c.crashes.Load(), c.bypasses.Load(), c.writeBacks.Load(), c.checkpoints.Load())
 		// The histories of another seed may be too few for each case.
 		if firstSeed(t, 1) == 0 && !testing.Short() && min(c.crashes.Load(), c.bypasses.Load(), c.writeBacks.Load()) == 0 {
@@ -53,17 +53,17 @@ func (v variant) newTiming(w *world, seed uint64) *timing {
 	return &timing{disk: simdisk.New(latency, func() int64 { return w.now }), r: rand.New(rand.NewPCG(seed, 81)), counts: v.overload}
 }
 
-// step may let the disk fall behind or catch up.
+// step may let the disk become congested or recover.
 func (x *timing) step() {
 	if x != nil && x.counts != nil && x.r.IntN(4) == 0 {
-		x.disk.SetBehind(x.r.IntN(4) > 0)
+		x.disk.SetCongested(x.r.IntN(4) > 0)
 	}
 }
 
-func (x *timing) isBehind() bool { return x != nil && x.counts != nil && x.disk.IsBehind() }
+func (x *timing) isCongested() bool { return x != nil && x.counts != nil && x.disk.IsCongested() }
 
 func (x *timing) countCrash() {
-	if x.isBehind() {
+	if x.isCongested() {
 		x.counts.crashes.Add(1)
 		x.counts.writeBacks.Add(x.disk.Requests(iosched.WriteBack))
 		x.counts.checkpoints.Add(x.disk.Requests(iosched.Checkpoint))
@@ -75,13 +75,13 @@ func (w *world) flushAsBroker(l *Log) (flushedTo int64, err error) {
 	if l.SharesFlush() {
 		return l.Commit()
 	}
-	if w.timing.isBehind() {
+	if w.timing.isCongested() {
 		w.timing.counts.bypasses.Add(1)
 	}
 	return l.Sync()
 }
 
-// The power fails at each operation while the disk is behind. Logs then change between the journal and
+// The power fails at each operation while the disk is congested. Logs then change between the journal and
 // their own files, and write-back and checkpoints take turns.
 func TestCrashOnAnOverloadedDisk(t *testing.T) { crashAtEveryOperation(t, overloaded(t)) }
 
@@ -94,5 +94,5 @@ func TestJournalCrashOnAnOverloadedDisk(t *testing.T) {
 	}
 }
 
-// An operation fails while the disk is behind. It may be a write-back, for which no caller waits.
+// An operation fails while the disk is congested. It may be a write-back, for which no caller waits.
 func TestEveryOperationFailsOnAnOverloadedDisk(t *testing.T) { failEveryOperation(t, overloaded(t)) }

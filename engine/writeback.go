@@ -8,7 +8,7 @@ import (
 )
 
 // writeBackJobs is the number of write-back jobs that a directory runs at the same time. With several,
-// one is always waiting for its turn, and a fast disk gets a deep queue.
+// one is always waiting for a permit, and a fast disk gets a deep queue.
 const writeBackJobs = 8
 
 // writeBackQueue runs the write-back of a directory. Each directory has its own, so that a slow disk does
@@ -51,7 +51,7 @@ func (q *writeBackQueue) drain() {
 // writeBackPasses limits how often writeBack follows the appends that came while it wrote.
 const writeBackPasses = 4
 
-// writeBack writes the unsynced records to the disk in turns, so that their sync is short.
+// writeBack writes the unsynced records through the I/O scheduler, so that their sync is short.
 func (l *Log) writeBack(class iosched.Class) {
 	for pass := 0; pass == 0 || (pass < writeBackPasses && l.unwritten() >= threshold.Bytes(iosched.Request)); pass++ {
 		for _, s := range l.mu.unsynced() {

@@ -68,11 +68,11 @@ func TestReplicationOfABatchAllocatesNothing(t *testing.T) {
 
 func TestAFlushOutsideTheJournalIsPassedOnWithoutAnAllocation(t *testing.T) {
 	p := newTrio(t).partition(1)
-	b := &flushBatch{dir: p.Log().Dir()}
+	b := &committer{dir: p.Log().Dir()}
 	b.partitions = append(b.partitions, p)
 	b.logs = append(b.logs, p.Log())
 	b.committed = append(b.committed, false)
-	if n := testing.AllocsPerRun(10, b.holdBack); n != 0 || len(b.partitions) != 1 {
-		t.Errorf("%v allocations, and %d partitions are left", n, len(b.partitions))
+	if n := testing.AllocsPerRun(10, b.holdBack); n != 0 || b.partitions[0] == nil {
+		t.Errorf("%v allocations, or the partition is held back", n)
 	}
 }

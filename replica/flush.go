@@ -5,7 +5,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 )
 
-// This file decides when a partition is flushed. The Flusher has a queue for each kind of flush. A
+// This file decides when a partition is flushed. The committer of its log directory decides how. A
 // flush is started under Partition.mu and queued after unlock.
 
 // hasBuffered reports whether the log has records that survive kill -9 only after a flush.
@@ -30,22 +30,12 @@ func (p *Partition) flushUnlocked(started bool) {
 	}
 }
 
-// queueFlush gives a flush to the flusher. Flushes of `os` topics and of followers outside the ISR run
-// few at a time, because no request waits for them. Partitions with the same load are due at the same
-// moment, and four flushes at once kept both processors busy for 15 to 30 ms.
+// queueFlush gives a flush to the committer.
 func (p *Partition) queueFlush() {
 	if p.flushJob == nil { // only one flush of the partition is started at a time
 		p.flushJob = p.flush
 	}
-	switch {
-	case p.flushBatch.Load().syncs.postpone(p):
-	case p.Log().SharesFlush():
-		p.flushBatch.Load().add(p)
-	case p.Log().SyncsInBackground() && !p.hasBuffered():
-		p.table.o.Flush.o.Rest(p.flushJob)
-	default:
-		p.flushBatch.Load().syncs.add(p)
-	}
+	p.committer.Load().add(p)
 }
 
 // dirtyLocked decides after an append whether the durability mode, flush.messages or flush.ms ask
@@ -128,7 +118,7 @@ func (p *Partition) endFlush(err error) {
 	more := p.mu.flush.end(err == nil && !p.removed())
 	p.mu.Unlock()
 	if more {
-		p.queueFlush() // behind the other dirty partitions
+		p.queueFlush() // after the other dirty partitions
 	}
 	done.finish()
 	wake.fire()

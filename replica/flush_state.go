@@ -1,6 +1,6 @@
 package replica
 
-// flushState keeps a partition at one flush at a time, and notices a disk that falls behind. It is
+// flushState keeps a partition at one flush at a time, and notices a disk that is too slow. It is
 // guarded by Partition.mu.
 type flushState struct {
 	unflushed  int64 // bytes appended since the last flush began
@@ -9,7 +9,7 @@ type flushState struct {
 	running    bool  // a flush is queued or running
 	again      bool  // another flush follows the one that is running
 	lazy       bool  // the partition is on the list of Flusher.later
-	behind     bool  // the disk is slow: see noteAppend
+	outrun     bool  // appends come faster than flushes end: see noteAppend
 }
 
 // request asks for a flush of all records so far. If it returns true, the caller queues that flush.
@@ -27,7 +27,7 @@ func (s *flushState) begin() {
 	s.nextSince = 0
 }
 
-// noteAppend notes that the disk is behind when appends have come for AheadFor during one flush.
+// noteAppend notes that the disk is outrun when appends have come for AheadFor during one flush.
 // From then on a single replica acknowledges a batch after its flush (see Partition.ownLocked).
 func (s *flushState) noteAppend(now int64) {
 	switch {
@@ -35,14 +35,14 @@ func (s *flushState) noteAppend(now int64) {
 	case s.aheadSince == 0:
 		s.aheadSince = now
 	case now-s.aheadSince >= AheadFor:
-		s.behind = true
+		s.outrun = true
 	}
 }
 
 // noteSuccess notes a flush without an error. The disk has caught up if no other flush is due.
 func (s *flushState) noteSuccess() {
 	s.aheadSince = 0
-	s.behind = s.behind && s.again
+	s.outrun = s.outrun && s.again
 }
 
 // end ends the flush. If it returns true, the caller queues the next one.

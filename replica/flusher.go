@@ -50,9 +50,8 @@ const (
 const osFlushBytes = 4 << 20
 
 // Flusher groups the flushes of partitions. Each partition has at most one running flush, which
-// covers everything that was appended before it began. Durable partitions of the same log directory
-// share the flushes of its journal (see flushBatch). The others sync their files in rounds (see
-// syncRounds). The flusher starts no goroutine: Go, Rest and Later run its jobs.
+// covers everything that was appended before it began. Each log directory has a committer, which
+// runs the flushes of its partitions together. The flusher starts no goroutine: Go, Rest and Later run its jobs.
 type Flusher struct {
 	o    FlusherOptions
 	took metric.Histogram
@@ -62,8 +61,8 @@ type Flusher struct {
 		sync.Mutex
 		lazy  []*Partition // partitions that wait for the next call of Later
 		spare []*Partition // the previous list, to be filled next
-		// batches has one value for each log directory.
-		batches []*flushBatch
+		// committers has one value for each log directory.
+		committers []*committer
 	}
 	flushLazy func()
 }

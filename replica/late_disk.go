@@ -47,7 +47,7 @@ func (p *Partition) lateness(now int64) time.Duration {
 // noteLatenessLocked measures a flush that has succeeded.
 func (p *Partition) noteLatenessLocked() {
 	if p.mu.unflushedSince.Load() != 0 {
-		p.flushBatch.Load().lateness.Observe(int64(p.lateness(p.table.o.Flush.o.Clock())))
+		p.committer.Load().lateness.Observe(int64(p.lateness(p.table.o.Flush.o.Clock())))
 		p.mu.unflushedSince.Store(p.mu.flush.nextSince)
 	}
 }
@@ -64,9 +64,9 @@ func (t *Table) Lateness() map[*engine.Dir]*Lateness {
 	f := t.o.Flush
 	disks := map[*engine.Dir]*Lateness{}
 	f.mu.Lock()
-	for _, b := range f.mu.batches {
-		disks[b.dir] = new(Lateness)
-		b.lateness.AddTo(&disks[b.dir].Flushes)
+	for _, c := range f.mu.committers {
+		disks[c.dir] = new(Lateness)
+		c.lateness.AddTo(&disks[c.dir].Flushes)
 	}
 	f.mu.Unlock()
 	now := f.o.Clock()

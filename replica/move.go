@@ -16,7 +16,7 @@ func (p *Partition) ReplaceLog(handOver func() *engine.Log) {
 	log := handOver()
 	p.log.Store(log)
 	p.tellWatchersLocked()
-	p.flushBatch.Store(p.table.o.Flush.batchOf(log.Dir()))
+	p.committer.Store(p.table.o.Flush.committerOf(log.Dir()))
 	flush, done := p.reevaluateLocked(&wake) // the move has made all records durable
 	p.mu.Unlock()
 	p.table.mu.Unlock()

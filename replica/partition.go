@@ -61,12 +61,12 @@ type Partition struct {
 	// longAppends counts the running calls of Append with more than longAppend bytes.
 	longAppends atomic.Int32
 
-	// log and flushBatch are written under mu. They change when the replica moves to another
+	// log and committer are written under mu. They change when the replica moves to another
 	// directory.
-	log        atomic.Pointer[engine.Log]
-	flushBatch atomic.Pointer[flushBatch] // flushes the records, together with those of other partitions
-	table      *Table
-	remote     atomic.Pointer[remoteState] // nil until the partition has a list of remote segments
+	log       atomic.Pointer[engine.Log]
+	committer atomic.Pointer[committer] // flushes the records, together with those of other partitions
+	table     *Table
+	remote    atomic.Pointer[remoteState] // nil until the partition has a list of remote segments
 
 	highWatermark atomic.Int64 // written under mu; never above the end of the log
 	acknowledged  atomic.Int64 // written under mu: see Acknowledged
@@ -106,7 +106,7 @@ type Partition struct {
 func newPartition(table *Table, t *Topic, index int32, log *engine.Log) *Partition {
 	p := &Partition{Topic: t, Index: index, table: table}
 	p.log.Store(log)
-	p.flushBatch.Store(table.o.Flush.batchOf(log.Dir()))
+	p.committer.Store(table.o.Flush.committerOf(log.Dir()))
 	p.mu.state = &unplaced
 	return p
 }
@@ -358,7 +358,7 @@ func (p *Partition) enterEpochLocked() {
 // topic that is the flushed part of the log. The same is true on a `replicated` topic while its
 // disk is slow and no other replica is in sync.
 func (p *Partition) ownLocked(c *config.TopicConfig) int64 {
-	if c.Durability == config.Fsync || (c.Durability == config.Replicated && p.mu.flush.behind && len(p.mu.state.ISR) == 1) {
+	if c.Durability == config.Fsync || (c.Durability == config.Replicated && p.mu.flush.outrun && len(p.mu.state.ISR) == 1) {
 		return p.Log().FlushedTo()
 	}
 	return p.Log().WrittenTo() // below the end only just after a change from fsync

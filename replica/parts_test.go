@@ -33,7 +33,7 @@ func TestADiskIsBehindUntilNoFlushIsDue(t *testing.T) {
 	s.begin()
 	s.noteAppend(1000)
 	s.noteAppend(1000 + AheadFor - 1)
-	if s.behind {
+	if s.outrun {
 		t.Fatal("the disk is behind before AheadFor")
 	}
 	s.noteAppend(1000 + AheadFor)
@@ -41,8 +41,8 @@ func TestADiskIsBehindUntilNoFlushIsDue(t *testing.T) {
 	for _, want := range []bool{true, false} {
 		s.noteSuccess()
 		s.end(true)
-		if s.behind != want {
-			t.Fatalf("behind is %t, want %t", s.behind, want)
+		if s.outrun != want {
+			t.Fatalf("outrun is %t, want %t", s.outrun, want)
 		}
 		s.begin()
 	}

@@ -7,29 +7,41 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/storage/direct"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
 
 // Each round stands for a second of a slow log and of a stream. The reader of the slow log is two
-// rounds behind, in which the stream has appended more than the least size of the buffers.
+// rounds behind, in which the stream has appended more than the least size of the buffers. Its first
+// read goes to the disk, and makes the buffers grow.
 func TestAReaderBesideAStreamIsServedFromMemory(t *testing.T) {
 	var now time.Duration
 	c := NewCache(CacheOptions{Bytes: 256 * mib})
 	c.SetClock(func() int64 { return int64(now) })
-	slow, fast := newStream(t, worlds(t)[0], c, true), newStream(t, worlds(t)[0], c, true)
+	slow := newStream(t, worlds(t)[0], c, true)
 	slow.grow(mib) // its direct writes begin
-	first, from := slow.NextOffset(), slow.Size()
-	for range 3 {
-		slow.grow(4 * largeBatch)
-		for range 10 {
-			fast.grow(2 * mib)
-			now += 90 * time.Millisecond
+	threeRounds := func() (first, from int64) {
+		fast := newStream(t, worlds(t)[0], c, true)
+		first, from = slow.NextOffset(), slow.Size()
+		for range 3 {
+			slow.grow(4 * largeBatch)
+			for range 10 {
+				fast.grow(2 * mib)
+				now += 90 * time.Millisecond
+			}
 		}
+		return first, from
 	}
+	first, _ := threeRounds()
+	if buffers := c.Stats().Buffers; buffers > 32*mib {
+		t.Errorf("without a reader the buffers have %d bytes", buffers)
+	}
+	slow.read(first, mib)
+	first, from := threeRounds()
 	slice, err := slow.Slice(first, math.MaxInt64, mib, true, false)
-	if err != nil || int64(slice.Length) != slow.Size()-from || slow.cached(mib, slow.Size()) > 0 {
-		t.Errorf("%d bytes, of which %d are in the page cache: %v", slice.Length, slow.cached(mib, slow.Size()), err)
+	if err != nil || int64(slice.Length) != slow.Size()-from || slow.cached(direct.BlockEnd(from), slow.Size()) > 0 {
+		t.Errorf("%d bytes, of which %d are in the page cache: %v", slice.Length, slow.cached(direct.BlockEnd(from), slow.Size()), err)
 	}
 	slice.Release()
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -139,8 +140,8 @@ func (s *Segment) readAhead(f *files, slice vfs.Slice, size int64, waited bool) 
 	}
 	// If the budget allows less than is wanted, the loaded bytes may end before the next step.
 	due := waited || slice.Position/step != end/step || next.Length < want
-	// On a slow disk the job would wait for turns on a worker that appends need.
-	if !due || next.Length < least || s.o.Disk.RationsReads() || f.readingAhead.Swap(true) {
+	// On a slow disk the job would wait for permits on a worker that appends need.
+	if !due || next.Length < least || iosched.StateOf(s.o.Disk).RationsReads() || f.readingAhead.Swap(true) {
 		return
 	}
 	f.pin.TryRetain() // slice holds the pin, so this succeeds

@@ -80,18 +80,18 @@ func (s *Segment) appendToBuffers(f *files, b record.Batch, position int64, forF
 		is = pathCached
 		f.path.Store(is)
 	}
-	a := writepath.Append{Bytes: len(b), Limited: s.o.Disk.Limited()}
+	disk := iosched.StateOf(s.o.Disk)
+	a := writepath.Append{Bytes: len(b)}
 	a.MayWait = forFlush && f.allocates && !f.direct.Refused() && f.direct.Fits(len(b)) && direct.BlockEnd(position+int64(len(b))) <= f.room.Load()
-	if a.Limited {
+	if disk.Limited {
 		f.crowd.join(s.o.Cache)
 		a.Recent, a.Crowded = s.recentBytes(f), f.crowd.isLarge(s.o.Cache)
-		_, a.Behind = s.o.Disk.Behind()
 	}
 	if is == pathStarting {
-		f.stream.Next(s.o.Cache.cache.limits, a, writepath.Cached) // the batch only counts
+		f.stream.Next(s.o.Cache.cache.limits, disk, a, writepath.Cached) // the batch only counts
 		return pathCached, nil
 	}
-	next := writePath(f.stream.Next(s.o.Cache.cache.limits, a, writepath.Path(is)))
+	next := writePath(f.stream.Next(s.o.Cache.cache.limits, disk, a, writepath.Path(is)))
 	if is == pathCached && next != pathHeld {
 		if next == pathDirect {
 			f.path.Store(pathStarting)

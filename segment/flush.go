@@ -2,6 +2,7 @@ package segment
 
 import (
 	"github.com/millrace/millrace/internal/base/invariant"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -42,16 +43,16 @@ func (s *Segment) syncLog(f *files) error {
 	if f.direct == nil || !f.direct.Waiting() {
 		return f.log.Sync()
 	}
-	if err := s.o.Disk.Gather(func() error { return s.writeForSync(f) }); err != nil {
+	if err := s.writeForSync(f); err != nil {
 		return err
 	}
 	return f.direct.File.Sync() // later appends belong to the next Flush
 }
 
-// writeForSync writes the buffers out. While the disk is behind, it also writes the pages that this makes
+// writeForSync writes the buffers out. While the disk is congested, it also writes the pages that this makes
 // dirty, so that the following syncs have only metadata left, and can share its commit.
 func (s *Segment) writeForSync(f *files) error {
-	if _, behind := s.o.Disk.Behind(); !behind {
+	if !iosched.StateOf(s.o.Disk).Congested {
 		return f.direct.WriteOut()
 	}
 	if err := f.direct.WriteOutInFewRequests(); err != nil {

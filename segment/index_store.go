@@ -36,16 +36,16 @@ func (s *Segment) storeIndexesOf(f *files, writeBack bool) {
 	}
 	s.files.Unlock()
 	if open && writeBack && err == nil {
-		err = errors.Join(s.inTurn(f.times.WriteBack), s.inTurn(f.offsets.WriteBack))
+		err = errors.Join(s.withPermit(f.times.WriteBack), s.withPermit(f.offsets.WriteBack))
 	}
 	if err != nil {
 		_ = s.fail(err) // after vfs.ErrNoSpace the entries stay in memory
 	}
 }
 
-func (s *Segment) inTurn(write func() error) error {
-	turn := s.o.Disk.Begin(iosched.WriteBack, vfs.Block)
-	defer turn.End(vfs.Block)
+func (s *Segment) withPermit(write func() error) error {
+	permit := s.o.Disk.Begin(iosched.WriteBack, vfs.Block)
+	defer permit.End(vfs.Block)
 	return write()
 }
 

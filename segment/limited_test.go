@@ -33,7 +33,7 @@ func (s *stream) storedEntries() int {
 	return x.Len()
 }
 
-// The buffers are much smaller than the stream, and the disk is behind for its second half.
+// The buffers are much smaller than the stream, and the disk is congested for its second half.
 func TestOnALimitedDiskTheNewestRecordsStayInMemory(t *testing.T) {
 	c, disk := NewCache(CacheOptions{Bytes: 64 * mib, BufferBytes: mib}), limitedDisk()
 	s := newStreamOn(t, worlds(t)[0], c, true, disk)

@@ -36,6 +36,7 @@ type (
 type (
 	Disk           = iosched.Disk
 	Disks          = iosched.Disks
+	DiskKind       = iosched.Kind
 	DiskClass      = iosched.Class
 	DiskTurn       = iosched.Turn
 	DiskStats      = iosched.Stats

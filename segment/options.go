@@ -45,7 +45,7 @@ type Options struct {
 	Go func(job func())
 	// Rest runs jobs of low priority, possibly several at a time. No request waits for them. nil: Go
 	Rest func(job func())
-	// Background runs jobs that wait for turns of Disk. nil: Rest
+	// Background runs jobs that wait for permits of Disk. nil: Rest
 	Background func(job func())
 	// Disk schedules write-back and reads from the disk. nil: they do not wait.
 	Disk *iosched.Disk

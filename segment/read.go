@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -284,7 +285,7 @@ func (r *reader) bytes(position, n int64) ([]byte, error) {
 		case !trusted:
 			want = min(want, r.resident-position) // further pages may be on the disk
 		}
-		if disk := r.s.o.Disk; r.block && disk.RationsReads() {
+		if disk := r.s.o.Disk; r.block && iosched.StateOf(disk).RationsReads() {
 			_ = disk.Warm(vfs.Slice{Pin: r.f.pin, Position: position, Length: int(want)}, r.limit) // the read below meets the error, too
 		}
 	}

@@ -335,7 +335,7 @@ func (s *Segment) wantWriteback(f *files) {
 func (s *Segment) writeback(f *files) {
 	step := threshold.Bytes(writebackStep)
 	boundary := s.size.Load() / step * step
-	if s.o.Disk.Committing() {
+	if iosched.StateOf(s.o.Disk).Committing {
 		s.WriteBack(iosched.WriteBack, false)
 	} else if boundary > f.wrote {
 		f.log.StartWriteback(f.wrote, boundary-f.wrote)

@@ -60,7 +60,7 @@ func (s *Segment) WriteBackSoon() {
 	})
 }
 
-// WriteBack writes appended bytes to the disk in the turns of Options.Disk, so that a later Flush finds
+// WriteBack writes appended bytes to the disk with permits of Options.Disk, so that a later Flush finds
 // little to write. It does not make them durable. Without all it writes only whole requests, and leaves
 // the rest to grow. The next Append or Flush returns an error. WriteBack blocks.
 func (s *Segment) WriteBack(class iosched.Class, all bool) {
@@ -78,13 +78,13 @@ func (s *Segment) WriteBack(class iosched.Class, all bool) {
 		if left <= 0 {
 			return
 		}
-		turn := s.o.Disk.Begin(class, left)
-		written := s.writeSome(f, turn.Bytes)
+		permit := s.o.Disk.Begin(class, left)
+		written := s.writeSome(f, permit.Bytes)
 		if written == 0 {
-			turn.Cancel()
+			permit.Cancel()
 			return
 		}
-		turn.End(written)
+		permit.End(written)
 	}
 }
 

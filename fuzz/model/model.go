@@ -47,7 +47,7 @@ const (
 	shortTimes   // a segment ends after a second, and an unused log closes after five
 	plainDisk    // the file system cannot allocate space ahead
 	resumesMoves // a start continues an interrupted move; otherwise it discards the copy
-	startsBehind // the disk is behind at the first start
+	startsBehind // the disk is congested at the first start
 	otherDisk    // the disk is a slow volume with directWrites, and a fast disk without; usually it is the reverse
 )
 

@@ -44,13 +44,13 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			an append during the sync of a segment
 			a journal write during the file work of a log
 			a roll during a flush
-			a log keeps bypassing the journal
-			a log returns to the journal while the disk is behind
-			a kill while the disk is behind
-			a power cut while the disk is behind
-			a crash after a turn of writeback while the disk is behind
-			a crash after a turn of checkpoint while the disk is behind
-			a crash after a turn of maintenance while the disk is behind
+			a log bypasses the journal while the disk is congested
+			a log uses the journal while the disk is congested
+			a kill while the disk is congested
+			a power cut while the disk is congested
+			a crash after a permit for writeback while the disk is congested
+			a crash after a permit for checkpoint while the disk is congested
+			a crash after a permit for maintenance while the disk is congested
 			a failed write
 			a failed sync of the journal
 			a failed sync

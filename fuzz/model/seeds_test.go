@@ -152,7 +152,7 @@ func durabilitySeeds() (s seeds) {
 	s.add(fsync|directWrites|largeSegments|smallThresholds, "z1 l9 j l159 j p", "")
 	s.add(fsync|directWrites|largeSegments|smallThresholds|tinyThresholds, "z1 l9 s l9 s p", "")
 
-	// The disk is behind. Logs change between the journal and their own files, and other work takes
+	// The disk is congested. Logs change between the journal and their own files, and other work takes
 	// turns.
 	s.add(fsync|probesAlways|smallThresholds|otherDisk, "B B G1 z20 B B z3 B B z0 B B a j * G0 B B", "v j x110 v w|E1 B|o16 x110 w|p8")
 	s.add(fsync|directWrites|probesAlways|smallThresholds|startsBehind|otherDisk, "B B z40 B B z9 B B B * z0 B p B",

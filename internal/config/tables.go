@@ -391,6 +391,9 @@ var Broker = []Setting{
 			"Set it only while a running cluster changes to TLS or SASL."},
 	{Name: "millrace.demotion.enable", Type: Boolean, Default: "true", Update: ClusterWide,
 		Doc: "Whether the cluster demotes a node that is slower than the others: it leaves the in-sync replicas and its leaderships for a while."},
+	{Name: "millrace.disk.kind", Type: String, Default: "auto", OneOf: []string{"auto", "fast", "limited"},
+		Doc: "What the write path saves on the disks of this node. fast: CPU time, with direct writes. limited: bandwidth and IOPS, " +
+			"as a cloud volume needs it. auto: the broker measures each disk."},
 	{Name: "millrace.drain.timeout.ms", Type: Long, Default: "60000", Min: 0, Max: maxLong, Doc: "How long a broker that stops waits for running requests."},
 	{Name: "millrace.durability", Type: String, Default: "fsync", OneOf: []string{"fsync", "replicated", "os"}, Update: ClusterWide,
 		Topic: "millrace.durability", Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. replicated: " +

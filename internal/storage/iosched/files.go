@@ -8,11 +8,11 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// Warm reads a slice into the page cache, in turns. While RationsReads is true, it reads whole aligned requests
+// Warm reads a slice into the page cache, with permits. While reads are rationed, it reads whole aligned requests
 // below the position limit, because the kernel's own read-ahead would spend the IOPS on smaller ones.
 func (d *Disk) Warm(s vfs.Slice, limit int64) error {
 	from, to := s.Position, s.Position+int64(s.Length)
-	if !d.RationsReads() {
+	if !StateOf(d).RationsReads() {
 		return d.warmAlone(s)
 	}
 	from -= from % Request
@@ -25,21 +25,21 @@ func (d *Disk) Warm(s vfs.Slice, limit int64) error {
 			from += Request
 			continue
 		}
-		turn := d.Begin(Read, to-from)
-		next := part(turn.Bytes)
+		permit := d.Begin(Read, to-from)
+		next := part(permit.Bytes)
 		if next.Resident() { // another reader was first
-			turn.Cancel()
+			permit.Cancel()
 			continue
 		}
 		d.prefetching.Lock()
 		next.Prefetch(Request)
 		d.prefetching.Unlock()
 		err := next.Warm()
-		turn.End(turn.Bytes)
+		permit.End(permit.Bytes)
 		if err != nil {
 			return err
 		}
-		from += turn.Bytes
+		from += permit.Bytes
 	}
 	return nil
 }
@@ -47,33 +47,33 @@ func (d *Disk) Warm(s vfs.Slice, limit int64) error {
 // warmAlone leaves the reads to the kernel, whose large folios cost less CPU time.
 func (d *Disk) warmAlone(s vfs.Slice) error {
 	for at := 0; at < s.Length; {
-		turn := d.Begin(Read, int64(s.Length-at))
-		err := s.Part(at, int(turn.Bytes)).Warm()
-		turn.End(turn.Bytes)
+		permit := d.Begin(Read, int64(s.Length-at))
+		err := s.Part(at, int(permit.Bytes)).Warm()
+		permit.End(permit.Bytes)
 		if err != nil {
 			return err
 		}
-		at += int(turn.Bytes)
+		at += int(permit.Bytes)
 	}
 	return nil
 }
 
-// WriteBack writes a range of a file from the page cache to the disk, in turns. The caller must treat an
+// WriteBack writes a range of a file from the page cache to the disk, with permits. The caller must treat an
 // error like that of a sync, and no sync of this open file may run meanwhile (see vfs.WriteBack).
 func (d *Disk) WriteBack(class Class, f vfs.File, from, to int64) error {
 	for from < to {
-		turn := d.Begin(class, to-from)
-		err := vfs.WriteBack(f, from, turn.Bytes)
-		turn.End(turn.Bytes)
+		permit := d.Begin(class, to-from)
+		err := vfs.WriteBack(f, from, permit.Bytes)
+		permit.End(permit.Bytes)
 		if err != nil {
 			return err
 		}
-		from += turn.Bytes
+		from += permit.Bytes
 	}
 	return nil
 }
 
-// Reader returns a reader whose reads take turns as Maintenance.
+// Reader returns a reader whose reads take permits as Maintenance.
 func (d *Disk) Reader(r io.ReaderAt) io.ReaderAt {
 	if d == nil {
 		return r
@@ -88,22 +88,22 @@ type reader struct {
 
 func (r reader) ReadAt(p []byte, position int64) (done int, err error) {
 	for done < len(p) && err == nil {
-		turn := r.disk.Begin(Maintenance, int64(len(p)-done))
+		permit := r.disk.Begin(Maintenance, int64(len(p)-done))
 		var n int
-		n, err = r.file.ReadAt(p[done:done+int(turn.Bytes)], position+int64(done))
-		turn.release(int64(n))
+		n, err = r.file.ReadAt(p[done:done+int(permit.Bytes)], position+int64(done))
+		permit.release(int64(n))
 		done += n
 	}
 	return done, err
 }
 
-// Yield waits for a turn and ends it at once. It precedes an operation that takes locks, such as a sync.
+// Yield waits for a permit and ends it at once. It precedes an operation that takes locks, such as a sync.
 func (d *Disk) Yield(class Class) { d.Begin(class, 0).release(0) }
 
-// Rest follows work that has used the disk for so many ns without turns. If there are commits, it
+// Rest follows work that has used the disk for so many ns without permits. If there are commits, it
 // leaves the disk to them for as long.
 func (d *Disk) Rest(took int64) {
-	if d.Committing() && !d.serial {
+	if d.refreshed().Committing && !d.serial {
 		time.Sleep(time.Duration(min(took, longestPause)))
 	}
 }

@@ -3,17 +3,19 @@
 //
 // Cloud volumes limit IOPS and bandwidth, and serve their queue in order. A commit that is submitted behind
 // 8 MiB of read-ahead therefore waits 80 ms, whatever its priority. So commits go to the disk at once and
-// are only counted, while all other work asks for a Turn first. The window limits the requests that these
-// turns have in flight, and the waiting classes share it by weight, so that none starves.
+// are only counted, while all other work asks for a permit first. The window limits the requests that these
+// permits have in flight, and the waiting classes share it by weight, so that none starves.
 //
-// The window needs no setting. It grows while turns end about as fast as the fastest commit did, which
+// The window needs no setting. It grows while permits end about as fast as the fastest commit did, which
 // fills an NVMe disk, and shrinks when they or the commits take longer. A large journal write widens it,
 // because its bytes have to be written back at the rate at which they arrive.
 //
-// A short queue is not enough for an fsync, whose several steps each wait for a turn to end. So while the
-// commits are behind, reads and maintenance get at most two turns in the time of one commit.
+// A short queue is not enough for an fsync, whose several steps each wait for a permit to end. So while the
+// disk is congested, reads and maintenance get at most two permits in the time of one commit.
 //
-// A turn covers system calls only. Its holder must not wait for a lock whose holder may ask for a turn.
+// The scheduler sees all work of its disk, so it also keeps the description of that disk (state.go).
+//
+// A permit covers system calls only. Its holder must not wait for a lock whose holder may ask for a permit.
 package iosched
 
 import (
@@ -28,7 +30,7 @@ const Request = 256 << 10
 // Class is a kind of work.
 type Class uint8
 
-// These are the classes. Only Commit needs no turn.
+// These are the classes. Only Commit needs no permit.
 const (
 	Commit      Class = iota // a journal write or an fsync for which producers wait
 	WriteBack                // appended records on their way to their segment
@@ -48,45 +50,37 @@ var costs = [Classes]int64{WriteBack: 1, Checkpoint: 2, Growth: 3, Read: 2, Main
 
 const (
 	maxWindow = 64 // requests
-	// A turn may take twice as long as the fastest commit, and slack more. All times are in ns.
+	// A permit may take twice as long as the fastest commit, and slack more. All times are in ns.
 	slack = 2e6
-	// Without a commit for idleAfter, a turn may take idleTurn.
-	idleAfter = 2e9
-	idleTurn  = 40e6
+	// Without a commit for idleAfter, a permit may take idlePermit.
+	idleAfter  = 2e9
+	idlePermit = 40e6
 	// longestPause keeps reads and maintenance from starving.
 	longestPause = 50e6
-	// A disk reads fast if the last readMemory requests have taken fastRead each, which is about 250 MB/s.
-	fastRead   = 1e6
-	readMemory = 2 * maxWindow
 )
 
-// Disk schedules the work of one disk. Any goroutine may call its methods. A nil Disk grants each turn
+// Disk schedules the work of one disk. Any goroutine may call its methods. A nil Disk grants each permit
 // at once.
 type Disk struct {
-	clock     func() int64
-	serial    bool // see Disks.Serial
-	gathering gathering
+	clock  func() int64
+	serial bool // see Disks.Serial
 	// prefetching is held while a read is submitted. Two readers of the same range would otherwise take its
-	// pages in turns, and the disk would get a request for each few pages.
+	// pages alternately, and the disk would get a request for each few pages.
 	prefetching sync.Mutex
 
 	mu       sync.Mutex
 	window   int64 // requests
-	inFlight int64 // requests of the running turns
+	inFlight int64 // requests of the running permits
 	waiting  [Classes][]*waiter
-	// served is the cost of the turns of each class. The waiting class with the lowest value is next.
+	// served is the cost of the permits of each class. The waiting class with the lowest value is next.
 	served     [Classes]int64
 	lastServed int64 // the value of served at the last grant
-	paused     bool  // reads and maintenance get no turn
+	paused     bool  // reads and maintenance get no permit
 
-	fastest     int64 // duration of the fastest commit; 0: none yet
-	usual       int64 // moving average of the durations of commits
-	usualRead   int64 // moving average of the time that reads take for each request
-	committedAt int64
-	delayed     bool  // the last commit has taken longer than a turn may
+	delayed     bool  // the last commit has taken longer than a permit may
 	leastWindow int64 // requests that the last commit entitles the other work to
 
-	limits limits
+	observed observer
 
 	stats Stats
 	load  load
@@ -95,19 +89,18 @@ type Disk struct {
 }
 
 type waiter struct {
-	turn    Turn
+	permit  Turn
 	granted chan struct{}
 }
 
 // New returns a scheduler. clock returns ns of a monotonic clock.
 func New(clock func() int64) *Disk {
-	d := &Disk{clock: clock, window: 1, usualRead: fastRead * 9 / 8}
-	d.gathering.ended.L = &d.gathering.mu
-	d.gathering.running = map[uint64]int{}
+	d := &Disk{clock: clock, window: 1}
+	d.observed.usualRead = fastRead * 9 / 8
 	return d
 }
 
-// Turn is the permission to move Bytes. Its holder calls End or Cancel once.
+// Turn is a permit to move Bytes. Its holder calls End or Cancel once.
 type Turn struct {
 	Bytes int64
 
@@ -119,29 +112,30 @@ type Turn struct {
 
 func requests(bytes int64) int64 { return max((bytes+Request-1)/Request, 1) }
 
-// Begin waits for a turn. The turn has all the wanted bytes, or a multiple of Request.
+// Begin waits for a permit. The permit has all the wanted bytes, or a multiple of Request.
 func (d *Disk) Begin(class Class, bytes int64) Turn {
 	if d == nil {
 		return Turn{Bytes: bytes}
 	}
 	now := d.clock()
-	turn := Turn{Bytes: bytes, disk: d, class: class, began: now}
+	permit := Turn{Bytes: bytes, disk: d, class: class, began: now}
 	d.mu.Lock()
+	d.observed.publish(now)
 	d.served[class] = max(d.served[class], d.lastServed) // a class saves no credit while it is idle
 	if _, others := d.nextLocked(); !others && !d.isPausedLocked(class) && d.roomLocked(now) > 0 {
-		d.grantLocked(&turn, now)
+		d.grantLocked(&permit, now)
 		d.mu.Unlock()
-		return turn
+		return permit
 	}
-	w := &waiter{turn, make(chan struct{})}
+	w := &waiter{permit, make(chan struct{})}
 	d.waiting[class] = append(d.waiting[class], w)
 	d.mu.Unlock()
 	<-w.granted
-	return w.turn
+	return w.permit
 }
 
 func (d *Disk) roomLocked(now int64) int64 {
-	if d.committingLocked(now) {
+	if d.observed.isCommitting(now) {
 		return max(d.window, d.leastWindow) - d.inFlight
 	}
 	return d.window - d.inFlight
@@ -149,10 +143,10 @@ func (d *Disk) roomLocked(now int64) int64 {
 
 func (d *Disk) isPausedLocked(class Class) bool { return d.paused && class >= Read }
 
-// pauseLocked follows a turn of a read or of maintenance, which has taken so many ns.
+// pauseLocked follows a permit of a read or of maintenance, which has taken so many ns.
 func (d *Disk) pauseLocked(took, now int64) {
-	pause := min(d.usual/2, longestPause) - took
-	if d.paused || d.serial || pause <= 0 || !d.behindLocked() || !d.committingLocked(now) {
+	pause := min(d.observed.usual/2, longestPause) - took
+	if d.paused || d.serial || pause <= 0 || !d.observed.isCongested() || !d.observed.isCommitting(now) {
 		return
 	}
 	d.paused = true
@@ -175,7 +169,7 @@ func (d *Disk) nextLocked() (next Class, found bool) {
 
 func (d *Disk) grantLocked(t *Turn, now int64) {
 	room := d.roomLocked(now)
-	if _, others := d.nextLocked(); others { // turns that overlap hide the latency of the disk
+	if _, others := d.nextLocked(); others { // permits that overlap hide the latency of the disk
 		room = min(room, (d.window+1)/2)
 	}
 	t.Bytes = min(t.Bytes, room*Request)
@@ -187,12 +181,12 @@ func (d *Disk) grantLocked(t *Turn, now int64) {
 	d.served[t.class] += costs[t.class] * requests(t.Bytes)
 }
 
-// End ends a turn that has waited for the disk to move so many bytes. Its duration adjusts the window.
+// End ends a permit that has waited for the disk to move so many bytes. Its duration adjusts the window.
 func (t Turn) End(bytes int64) {
 	t.finish(func(d *Disk, now int64) {
 		d.adjustLocked(now-t.began, t.fills, now)
 		if t.class == Read {
-			d.usualRead += (now - t.began - d.usualRead*requests(bytes)) / readMemory
+			d.observed.noteRead(bytes, now-t.began)
 		}
 		if t.class >= Read {
 			d.pauseLocked(now-t.began, now)
@@ -201,12 +195,12 @@ func (t Turn) End(bytes int64) {
 	})
 }
 
-// release ends a turn whose duration says nothing about the disk, as when the page cache may have served it.
+// release ends a permit whose duration says nothing about the disk, as when the page cache may have served it.
 func (t Turn) release(bytes int64) {
 	t.finish(func(d *Disk, now int64) { d.countLocked(t.class, bytes, t.began, now) })
 }
 
-// Cancel ends a turn that has found nothing to do.
+// Cancel ends a permit that has found nothing to do.
 func (t Turn) Cancel() { t.finish(func(*Disk, int64) {}) }
 
 // finish calls note with the lock, and passes the room in the window on.
@@ -227,16 +221,16 @@ func (d *Disk) grantWaitingLocked(now int64) {
 	for class, found := d.nextLocked(); found && d.roomLocked(now) > 0; class, found = d.nextLocked() {
 		w := d.waiting[class][0]
 		d.waiting[class] = slices.Delete(d.waiting[class], 0, 1)
-		d.grantLocked(&w.turn, now)
+		d.grantLocked(&w.permit, now)
 		close(w.granted)
 	}
 }
 
 func (d *Disk) adjustLocked(took int64, filled bool, now int64) {
-	allowed := 2*d.fastest + slack
-	if !d.committingLocked(now) {
+	allowed := 2*d.observed.latency + slack
+	if !d.observed.isCommitting(now) {
 		d.delayed = false
-		allowed = max(allowed, idleTurn)
+		allowed = max(allowed, idlePermit)
 	}
 	if took > allowed {
 		d.window = max(d.window*allowed/took, 1)
@@ -254,64 +248,20 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	now := d.clock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.committingLocked(now) {
+	if !d.observed.isCommitting(now) {
 		d.window = 1
 	}
-	d.delayed = took > 2*d.fastest+slack
+	d.delayed = took > 2*d.observed.latency+slack
 	if d.delayed {
 		d.window = max(d.window/2, 1)
 	}
-	if d.fastest == 0 || (journaled && took < d.fastest) { // an fsync may have found nothing to write
-		d.fastest = max(took, 1)
-	}
-	d.usual += (took - d.usual) / 32
-	d.limits.noteCommit(took, journaled, d.behindLocked(), now)
-	d.committedAt = now
+	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request
+	d.observed.noteCommit(took, journaled, alone, now)
 	d.leastWindow = min(bytes/Request/4, maxWindow) // beside direct commits, the other work gets a share
 	if journaled {
 		d.leastWindow = bytes / Request
 	}
 	d.countLocked(Commit, bytes, now-took, now)
-}
-
-// Behind reports whether commits have lately waited in the disk's queue. latency is the duration of the
-// fastest commit in ns.
-func (d *Disk) Behind() (latency int64, behind bool) {
-	if d == nil {
-		return 0, false
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.fastest, d.behindLocked()
-}
-
-func (d *Disk) behindLocked() bool { return d.usual > d.fastest+3*slack }
-
-// Committing reports whether there have been commits lately, whose latency other work has to respect.
-func (d *Disk) Committing() bool {
-	if d == nil {
-		return false
-	}
-	now := d.clock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.committingLocked(now)
-}
-
-// RationsReads reports whether read-ahead would delay commits. A disk that reads fast has the bandwidth for
-// it, and reads a backlog with half the CPU time that way.
-func (d *Disk) RationsReads() bool {
-	if d == nil {
-		return false
-	}
-	now := d.clock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.committingLocked(now) && d.usualRead > fastRead
-}
-
-func (d *Disk) committingLocked(now int64) bool {
-	return d.fastest > 0 && now-d.committedAt < idleAfter
 }
 
 // Disks has the schedulers of a node. Log directories on the same device share one.
@@ -320,6 +270,7 @@ type Disks struct {
 	// Serial is for simulations, which have one thread and their own clock. The schedulers then start no
 	// goroutine, set no timer and never sleep.
 	Serial bool
+	Kind   Kind // of all disks
 
 	mu       sync.Mutex
 	byDevice map[uint64]*Disk
@@ -338,6 +289,7 @@ func (ds *Disks) Of(device uint64) *Disk {
 	if ds.byDevice[device] == nil {
 		ds.byDevice[device] = New(ds.Clock)
 		ds.byDevice[device].serial = ds.Serial
+		ds.byDevice[device].observed.pin(ds.Kind)
 	}
 	return ds.byDevice[device]
 }

@@ -43,9 +43,9 @@ func run(v *volume, classes ...Class) (longestCommit time.Duration, load Load) {
 	for i := range 4 * len(classes) {
 		workers.Go(func() {
 			for time.Now().Before(end) {
-				turn := d.Begin(classes[i/4], 8<<20)
-				v.move(turn.Bytes)
-				turn.End(turn.Bytes)
+				permit := d.Begin(classes[i/4], 8<<20)
+				v.move(permit.Bytes)
+				permit.End(permit.Bytes)
 			}
 		})
 	}
@@ -82,11 +82,11 @@ func TestCommitsStayFastWhileOtherWorkFillsTheDisk(t *testing.T) {
 	}
 }
 
-func TestReadsPauseWhileCommitsAreBehind(t *testing.T) {
+func TestReadsPauseWhileTheDiskIsCongested(t *testing.T) {
 	const ms = time.Millisecond
 	for _, x := range []struct {
-		class           Class
-		commit, perTurn time.Duration
+		class             Class
+		commit, perPermit time.Duration
 	}{{Read, 5 * ms, 0}, {Read, 40 * ms, 20 * ms}, {Maintenance, 900 * ms, 50 * ms}, {WriteBack, 40 * ms, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			d, began := newDisk(), time.Now()
@@ -97,28 +97,11 @@ func TestReadsPauseWhileCommitsAreBehind(t *testing.T) {
 			for range 11 {
 				d.Begin(x.class, Request).End(Request)
 			}
-			if got := (time.Since(began) / 10).Round(ms); got != x.perTurn {
-				t.Errorf("%+v: a turn every %v", x, got)
+			if got := (time.Since(began) / 10).Round(ms); got != x.perPermit {
+				t.Errorf("%+v: a permit every %v", x, got)
 			}
 		})
 	}
-}
-
-func TestGatheredWritesEndTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d, began := newDisk(), time.Now()
-		writes := []struct{ at, takes, ends time.Duration }{{0, 2, 6}, {1, 5, 6}, {3, 10, 13}}
-		d.Together(len(writes), func(i int) {
-			time.Sleep(writes[i].at)
-			err := d.Gather(func() error {
-				time.Sleep(writes[i].takes)
-				return nil
-			})
-			if ended := time.Since(began); err != nil || ended != writes[i].ends {
-				t.Errorf("write %d ends at %v: %v", i, ended, err)
-			}
-		})
-	})
 }
 
 func TestDirectoriesOnOneDeviceShareItsScheduler(t *testing.T) {
@@ -173,9 +156,61 @@ func TestWhichDisksAreLimited(t *testing.T) {
 				d.Committed(h.bytes, int64(h.took), !h.byFsync)
 			}
 		}
-		if d.Limited() != c.want {
-			t.Errorf("%s: limited is %t", name, d.Limited())
+		if StateOf(d).Limited != c.want {
+			t.Errorf("%s: limited is %t", name, StateOf(d).Limited)
 		}
+	}
+}
+
+func TestAPinnedKindOutweighsTheMeasurements(t *testing.T) {
+	for kind, latency := range map[Kind]int64{Fast: 2e6, Limited: 100e3} {
+		d := (&Disks{Clock: func() int64 { return 1 }, Kind: kind}).Of(1)
+		before := StateOf(d).Limited
+		d.Committed(4096, latency, true)
+		if want := kind == Limited; before != want || StateOf(d).Limited != want {
+			t.Errorf("%s: limited is %v before the first commit, and then %v", kind, before, StateOf(d).Limited)
+		}
+	}
+}
+
+// A disk that has become slower is no longer congested after a while. An overloaded one stays so.
+func TestAnOldLatencyIsForgotten(t *testing.T) {
+	const old, present = int64(200e3), int64(20e6)
+	for name, c := range map[string]struct {
+		bytes, overlap int64
+		other          bool
+		want           int64
+	}{
+		"small commits":            {4096, 0, false, present},
+		"large commits":            {2 * Request, 0, false, old},
+		"commits that overlap":     {4096, 1, false, old},
+		"commits beside a backlog": {4096, 0, true, old},
+	} {
+		now := int64(time.Hour)
+		d := New(func() int64 { return now })
+		d.Committed(4096, old, true)
+		if c.other {
+			d.Begin(Read, Request)
+		}
+		for end := now + 3*latencyPeriod; now < end; {
+			now += present - c.overlap
+			d.Committed(c.bytes, present, true)
+		}
+		if state := StateOf(d); state.Latency != c.want || state.Congested != (c.want == old) {
+			t.Errorf("%s: %+v", name, state)
+		}
+	}
+}
+
+func TestADiskWithoutCommitsStopsCommitting(t *testing.T) {
+	now := int64(time.Hour)
+	d := New(func() int64 { return now })
+	d.Committed(4096, 1e6, true)
+	before := StateOf(d).Committing
+	now += idleAfter
+	d.Yield(Maintenance)
+	if !before || StateOf(d).Committing {
+		t.Errorf("committing is %v, and then %v", before, StateOf(d).Committing)
 	}
 }
 
@@ -186,18 +221,18 @@ func TestOnlyASlowDiskRationsReads(t *testing.T) {
 			v := &volume{latency: perRequest, perRequest: perRequest}
 			for range readMemory {
 				d.Committed(4096, 100e3, true)
-				turn := d.Begin(Read, 1<<20)
-				v.move(turn.Bytes)
-				turn.End(turn.Bytes)
+				permit := d.Begin(Read, 1<<20)
+				v.move(permit.Bytes)
+				permit.End(permit.Bytes)
 			}
-			if got := d.RationsReads(); got != (perRequest > time.Millisecond) {
+			if got := StateOf(d).RationsReads(); got != (perRequest > time.Millisecond) {
 				t.Errorf("with %v for a request, RationsReads is %v", perRequest, got)
 			}
 		}
 	})
 }
 
-func TestWorkWithoutTurnsRestsOnlyBesideCommits(t *testing.T) {
+func TestWorkWithoutPermitsRestsOnlyBesideCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDisk()
 		rest := func(took time.Duration) time.Duration {

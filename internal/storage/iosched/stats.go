@@ -4,7 +4,7 @@ package iosched
 type ClassStats struct {
 	Requests int64 // each Request bytes of an operation count as one
 	Bytes    int64
-	QueuedNs int64 // the sum of the waits for a turn
+	QueuedNs int64 // the sum of the waits for a permit
 }
 
 // Stats counts the work of a disk since the start.
@@ -25,7 +25,7 @@ type Load struct {
 type load struct {
 	began  int64
 	before Stats // Disk.stats at the start of the interval
-	slowNs int64 // the time in which a turn ran, or a commit that was slower than on an idle disk
+	slowNs int64 // the time in which a permit ran, or a commit that was slower than on an idle disk
 	slowTo int64 // the end of the last such operation
 	last   Load
 }
@@ -34,10 +34,11 @@ func (d *Disk) countLocked(class Class, bytes, began, now int64) {
 	d.rollLoadLocked(now)
 	d.stats[class].Requests += requests(bytes)
 	d.stats[class].Bytes += bytes
-	d.limits.noteBytes(bytes, now)
+	d.observed.noteBytes(bytes, now)
+	d.observed.publish(now)
 	d.busyNs += max(now-max(began, d.busyTo), 0)
 	d.busyTo = max(d.busyTo, now)
-	if l := &d.load; now > l.slowTo && (class != Commit || now-began > 2*d.fastest) {
+	if l := &d.load; now > l.slowTo && (class != Commit || now-began > 2*d.observed.latency) {
 		l.slowNs += now - max(began, l.slowTo)
 		l.slowTo = now
 	}

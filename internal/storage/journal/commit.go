@@ -22,7 +22,6 @@ func (j *Journal[L, E]) Commit(logs []L, committed []bool) error {
 	clear(committed)
 	j.lock()
 	defer j.writing.Unlock()
-	limit := writeLimit()
 	for next, need := 0, 0; next < len(logs); {
 		if err := j.o.Err(); err != nil {
 			return err
@@ -34,33 +33,45 @@ func (j *Journal[L, E]) Commit(logs []L, committed []bool) error {
 			}
 			return nil
 		}
-		j.begin()
-		for ; next < len(logs); next++ {
-			if need, committed[next] = j.take(logs[next], next, min(room, limit), len(logs)); need > 0 {
-				break // this log begins the next write
-			}
-		}
+		next, need = j.collect(logs, committed, next, room)
 		if len(j.taken) == 0 {
 			if j.current.end == 0 { // not even an empty file has room for this log
 				next, need = next+1, 0
 			}
 			continue
 		}
-		if err := j.write(); err != nil {
-			return j.o.Err() // nil on a full disk, where the files of the logs may need no new block
-		}
-		if err := j.o.Err(); err != nil {
-			return err // the directory has gone offline during the write, so no mark may move
-		}
-		for _, t := range j.taken {
-			committed[t.at] = j.o.Committed(t.l, t.end)
+		if !j.finish(j.write(), committed) {
+			return j.o.Err()
 		}
 	}
 	return nil
 }
 
-// writeLimit returns the size of the largest write. It must hold all that the journal takes of one log.
-func writeLimit() int { return max(threshold.Count(mostWrite), 1<<10) }
+// collect begins a write of at most room bytes with the new batches of the logs from index next on. It
+// returns the index of the first log that does not fit, and the size of a write with that log alone.
+func (j *Journal[L, E]) collect(logs []L, committed []bool, next, room int) (rest, need int) {
+	j.begin()
+	most := min(room, max(threshold.Count(mostWrite), 1<<10)) // it must hold all that Take adds of one log
+	for ; next < len(logs); next++ {
+		if need, committed[next] = j.take(logs[next], next, most); need > 0 {
+			break // this log begins the next write
+		}
+	}
+	return next, need
+}
+
+// finish moves the marks of the collected logs after a write with this result. If it returns false, they
+// have not moved. The directory is then offline, or the disk is full, where the files of the logs may need
+// no new block.
+func (j *Journal[L, E]) finish(result error, committed []bool) bool {
+	if result != nil || j.o.Err() != nil { // the directory may have gone offline during the write
+		return false
+	}
+	for _, t := range j.taken {
+		committed[t.at] = j.o.Committed(t.l, t.end)
+	}
+	return true
+}
 
 // begin starts an empty write.
 func (j *Journal[L, E]) begin() {
@@ -71,8 +82,6 @@ func (j *Journal[L, E]) begin() {
 
 // Part is the place of one log in the current write.
 type Part struct {
-	Logs int // number of logs in the commit
-
 	buf   []byte
 	start int // length of buf before the entries of this log
 	most  int // limit of the write in bytes
@@ -98,10 +107,9 @@ func (p *Part) Add(e *Entry, size int) []byte {
 func (p *Part) Discard() { p.buf = p.buf[:p.start] }
 
 // take adds the new batches of a log to the write. If the write would get larger than most bytes, need
-// is the size of a write with this log alone. done means that the log has nothing new. logs is the
-// number of logs in the commit.
-func (j *Journal[L, E]) take(l L, at, most, logs int) (need int, done bool) {
-	j.part = Part{Logs: logs, buf: j.buf, start: len(j.buf), most: most}
+// is the size of a write with this log alone. done means that the log has nothing new.
+func (j *Journal[L, E]) take(l L, at, most int) (need int, done bool) {
+	j.part = Part{buf: j.buf, start: len(j.buf), most: most}
 	end, done := j.o.Take(l, &j.part)
 	j.buf = j.part.buf
 	if len(j.buf) > j.part.start {

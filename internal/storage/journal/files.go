@@ -92,7 +92,7 @@ func (j *Journal[L, E]) plan() {
 
 // AwaitRoom is for a log that Commit has left out. If the journal is full and room is being made, it
 // returns true, and calls retry once, on any goroutine, when another Commit is worth trying. This
-// backpressure keeps a disk that is behind from getting one fsync for each log. Otherwise the caller
+// backpressure keeps a congested disk from getting one fsync for each log. Otherwise the caller
 // syncs the log. AwaitRoom may wait for a journal write.
 func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 	j.lock()
@@ -289,13 +289,14 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	return &file[L]{file: f, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
-// A journal that grows slowly writes slowStep bytes after each pause of slowPause ns.
+// A journal that grows slowly writes slowStep bytes after each pause of slowPause ns. That is 16 MiB/s,
+// which commits hardly notice.
 const (
 	slowStep  = 128 << 10
 	slowPause = 8e6
 )
 
-// fill durably writes size zeros to an empty file. A disk that is behind has no bandwidth for them, so the
+// fill durably writes size zeros to an empty file. A congested disk has no bandwidth for them, so the
 // rest is then only allocated. Its commits are large anyway, and the metadata adds little to them.
 //
 // On a fast disk a commit takes far less time than a large write of zeros that it has to flush. Checkpoints
@@ -308,25 +309,26 @@ func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
 	allocated := err == nil
 	disk := j.o.Disk
 	if size <= mostWrite {
-		disk = nil // commits wait for the first files and for those of void entries, so these take no turns
+		disk = nil // commits wait for the first files and for those of void entries, so these need no permits
 	}
 	isLarge, waits := j.size.Load() >= leastJournal, j.waits.Load()
 	for at := int64(0); at < size; {
-		if _, behind := disk.Behind(); (behind || j.o.Closed()) && allocated {
+		state := iosched.StateOf(disk)
+		if (state.Congested || j.o.Closed()) && allocated {
 			break
 		}
 		step := min(int64(len(zeros)), size-at)
-		if isLarge && !disk.Limited() && disk.Committing() && j.waits.Load() == waits {
+		if isLarge && state.PacesBackground() && j.waits.Load() == waits {
 			step = min(step, slowStep)
 			disk.Rest(slowPause)
 		}
-		turn := disk.Begin(iosched.Growth, step)
-		_, err := f.WriteAt(zeros[:turn.Bytes], at)
-		turn.End(turn.Bytes)
+		permit := disk.Begin(iosched.Growth, step)
+		_, err := f.WriteAt(zeros[:permit.Bytes], at)
+		permit.End(permit.Bytes)
 		if err != nil {
 			return err
 		}
-		at += turn.Bytes
+		at += permit.Bytes
 	}
 	return f.Sync()
 }

@@ -101,7 +101,7 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 	}
 }
 
-func TestADiskThatIsBehindGetsNoZeros(t *testing.T) {
+func TestADiskThatIsCongestedGetsNoZeros(t *testing.T) {
 	const size = 2 << 20
 	for lastCommit, want := range map[int64]int64{1e6: size, 1e9: 0} {
 		j := newTestJournal(Dir{FS: vfs.NewMem(), Path: "/"})

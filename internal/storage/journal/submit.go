@@ -69,14 +69,8 @@ func (j *Journal[L, E]) takeAll(q vfs.Queue, logs []L, committed []bool) bool {
 	if !q.Takes(&j.submitted.write) {
 		return false
 	}
-	j.begin()
-	for i, l := range logs {
-		var need int
-		if need, committed[i] = j.take(l, i, min(room, writeLimit()), len(logs)); need > 0 {
-			return false
-		}
-	}
-	return true
+	_, need := j.collect(logs, committed, 0, room)
+	return need == 0
 }
 
 // endSubmitted ends the commit of StartCommit.
@@ -93,17 +87,12 @@ func (j *Journal[L, E]) endSubmitted(err error) {
 		s.cutShort = true
 		return
 	}
-	if err = j.endPut(j.current, len(j.buf), s.settled, s.began, err); err != nil {
-		*s.err = j.o.Err() // nil if the disk is only full
-		return
+	if err = j.endPut(j.current, len(j.buf), s.settled, s.began, err); err == nil {
+		j.noteWritten()
+		j.submits.Add(1)
 	}
-	j.noteWritten()
-	j.submits.Add(1)
-	if *s.err = j.o.Err(); *s.err != nil {
-		return // the directory has gone offline during the write, so no mark may move
-	}
-	for _, t := range j.taken {
-		s.committed[t.at] = j.o.Committed(t.l, t.end)
+	if !j.finish(err, s.committed) {
+		*s.err = j.o.Err()
 	}
 }
 

@@ -3,16 +3,33 @@ package writepath
 import "testing"
 
 func TestWhenALogBypassesTheJournal(t *testing.T) {
-	for logs, limit := range map[int]int64{1: 48 << 10, 2: 96 << 10, 3: 128 << 10, 2000: 128 << 10} {
-		if Bypasses(limit, logs) || !Bypasses(limit+1, logs) {
-			t.Errorf("the limit for %d logs is not %d", logs, limit)
+	for _, c := range []struct {
+		disk     Disk
+		bypassed bool
+		limit    int64
+	}{
+		{Disk{}, false, 128 << 10},
+		{Disk{Latency: 1e6, Limited: true}, true, 128 << 10},
+		{Disk{Latency: 10e6}, true, 128 << 10},
+		{Disk{Latency: 1e6, Congested: true}, false, 128 << 10},
+		{Disk{Latency: 10e6, Congested: true}, false, 256 << 10},
+		{Disk{Latency: 100e3, Congested: true}, true, 32 << 10},
+		{Disk{Latency: 1e6, Congested: true}, true, 64 << 10},
+		{Disk{Latency: 10e6, Congested: true}, true, 256 << 10},
+	} {
+		if c.disk.Bypasses(Flush{c.limit, 0, c.bypassed}) || !c.disk.Bypasses(Flush{c.limit + 1, 0, c.bypassed}) {
+			t.Errorf("%+v has another limit", c)
+		}
+		if mean := c.disk.Bypasses(Flush{2, 2 * c.limit, c.bypassed}); mean != (c.bypassed && c.disk.Congested) {
+			t.Errorf("%+v: a small flush after a large one bypasses the journal: %v", c, mean)
 		}
 	}
-	for latency, limit := range map[int64]int64{100e3: 32 << 10, 1e6: 64 << 10, 10e6: 256 << 10} {
-		if KeepsBypassing(limit, 0, latency) || !KeepsBypassing(limit+1, 0, latency) || !KeepsBypassing(2, 2*limit, latency) {
-			t.Errorf("the limit for a latency of %d ns is not %d", latency, limit)
-		}
-	}
+}
+
+// batch is an append on a disk.
+type batch struct {
+	Append
+	Disk
 }
 
 // driven is a Stream whose segment takes each path at once.
@@ -22,9 +39,9 @@ type driven struct {
 	path   Path
 }
 
-func (d *driven) append(batches int, a Append) Path {
+func (d *driven) append(batches int, a batch) Path {
 	for range batches {
-		next := d.Next(d.limits, a, d.path)
+		next := d.Next(d.limits, a.Disk, a.Append, d.path)
 		if d.path != Cached && next == Cached {
 			d.End(d.path)
 		}
@@ -35,14 +52,14 @@ func (d *driven) append(batches int, a Append) Path {
 
 func TestThePathFollowsTheAppendsAndTheDisk(t *testing.T) {
 	d := driven{limits: Limits{Batch: 100, Credit: 1600, First: 300}}
-	large, small := Append{Bytes: 100, MayWait: true}, Append{Bytes: 99, MayWait: true}
-	limited := func(a Append, crowded, behind bool, recent int64) Append {
-		return Append{Bytes: a.Bytes, MayWait: a.MayWait, Limited: true, Crowded: crowded, Behind: behind, Recent: recent}
+	large, small := batch{Append: Append{Bytes: 100, MayWait: true}}, batch{Append: Append{Bytes: 99, MayWait: true}}
+	limited := func(a batch, crowded, congested bool, recent int64) batch {
+		return batch{Append{a.Bytes, a.MayWait, recent, crowded}, Disk{Limited: true, Congested: congested}}
 	}
 	for _, step := range []struct {
 		what           string
 		ticks, batches int
-		a              Append
+		a              batch
 		want           Path
 	}{
 		{"almost a stream", 0, 2, large, Cached},
@@ -52,10 +69,10 @@ func TestThePathFollowsTheAppendsAndTheDisk(t *testing.T) {
 		{"one more", 0, 1, small, Cached},
 		{"almost a second stream", 0, 15, large, Cached},
 		{"a second stream", 0, 1, large, Direct},
-		{"a batch that may not wait", 0, 1, Append{Bytes: 100}, Cached},
+		{"a batch that may not wait", 0, 1, batch{Append: Append{Bytes: 100}}, Cached},
 		{"a third stream", 0, 16, large, Direct},
 		{"the disk turns out to be limited", 2, 40, limited(large, false, false, 0), Cached},
-		{"it falls behind", 2, 1, limited(large, false, true, 9*mostLight), Held},
+		{"it becomes congested", 2, 1, limited(large, false, true, 9*mostLight), Held},
 		{"it catches up for a moment", 1, 1, limited(large, false, false, 9*mostLight), Held},
 		{"and for longer", 1, 1, limited(large, false, false, 9*mostLight), Cached},
 		{"a crowd, right after that", 1, 1, limited(small, true, false, 0), Cached},
@@ -64,7 +81,7 @@ func TestThePathFollowsTheAppendsAndTheDisk(t *testing.T) {
 		{"it gets a little heavier", 0, 1, limited(small, true, false, 2*mostLight), Held},
 		{"the disk turns out to be fast", 0, 1, small, Cached},
 		{"the crowd again", 2, 1, limited(small, true, false, 0), Held},
-		{"a batch that may not wait", 0, 1, limited(Append{Bytes: 1}, true, false, 0), Cached},
+		{"a batch that may not wait", 0, 1, limited(batch{Append: Append{Bytes: 1}}, true, false, 0), Cached},
 	} {
 		for range step.ticks {
 			d.Tick()
@@ -78,8 +95,8 @@ func TestThePathFollowsTheAppendsAndTheDisk(t *testing.T) {
 // A disk may count as limited until its first journal write.
 func TestHeldBatchesDoNotDelayTheFirstDirectWrites(t *testing.T) {
 	d := driven{limits: Limits{Batch: 100, Credit: 1600, First: 300}}
-	d.append(1, Append{Bytes: 100, MayWait: true, Limited: true, Crowded: true})
-	if d.path != Held || d.append(4, Append{Bytes: 100, MayWait: true}) != Direct {
+	d.append(1, batch{Append{100, true, 0, true}, Disk{Limited: true}})
+	if d.path != Held || d.append(4, batch{Append: Append{Bytes: 100, MayWait: true}}) != Direct {
 		t.Errorf("the path is %d", d.path)
 	}
 }
@@ -87,10 +104,10 @@ func TestHeldBatchesDoNotDelayTheFirstDirectWrites(t *testing.T) {
 // A large credit carries many small batches, such as the markers between medium ones.
 func TestASmallBatchCostsAtMostItsBlocks(t *testing.T) {
 	d := driven{limits: Limits{Batch: 100, Credit: 100 * smallBatchCost}}
-	d.append(1, Append{Bytes: int(d.limits.Credit), MayWait: true})
+	d.append(1, batch{Append: Append{Bytes: int(d.limits.Credit), MayWait: true}})
 	batches := 0
 	for ; d.path == Direct && batches < 1000; batches++ {
-		d.append(1, Append{Bytes: 99, MayWait: true})
+		d.append(1, batch{Append: Append{Bytes: 99, MayWait: true}})
 	}
 	if batches != 100 {
 		t.Errorf("%d small batches end the direct writes, want 100", batches)

@@ -117,7 +117,7 @@ var packages = []rule{
 	{4, "internal/storage/inspect", "engine segment index internal/storage/batchcheck internal/storage/filler internal/storage/logstate " +
 		"internal/storage/manifest internal/storage/staging"},
 	{4, "internal/security/identity", "engine internal/security/join"},
-	{3, "engine", "segment index internal/storage/batchcheck internal/storage/journal internal/storage/writepath internal/storage/logstate " +
+	{3, "engine", "segment index internal/storage/batchcheck internal/storage/journal internal/storage/logstate " +
 		"internal/storage/logtable internal/storage/manifest internal/storage/damagelist internal/storage/lossfile internal/storage/filler internal/storage/staging"},
 	{3, "internal/schemas", "internal/schemas/format internal/security/acl meta"},
 	{3, "internal/peer", "netio"},
@@ -127,7 +127,7 @@ var packages = []rule{
 	{2, "internal/storage/damagelist", "internal/storage/batchcheck"},
 	{2, "internal/storage/lossfile", "internal/storage/batchcheck"},
 	{2, "internal/storage/journal", "internal/storage/logstate"},
-	{2, "segment", "index internal/storage/batchcheck internal/storage/direct internal/storage/writepath"},
+	{2, "segment", "index internal/storage/batchcheck internal/storage/direct"},
 	{2, "internal/security/acl", "meta"},
 	{2, "internal/security/delegation", "meta"},
 	{2, "internal/security/quota", "meta"},
@@ -151,7 +151,6 @@ var packages = []rule{
 	{1, "internal/web", ""},
 	{1, "internal/cluster/streams", ""},
 	{1, "internal/storage/direct", ""},
-	{1, "internal/storage/writepath", ""},
 	{1, "internal/storage/logtable", ""},
 	{1, "internal/storage/manifest", ""},
 	{1, "internal/storage/logstate", ""},
@@ -194,6 +193,7 @@ var packages = []rule{
 	{0, "internal/storage/syncprobe", ""},
 	{0, "internal/solo", ""},
 	{0, "internal/storage/threshold", ""},
+	{0, "internal/storage/writepath", ""},
 	{0, "internal/base/cgroup", ""},
 	{0, "internal/base/clock", ""},
 	{0, "internal/base/concurrent", ""},

@@ -15,14 +15,13 @@ func isOverloaded(seed uint64) bool { return seed%17%3 == 2 }
 
 // OverloadResult counts what the overloaded disks have caused.
 type OverloadResult struct {
-	// Crashes counts the crashes of a broker whose disk was behind.
+	// Crashes counts the crashes of a broker whose disk was congested.
 	Crashes int `json:"crashes"`
 	// CrashesInBypass counts the part of them at which a log would have continued to bypass the journal.
 	CrashesInBypass int `json:"crashes_in_bypass"`
-	// CrashesInRounds counts those at which several logs waited for such a flush. Their syncs run in rounds,
-	// and the flushes that come during a round are postponed.
+	// CrashesInRounds counts those at which several logs waited for such a flush. Their syncs run in rounds.
 	CrashesInRounds int `json:"crashes_in_rounds"`
-	// These count the requests for which the I/O schedulers of those brokers had granted turns.
+	// These count the requests for which the I/O schedulers of those brokers had granted permits.
 	WriteBacks  int64 `json:"write_back_requests"`
 	Checkpoints int64 `json:"checkpoint_requests"`
 }
@@ -35,7 +34,7 @@ func (s *OverloadResult) add(r *OverloadResult) {
 	s.Checkpoints += r.Checkpoints
 }
 
-// overload lets the disks fall behind and catch up. Its runs have small thresholds, so that a few
+// overload lets the disks become congested and recover. Its runs have small thresholds, so that a few
 // small batches are enough to bypass the journal.
 type overload struct {
 	w *world
@@ -54,17 +53,17 @@ func (o *overload) step() {
 	switch x := o.r.IntN(200); {
 	case !n.up || o.w.healing:
 	case x < 4:
-		n.timing.SetBehind(x > 0)
-		o.w.tell("the disk of broker %d is behind: %v", n.id, x > 0)
+		n.timing.SetCongested(x > 0)
+		o.w.tell("the disk of broker %d is congested: %v", n.id, x > 0)
 	case x < 12 && n.bypassingLogs() > 1: // other faults seldom meet that short time
 		o.w.crash(n)
 	}
 }
 
-// bypassingLogs returns the number of logs whose next flush continues to bypass the journal.
+// bypassingLogs returns the number of logs whose next flush bypasses the journal of a congested disk.
 func (n *node) bypassingLogs() (count int) {
 	n.table.Each(func(p *replica.Partition) bool {
-		if now, _ := p.Log().KeepsBypassing(); now && !p.Topic.Internal && p.Log().FlushedTo() < p.Log().LogEnd() {
+		if n.timing.IsCongested() && !p.Log().SharesFlush() && !p.Topic.Internal && p.Log().FlushedTo() < p.Log().LogEnd() {
 			count++
 		}
 		return true
@@ -74,7 +73,7 @@ func (n *node) bypassingLogs() (count int) {
 
 // countOverload runs when a broker crashes.
 func (n *node) countOverload() {
-	if !n.timing.IsBehind() {
+	if !n.timing.IsCongested() {
 		return
 	}
 	s := &n.w.sum.Overload

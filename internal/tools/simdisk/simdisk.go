@@ -1,4 +1,4 @@
-// Package simdisk runs the I/O scheduler for a disk in memory, and decides when that disk is behind.
+// Package simdisk runs the I/O scheduler for a disk in memory, and decides when that disk is congested.
 // The simulator, the fuzz targets and the crash tests use it to reach the code for an overloaded disk.
 //
 // The scheduler judges a disk by the duration of its commits. Here these durations come from a clock
@@ -12,13 +12,13 @@ import (
 	"github.com/millrace/millrace/internal/storage/iosched"
 )
 
-// These are the latencies of a disk that is not behind.
+// These are the latencies of a disk that is not congested.
 const (
 	Local  = 100 * time.Microsecond // is written directly
-	Volume = 2 * time.Millisecond   // has so few IOPS that the limits of the journal change when it is behind
+	Volume = 2 * time.Millisecond   // has so few IOPS that the limits of the journal change when it is congested
 )
 
-// A disk that is behind takes queuedLatency for each operation, and for a commit of queuedBytes.
+// A disk that is congested takes queuedLatency for each operation, and for a commit of queuedBytes.
 const (
 	queuedLatency = 25 * time.Millisecond
 	queuedBytes   = 1 << 20
@@ -30,11 +30,11 @@ type Disk struct {
 	latency    time.Duration
 	now        func() int64
 
-	behind atomic.Bool
-	busy   atomic.Int64 // the sum of all latencies in ns
+	congested atomic.Bool
+	busy      atomic.Int64 // the sum of all latencies in ns
 }
 
-// New returns a disk that is not behind. now returns the simulated time in ms.
+// New returns a disk that is not congested. now returns the simulated time in ms.
 func New(latency time.Duration, now func() int64) *Disk {
 	d := &Disk{latency: latency, now: now}
 	d.schedulers.Clock = d.clock
@@ -47,7 +47,7 @@ func (d *Disk) Options() (*iosched.Disks, func() int64) { return &d.schedulers, 
 
 func (d *Disk) clock() int64 {
 	latency := d.latency
-	if d.behind.Load() {
+	if d.congested.Load() {
 		latency = queuedLatency
 	}
 	return d.now()*int64(time.Millisecond) + d.busy.Add(int64(latency))
@@ -55,15 +55,15 @@ func (d *Disk) clock() int64 {
 
 func (d *Disk) scheduler() *iosched.Disk { return d.schedulers.Of(0) } // the device of vfs.Mem
 
-// SetBehind lets the disk fall behind or catch up. The scheduler needs many commits to notice either,
+// SetCongested lets the disk become congested or recover. The scheduler needs many commits to notice either,
 // which a short script does not have. So it is told about commits of other logs until it has noticed.
-func (d *Disk) SetBehind(behind bool) {
-	d.behind.Store(behind)
-	for commits := 0; d.IsBehind() != behind; commits++ {
+func (d *Disk) SetCongested(congested bool) {
+	d.congested.Store(congested)
+	for commits := 0; d.IsCongested() != congested; commits++ {
 		switch {
 		case commits == 10_000:
 			panic("simdisk: the scheduler does not notice the latency of the commits")
-		case behind && commits > 0: // the first one shows the latency without a queue
+		case congested && commits > 0: // the first one shows the latency without a queue
 			d.scheduler().Committed(queuedBytes, int64(queuedLatency), true)
 		default:
 			d.scheduler().Committed(1, int64(d.latency), true)
@@ -71,14 +71,11 @@ func (d *Disk) SetBehind(behind bool) {
 	}
 }
 
-// IsBehind reports whether the scheduler takes the disk to be behind.
-func (d *Disk) IsBehind() bool {
-	_, behind := d.scheduler().Behind()
-	return behind
-}
+// IsCongested reports whether the scheduler takes the disk to be congested.
+func (d *Disk) IsCongested() bool { return iosched.StateOf(d.scheduler()).Congested }
 
 // IsLimited reports whether the scheduler takes the disk to be short of bandwidth and IOPS.
-func (d *Disk) IsLimited() bool { return d.scheduler().Limited() }
+func (d *Disk) IsLimited() bool { return iosched.StateOf(d.scheduler()).Limited }
 
 // Requests returns the number of requests that the scheduler has counted for a class of work.
 func (d *Disk) Requests(class iosched.Class) int64 {

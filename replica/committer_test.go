@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -142,41 +141,5 @@ func TestAFailedSubmittedWriteRefusesItsRecords(t *testing.T) {
 	x.endWrite()
 	if p := x.partition(1); *done || p.HighWatermark() != 1 || !p.Log().Failed() {
 		t.Errorf("refused %v, high watermark %d, offline %v", !*done, p.HighWatermark(), p.Log().Failed())
-	}
-}
-
-// A worker gives the next commit to another one before it responds, if both commits are large.
-func TestTheResponsesOfALargeCommitOverlapTheNext(t *testing.T) {
-	x := newSubmitting(t)
-	x.closed = true
-	var partitions []*Partition
-	for i := range int32(2 * overlapFrom) {
-		x.apply(meta.PartitionRecord{TopicID: pairTopic, Number: i + 1, Partition: meta.Partition{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}})
-		partitions = append(partitions, x.tables[1].Lookup("t", i+1))
-		x.appendTo(partitions[i], 10)
-		x.work()
-	}
-	var done []*bool
-	appendTo := func(list []*Partition) {
-		for _, p := range list {
-			done = append(done, x.appendTo(p, 10))
-		}
-	}
-	// The clock is read when the first commit has collected its partitions.
-	o, jobsAtResponses := &x.tables[1].o.Flush.o, -1
-	appendTo(partitions[:overlapFrom])
-	o.Clock = func() int64 {
-		o.Clock = func() int64 { return 0 }
-		appendTo(partitions[overlapFrom:])
-		return 0
-	}
-	o.Begin = func() {
-		if jobsAtResponses < 0 {
-			jobsAtResponses = len(x.jobs)
-		}
-	}
-	x.work()
-	if jobsAtResponses != 1 || len(done) != len(partitions) || slices.ContainsFunc(done, func(d *bool) bool { return !*d }) {
-		t.Errorf("%d jobs were queued at the first responses; not all of %d appends are acknowledged", jobsAtResponses, len(done))
 	}
 }

@@ -9,14 +9,14 @@ import (
 )
 
 // Commits wait for the first file of the journal, so it must not queue behind background work.
-func TestTheFirstJournalFileWaitsForNoTurn(t *testing.T) {
+func TestTheFirstJournalFileWaitsForNoPermit(t *testing.T) {
 	var g goroutines
 	clock := func() int64 { return 1 }
 	d, err := OpenDir(DirOptions{FS: vfs.NewMem(), Path: "/data", Go: g.run, Clock: clock, Disks: &iosched.Disks{Clock: clock}})
 	must(t, err)
-	turn := d.Disk().Begin(iosched.Maintenance, 1<<30)
+	permit := d.Disk().Begin(iosched.Maintenance, 1<<30)
 	defer func() {
-		turn.Cancel()
+		permit.Cancel()
 		g.wg.Wait()
 		must(t, d.Close(true))
 	}()
@@ -24,7 +24,7 @@ func TestTheFirstJournalFileWaitsForNoTurn(t *testing.T) {
 	wait.For(t, "the first file", func() bool { return d.journal.Usage().Size > 0 })
 }
 
-func TestASlowDiskThatIsBehindJournalsLargerCommits(t *testing.T) {
+func TestASlowDiskThatIsCongestedJournalsLargerCommits(t *testing.T) {
 	for _, x := range []struct {
 		fastest, last int64 // durations of commits in ns
 		journaled     bool
