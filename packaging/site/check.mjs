@@ -59,7 +59,7 @@ const searches = [
   ["EBS", "disks.html#bytes-and-requests"],
   ["write amplification", "disks.html#bytes-and-requests"],
   ["backpressure", "disks.html#bytes-and-requests"],
-  ["scrubbing", "disks.html#finding-damage"],
+  ["scrubbing", "damage-and-loss.html#finding-damage"],
   ["zero-copy", "source/ARCHITECTURE.html#fetch-and-zero-copy-reads"],
   ["under-replicated", "troubleshooting.html"],
   ["disaster recovery", "how-to/restore-a-cluster.html"],
