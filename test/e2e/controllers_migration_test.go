@@ -82,7 +82,7 @@ func (o *orders) finish() {
 	o.t.Logf("%d records", o.count.Load())
 }
 
-// The steps are those of docs/nodes.md.
+// The steps are those of docs/cluster.md.
 func TestARunningClusterGetsSeparateControllers(t *testing.T) {
 	t.Parallel()
 	t.Run("voters", func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 // The page names a test as `directory` `TestName`.
 func TestGuaranteesNameTestsThatExist(t *testing.T) {
-	named := tableRows(t, "docs/guarantees.md", "(?:`([\\w/]+)`\\s+)?`(Test\\w+)`")
+	named := tableRows(t, "docs/contributing/guarantee-tests.md", "(?:`([\\w/]+)`\\s+)?`(Test\\w+)`")
 	if len(named) == 0 {
 		t.Fatal("the page names no test")
 	}
@@ -21,7 +21,7 @@ func TestGuaranteesNameTestsThatExist(t *testing.T) {
 			source, err := os.ReadFile(file)
 			return err == nil && strings.Contains(string(source), "\nfunc "+name+"(")
 		}) {
-			t.Errorf("docs/guarantees.md names %s, which is not in the directory %q", name, dir)
+			t.Errorf("docs/contributing/guarantee-tests.md names %s, which is not in the directory %q", name, dir)
 		}
 	}
 }

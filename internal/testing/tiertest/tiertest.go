@@ -227,7 +227,7 @@ func (c *life) empty(n *brokertest.Node) {
 	}
 }
 
-// replaceNode follows docs/nodes.md for a lost disk. The new node may receive at most limit bytes.
+// replaceNode follows docs/cluster.md for a lost disk. The new node may receive at most limit bytes.
 func (c *life) replaceNode(i int, tails, limit int64) {
 	n := c.Nodes[i]
 	id := strconv.Itoa(i + 1)
