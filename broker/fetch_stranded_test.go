@@ -122,3 +122,30 @@ func TestAnIsolatedFollowerNamesItsLeader(t *testing.T) {
 		t.Errorf("the preferred replica is %d, and the leader was %d", p.PreferredReadReplica, leader.id)
 	}
 }
+
+// Each replica applies retention by itself, and this follower is the first to do so.
+func TestAConsumerStaysWithTheLeaderBelowTheStartOfItsFollower(t *testing.T) {
+	t.Parallel()
+	c := newThree(t).withoutDemotion()
+	leader, follower, _, id := c.inRacks("t")
+	untilImage(t, follower, "the level", func(im *meta.Image) bool { return im.Level() >= meta.FollowerStartLevel })
+	atLeader := dial(t, leader)
+	fill(atLeader, "t", 0, "a", "b")
+	replica := follower.broker.table.Lookup("t", 0)
+	wait.For(t, "the follower to learn the high watermark", func() bool { return replica.HighWatermark() == 2 })
+	set(t, follower, kmsg.ConfigResourceTypeTopic, "t", "retention.ms", new("1"))
+	wait.For(t, "the retention of the follower", func() bool {
+		_, err := replica.Retain(follower.broker.now())
+		return err == nil && replica.LogStart() == 2
+	})
+	preferredAt := func(offset int64) int32 {
+		q := fetchRequest(16, "", id, 0, offset)
+		q.Rack = rackOf(follower)
+		return atLeader.fetch(q).PreferredReadReplica
+	}
+	wait.For(t, "the leader to keep the consumer", func() bool { return preferredAt(0) == -1 })
+	if got := preferredAt(2); got != follower.id {
+		t.Errorf("at the start of the follower's log the leader prefers %d", got)
+	}
+	awaitRecords(t, newClient(t, leader, append(quick(), kgo.Rack(rackOf(follower)), kgo.ConsumeTopics("t"))...), 2)
+}

@@ -19,7 +19,7 @@ import "github.com/millrace/millrace/wire"
 //	8  handovers of leaderships, the comparison of logs in unclean elections, idle streams, paced copies,
 //	   cluster links, the times of accepted losses
 //	9  several replication streams between two nodes, the missed offsets of cluster links
-//	10 commits without the flush of one replica
+//	10 commits without the flush of one replica, the log starts of followers
 //
 // Level 9 is that of release 0.7.0, and is frozen like the levels before it. New records and new
 // frames between nodes belong to level 10.
@@ -65,6 +65,8 @@ const (
 	MissedLevel int16 = 9
 	// FillerLevel is the level from which no node removes the fillers of lost records by compaction.
 	FillerLevel int16 = 9
+	// FollowerStartLevel is the level from which followers tell their leader where their logs start.
+	FollowerStartLevel int16 = 10
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

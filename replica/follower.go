@@ -161,6 +161,9 @@ func (f *following) subscribed(h *peer.Header) {
 		f.pendingReset = 0
 		f.followLocked(h.HighWatermark, h.LogStart, &wake)
 		f.reportGivenUpLocked()
+		if p.LogStart() > 0 {
+			f.reportStartLocked()
+		}
 		HealSoon(p)
 		f.ackLocked()
 		flush = p.flushForLeaderLocked(h, p.Topic.Config())

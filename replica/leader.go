@@ -75,6 +75,7 @@ func (sub *subscription) subscribe(at *peer.Position, start, first, now int64) (
 		// The follower acknowledges the response at once, and tells then how much it has written.
 		f.sub = sub
 		f.subscribed = true
+		f.logStart = 0
 		f.logEnd = at.LogEnd
 		f.writtenTo = at.FlushedTo
 		f.flushedTo = at.FlushedTo

@@ -51,6 +51,7 @@ type follower struct {
 	handle      uint32
 	sub         *subscription // nil: no stream
 	subscribed  bool          // the follower has subscribed in this leader epoch: its log is a prefix of the leader's
+	logStart    int64         // 0 until it reports one; see follower_start.go
 	logEnd      int64
 	writtenTo   int64 // the records below this offset survive kill -9
 	flushedTo   int64
@@ -241,7 +242,10 @@ func (l *leading) preferred(im *meta.Image, rack string, offset int64, unreachab
 	for i := range l.followers {
 		f := &l.followers[i]
 		b := im.Broker(f.id)
-		if b == nil || b.Rack != rack || b.Fenced || b.ShutdownOffset != 0 || !f.subscribed || f.logEnd < offset || !l.inSync(f.id) {
+		if b == nil || b.Rack != rack || b.Fenced || b.ShutdownOffset != 0 || !f.subscribed || !l.inSync(f.id) {
+			continue
+		}
+		if offset < f.logStart || offset > f.logEnd {
 			continue
 		}
 		if f.sub == nil || slices.Contains(unreachable, f.id) { // without a controller, such a follower stays in the ISR

@@ -215,6 +215,7 @@ func (t *Table) Apply(old, new *meta.Image) {
 	defer t.logEndsChanged()
 	t.image.Store(new)
 	t.shareGivenUpAfterUpgrade(old, new)
+	t.reportStartsAfterUpgrade(old, new)
 	t.throttle.plan.Store(planThrottle(new, t.o.NodeID, t.throttle.plan.Load()))
 	if new.SkipsRecordsAfter(old) {
 		t.keepFilesOfMissingReplicas(new)

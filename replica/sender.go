@@ -175,6 +175,8 @@ func (s *Sender) Receive(h *peer.Header, body []byte, now int64) error {
 		}
 	case peer.GivenUp:
 		s.inheritGivenUp(h)
+	case peer.Start:
+		s.noteFollowerStart(h)
 	case peer.Nack:
 		s.refused(h, now)
 	case peer.Want, peer.Piece:

@@ -88,7 +88,8 @@ func (p *Partition) storeHighWatermarkLocked(offset int64) {
 	p.tellWatchersLocked()
 }
 
-// noteLogStart tells the watchers if LogStart has moved. A caller that may move it defers the call.
+// noteLogStart tells the watchers and the leader if LogStart has moved. A caller that may move it
+// defers the call.
 func (p *Partition) noteLogStart(before int64) {
 	if p.LogStart() == before {
 		return
@@ -96,4 +97,5 @@ func (p *Partition) noteLogStart(before int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.tellWatchersLocked()
+	p.mu.following.reportStartLocked()
 }

@@ -60,7 +60,8 @@ const (
 	Ping
 	Echo     // follower: a Ping has arrived; the other fields are those of the Ping
 	Widen    // leader: Detail is the number of additional streams that the follower should open
-	lastKind = Widen
+	Start    // follower: LogStart is the first offset that it can serve to consumers
+	lastKind = Start
 )
 
 // Additional is the Detail of the Hello of a stream that the follower has opened after a Widen.
@@ -74,7 +75,7 @@ const AwaitsFlush wire.Code = 1
 func (k Kind) String() string {
 	names := [...]string{
 		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
-		"want", "piece", "part", "receipt", "given up", "ping", "echo", "widen",
+		"want", "piece", "part", "receipt", "given up", "ping", "echo", "widen", "start",
 	}
 	if int(k) < len(names) {
 		return names[k]
