@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"strings"
-
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/barrier"
 	copying "github.com/millrace/millrace/internal/fetch"
@@ -20,7 +18,7 @@ import (
 // they are downloaded, and such a partition gets REQUEST_TIMED_OUT at the end of its time.
 
 func (n *Node) handleListOffsets(c *call) {
-	s := &listOffsets{n: n, c: c, isOwnClient: strings.HasPrefix(c.header.ClientID, copying.OwnClientPrefix)}
+	s := &listOffsets{n: n, c: c, isOwnClient: copying.IsOwnClient(c.header.ClientID)}
 	c.decodeBySize(func() error { return s.req.Decode(c.header.Version, c.body) }, s.begin)
 }
 

@@ -63,7 +63,8 @@ func (s *fetch) copyFields(req *wire.FetchRequest) {
 		s.reader.Host = c.caller.Host
 	}
 	s.byID = c.header.Version >= 13
-	s.isOwnClient = strings.HasPrefix(c.header.ClientID, copying.OwnClientPrefix)
+	// An application's ID may begin like that of a link, but no tool uses an older version.
+	s.isOwnClient = c.header.Version >= fillerFetchVersion && copying.IsOwnClient(c.header.ClientID)
 	s.hasRack = req.RackID != ""
 	s.epoch = req.SessionEpoch
 	s.maxBytes = quotas.FetchLimit(s.quota, int(min(req.MaxBytes, s.n.limits.fetchMaxBytes)))

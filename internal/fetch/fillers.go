@@ -3,6 +3,7 @@ package fetch
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/wire/record"
 )
@@ -16,8 +17,11 @@ import (
 // copy does. And its leader epoch is 0 if the source has lost its list of epochs, too, so a diverging
 // epoch proves nothing while the source has a filler in place of the copy's last batch.
 
-// OwnClientPrefix begins the client IDs to which Millrace sends fillers. Other clients skip them.
-const OwnClientPrefix = "millrace-"
+// IsOwnClient reports whether a client ID is that of Millrace's commands, console or links, which
+// get all fillers and the reports of losses. The tools of earlier releases have the same IDs.
+func IsOwnClient(id string) bool {
+	return id == "millrace-cli" || id == "millrace-console" || strings.HasPrefix(id, "millrace-link-")
+}
 
 // Range is the offsets from From up to To, exclusive.
 type Range struct {

@@ -19,7 +19,7 @@ const earliest = -2
 // 0.6.0, and reports a lost beginning as a moved start.
 const KnowsFillers = 1
 
-// Losses is what a leader tells clients with OwnClientPrefix about the records that a log has lost.
+// Losses is what a leader tells its own tools (IsOwnClient) about the records that a log has lost.
 type Losses struct {
 	// MovedStart means that a release up to 0.6.0 has moved the start of the log because of a loss.
 	MovedStart bool

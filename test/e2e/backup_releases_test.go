@@ -115,6 +115,20 @@ func TestBackupsOfBothReleasesKeepWhatEitherReleaseHasLost(t *testing.T) {
 	}
 }
 
+// The node recognises the command by its client id, and sends it fillers and reports of losses.
+func TestTheBackupOfRelease0_7_0LearnsOfLosses(t *testing.T) {
+	t.Parallel()
+	old, cluster := brokertest.Tool{T: t, Program: releaseBinary(t, "0.7.0")}, newLinkCluster(t, 1)
+	brokertest.StartAll(cluster.Nodes...)
+	createLossyTopics(t, cluster)
+	dir := t.TempDir()
+	backup := "backup " + dir + " -b " + cluster.At.Clients[0]
+	old.Must(0, backup)
+	damageLossyTopics(t, cluster)
+	old.Expect(3, backup, "first-0: the cluster has lost", "removed-0", "compacted-0")
+	wantLostRecords(t, binary.Path(t), dir)
+}
+
 // The last records were only in the journal, so the node reuses their offsets.
 func TestCopiesThatAreAheadOfADamagedJournalStop(t *testing.T) {
 	t.Parallel()

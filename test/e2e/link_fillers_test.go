@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
@@ -76,7 +77,15 @@ func (p *linkPair) loseAtSource() {
 
 func TestLinkKeepsTheRecordsThatItsSourceHasLost(t *testing.T) {
 	t.Parallel()
-	p := newLinkPair(t, 1, 1)
+	t.Run("this build", func(t *testing.T) { followLossesOfSource(t, binary.Path(t)) })
+	t.Run("0.7.0", func(t *testing.T) { followLossesOfSource(t, releaseBinary(t, "0.7.0")) })
+}
+
+func followLossesOfSource(t *testing.T, program string) {
+	t.Parallel()
+	target := newLinkCluster(t, 1)
+	target.Nodes[0].Command[0] = program
+	p := startLinkPair(t, newLinkCluster(t, 1), target)
 	p.loseAtSource()
 	p.Target.Nodes[0].StartAndAwait()
 	tool := p.Tool()
