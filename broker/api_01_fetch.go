@@ -60,6 +60,8 @@ type fetch struct {
 	onWorker bool
 
 	isOwnClient bool // the client is a tool of Millrace, and gets all fillers
+	// mayMisreadFillers means that the client may be kafkajs or kafka-go; see fetch_fillers.go.
+	mayMisreadFillers bool
 
 	byID     bool
 	hasRack  bool // the client may have been sent here by the leader
@@ -139,6 +141,9 @@ type fetchPart struct {
 	due     int64
 	aborted []engine.AbortedTxn
 	err     error
+	// isUncounted means that got has a filler that the client may fetch again and again. Its bytes
+	// neither end the wait nor take the room of other partitions.
+	isUncounted bool
 }
 
 // The parts beyond the spare ones have a pool of their own. So a large fetch allocates none either,
@@ -162,6 +167,7 @@ func (n *Node) handleFetch(c *call) {
 	s := fetches.get((*fetch).bind)
 	s.n, s.c = n.broker, c
 	s.quota = c.fetchQuota()
+	s.mayMisreadFillers = c.mayMisreadFillers()
 	s.arrived = n.nowOn(c.conn)
 	entries := len(c.body) / fetchEntryBytes
 	if s.holdsFrame = entries > maxPartsAtOnce; s.holdsFrame {

@@ -12,19 +12,37 @@ import (
 // fillers.
 //
 // A filler at the end of the log has nothing behind it. A consumer that does not get it never reaches
-// the end offset, for which many applications wait. Consumers therefore get that one, if they use a
-// version of Fetch that the two clients lack.
-const fillerFetchVersion = 12
+// the end offset, for which many applications wait. So consumers get that one, with two precautions
+// for a client that may be one of the two:
+//
+//   - kafka-go does not get it, and is recognised by its version of Fetch.
+//   - kafkajs cannot be told from aiokafka, which needs the filler. Both get it, but it does not
+//     end the wait for records. kafkajs then repeats its fetch no faster than at the end of any log.
+const (
+	fillerFetchVersion  = 12 // the first version that the two clients lack
+	kafkaGoFetchVersion = 10
+)
+
+// mayMisreadFillers reports whether the client may be kafkajs or kafka-go. Neither names its
+// software in ApiVersions. It must be called on the event loop.
+func (c *call) mayMisreadFillers() bool {
+	return c.header.Version < fillerFetchVersion && c.client.software == ""
+}
 
 // skipFillers continues a read whose result may be a filler. It changes the offset in o.
 func (s *fetch) skipFillers(part *fetchPart, o *replica.ReadOptions) {
+	part.isUncounted = false
 	for part.err == nil && part.got.Slice.Length == record.HeaderSize {
 		h := make(record.Batch, record.HeaderSize)
 		if _, err := part.got.Slice.ReadAt(h, 0); err != nil || !filler.OfAnyRelease(h) || h.NextOffset() <= o.Offset {
 			return
 		}
 		isLast := h.NextOffset() >= part.got.Bound
-		if s.isOwnClient || (isLast && s.c.header.Version >= fillerFetchVersion) {
+		if s.isOwnClient || (isLast && !s.mayMisreadFillers) {
+			return
+		}
+		if isLast && s.c.header.Version != kafkaGoFetchVersion {
+			part.isUncounted = true
 			return
 		}
 		part.release()

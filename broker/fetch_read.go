@@ -142,6 +142,9 @@ func (s *fetch) addToPass(part *fetchPart, maxBytes int) {
 		pass.urgent = true
 	}
 	s.checkDue(part, maxBytes)
+	if part.isUncounted {
+		return
+	}
 	n := part.got.Slice.Length
 	pass.bytes += n
 	s.work += n / bytesLikeAPart

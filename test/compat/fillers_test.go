@@ -6,12 +6,14 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -71,6 +73,8 @@ func TestProgramsPassFillers(t *testing.T) {
 			for _, r := range readers {
 				r.until("the end of the log", func(events []event) bool { return len(lettersOf(events)) >= len(topic.want) })
 			}
+			// kcat ends only if it passes a filler at the end of the log.
+			run(t, time.Minute, nil, io.Discard, "kcat", "-C", "-b", b.Kafka, "-t", topic.name, "-p", "0", "-o", "beginning", "-e", "-q")
 			brokertest.Produce(t, connect(t, b.Kafka), letterRecord(topic.name, 'z'))
 			for name, r := range readers {
 				if got := lettersOf(r.wait()); got != want {
