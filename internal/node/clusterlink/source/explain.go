@@ -38,7 +38,7 @@ func addressOf(b *kmsg.MetadataResponseBroker) string {
 // find out which protocol the listener expects.
 func (c *Client) Explain(ctx context.Context, err error) error {
 	l := c.currentLogin()
-	if l == nil || errors.Is(err, context.Canceled) {
+	if l == nil || errors.Is(err, context.Canceled) || errors.Is(err, errNotOffered) {
 		return err
 	}
 	seeds := addresses(c.link.From)

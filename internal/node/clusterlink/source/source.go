@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +34,10 @@ const (
 
 // ErrOtherCluster means that the address of a link leads to another cluster than its source.
 var ErrOtherCluster = errors.New("the address of the link leads to another cluster")
+
+// errNotOffered means that the source lacks an API. Hosted services leave some out, whatever their
+// version is.
+var errNotOffered = errors.New("the source does not offer the request")
 
 // Client reads one source. It is safe for concurrent use.
 type Client struct {
@@ -201,6 +206,9 @@ func ask[R kmsg.Response](ctx context.Context, broker *kgo.Broker, request kmsg.
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	raw, err := broker.RetriableRequest(ctx, request)
+	if err != nil && strings.Contains(err.Error(), "broker is too old") { // the client has no exported error for this
+		return response, fmt.Errorf("%w %s", errNotOffered, kmsg.NameForKey(request.Key()))
+	}
 	if err != nil {
 		return response, err
 	}

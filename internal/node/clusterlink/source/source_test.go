@@ -189,6 +189,20 @@ func TestASourceBeforeKafka2_8IsRefused(t *testing.T) {
 	wantError(t, err, "older than Kafka 2.8")
 }
 
+func TestASourceWithoutDescribeACLsNeedsNoACLs(t *testing.T) {
+	f := newFixture(t)
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(int16(kmsg.DescribeACLs), 0) // the source lacks this version
+	c := f.client(kgo.MaxVersions(versions))
+	if got := f.read(c).ACLsUnreadable; !strings.Contains(got, "does not offer the request DescribeACLs; a link with --no-acls") {
+		t.Errorf("the reason is %q", got)
+	}
+	f.link.ACLs = meta.NoACLs
+	if s := f.read(c); s.ACLsUnreadable != "" || !s.Topics["a"].Exists() {
+		t.Errorf("the state is %+v", s)
+	}
+}
+
 func TestOnlyDataRecordsCountAboveACut(t *testing.T) {
 	f := newFixture(t)
 	producer := brokertest.Connect(t, kgo.SeedBrokers(f.Addr()), kgo.TransactionalID("x"))

@@ -50,7 +50,7 @@ func (c *Client) Read(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 	}
 	if link.ACLs != meta.NoACLs {
 		if err := c.readACLs(ctx, v, s); err != nil {
-			s.ACLsUnreadable = fmt.Sprintf("the ACLs of the source cannot be listed: %v", err)
+			s.ACLsUnreadable = fmt.Sprintf("the ACLs of the source cannot be listed: %v; a link with --no-acls does not need them", err)
 		}
 	}
 	return s, nil
@@ -199,7 +199,7 @@ func (c *Client) readACLs(ctx context.Context, v *view, s *diff.Source) error {
 		s.NoAuthorizer = true
 		return nil
 	case response.ErrorCode != 0:
-		return refusal(response.ErrorCode, "Describe on the cluster, or use --no-acls")
+		return refusal(response.ErrorCode, "Describe on the cluster")
 	}
 	for _, r := range response.Resources {
 		for _, a := range r.ACLs {
