@@ -61,7 +61,7 @@ func (h *hostedCluster) runCommands() {
 
 // followLink creates a link whose first credentials expire soon. extend makes the later ones last.
 func (h *hostedCluster) followLink(extend func()) {
-	withEnv(h.T, h.env).Until(0, h.create())
+	withEnv(h.T, h.env).Until(0, h.create(), "every client here can read the copies")
 	wait.For(h, "a re-authentication", func() bool { return h.gateway.Reauthentications.Load() > 0 })
 	extend()
 	h.expect(0, h.atSource("produce orders "+testfile.Temp(h, "record", "second")))

@@ -182,5 +182,5 @@ func (s *Service) probe(ctx context.Context, definition *meta.ClusterLink) (sour
 }
 
 func (s *Service) local() diff.Local {
-	return diff.Local{Rules: s.o.Rules(), Authorizer: s.o.Authorizer}
+	return diff.Local{Rules: s.o.Rules(), Authorizer: s.o.Authorizer, AllowsEveryone: s.o.Config.Authorizer().AllowEveryone}
 }

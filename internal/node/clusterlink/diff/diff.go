@@ -76,6 +76,8 @@ func (s *Source) Original(t *meta.Topic) *Topic {
 type Local struct {
 	Rules      *meta.Rules
 	Authorizer bool
+	// AllowsEveryone means that the authorizer opens resources without ACLs to all clients.
+	AllowsEveryone bool
 	// MovedGroups have members or commits of their own here. With MovedUnknown, any group may have.
 	MovedGroups  []string
 	MovedUnknown bool

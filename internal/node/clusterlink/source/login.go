@@ -162,6 +162,11 @@ func (l *login) equal(other *login) bool {
 	return other != nil && l.stores == other.stores && maps.Equal(l.settings, other.settings)
 }
 
+// authenticates reports whether the link proves its identity, with SASL or a client certificate.
+func (l *login) authenticates() bool {
+	return l.Login || cmp.Or(l.settings["ssl.keystore.location"], l.settings["ssl.keystore.key"]) != ""
+}
+
 // String returns the protocol and the user.
 func (l *login) String() string {
 	protocol := cmp.Or(l.settings["security.protocol"], "PLAINTEXT")

@@ -63,12 +63,28 @@ func (c *Client) Plan(ctx context.Context, im *meta.Image, link *meta.ClusterLin
 		}
 	}
 	p.warnOfUnusedPatterns()
+	p.warnOfOpenCopies(here)
 	p.addLeftBehind(ctx)
 	return &p.plan, nil
 }
 
 func (p *planner) warn(format string, args ...any) {
 	p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf(format, args...))
+}
+
+// warnOfOpenCopies warns if the copies lose a protection that the link cannot see as ACLs, such as
+// the IAM policies of Amazon MSK. The link's own login is the only sign of such a protection.
+func (p *planner) warnOfOpenCopies(here diff.Local) {
+	const lead = "the link logs in at the source, but copies no ACLs, and "
+	switch {
+	case !p.client.currentLogin().authenticates() || p.plan.ACLs > 0:
+	case !here.Authorizer:
+		p.warn(lead + "this cluster has no authorizer, so every client here can read the copies; " +
+			"set authorizer.class.name here, and grant access with `millrace acl add`")
+	case here.AllowsEveryone:
+		p.warn(lead + "this cluster has allow.everyone.if.no.acl.found=true, so every client here can read a copy without an ACL; " +
+			"protect the copies with `millrace acl add`")
+	}
 }
 
 // read checks the definition before it connects, and again when it knows the id of the source.
