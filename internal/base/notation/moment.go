@@ -173,7 +173,7 @@ func ParseSpan(text string) (time.Duration, error) {
 		return d, nil
 	}
 	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return 0, fmt.Errorf("%s has no unit; write %ss for seconds or %sm for minutes", text, text, text)
+		return 0, fmt.Errorf("%s has no unit; write %[1]ss for seconds, %[1]sm for minutes, %[1]sh for hours or %[1]sd for days", text)
 	}
 	rest, negative := strings.CutPrefix(text, "-")
 	item := regexp.MustCompile(`^\s*(\d+(?:\.\d+)?)\s*([A-Za-z]+)`)

@@ -43,7 +43,7 @@ func TestLengthsOfTime(t *testing.T) {
 			t.Errorf("ParseSpan(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
-	for text, remedy := range map[string]string{"10": "10s", "": "90s", "d": "90s", "3 months": "not a unit", "1h x": "90s"} {
+	for text, remedy := range map[string]string{"10": "10s", "30": "30d for days", "": "90s", "d": "90s", "3 months": "not a unit", "1h x": "90s"} {
 		if got, err := ParseSpan(text); err == nil || !strings.Contains(err.Error(), remedy) {
 			t.Errorf("ParseSpan(%q) = %v, %v, want an error with %q", text, got, err, remedy)
 		}

@@ -30,7 +30,7 @@ import (
 // NewBackup returns the command backup.
 func NewBackup() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "backup DIR|URL [-b HOST:PORT] [--keep DURATION] [--authority FILE] [--keep-deleted DURATION] [--accept-loss]",
+		Use:   "backup DIR|URL [-b HOST:PORT] [--keep DURATION] [--authority FILE] [--keep-deleted DURATION] [--accept-loss] [--yes]",
 		Short: "Save a running cluster in a directory or a bucket, or bring that backup up to date",
 		Long: `The backup has the records with their offsets, the topics, the settings made at run time, the offsets of groups, users, ACLs
 and quotas. It needs a super user. A second call copies only what is new. The earlier backup stays valid until the new one is
@@ -60,16 +60,17 @@ damaged, and then removes no files.`,
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure, which the backup keeps from then on")
 	place := &place{flags: bucketflags.Add(c), timeout: &flags.Timeout}
 	acceptLoss := c.Flags().Bool("accept-loss", false, "drop the records and topics that the cluster has lost, and copy its present state")
-	var keep, keepDeleted time.Duration
-	cli.AddDuration(c, &keep, "keep", 0, "keep earlier states for this time, such as 7d; 0 removes them (default: as in the last call)")
-	cli.AddDuration(c, &keepDeleted, "keep-deleted", 0, "keep deleted topics for this time after the first backup that misses them, such as 7d")
+	var keep, keepDeleted keepFlag
+	c.Flags().Var(&keep, "keep", "keep earlier states for this time, such as 7d; 0 removes them (default: as in the last call)")
+	c.Flags().Var(&keepDeleted, "keep-deleted", "keep deleted topics for this time after the first backup that misses them, such as 7d")
+	yes := c.Flags().BoolP("yes", "y", false, "let a --keep or --keep-deleted in minutes or seconds remove what is older than a day")
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if keep < 0 {
-			return cli.Usage(c, fmt.Errorf("--keep %v is negative; use a time such as 7d, or 0 to remove the earlier states", keep))
+		if keep.isNegative() {
+			return cli.Usage(c, fmt.Errorf("--keep %v is negative; use a time such as 7d, or 0 to remove the earlier states", keep.value))
 		}
-		if keepDeleted < 0 {
-			return cli.Usage(c, fmt.Errorf("--keep-deleted %v is negative; use a time such as 7d, or 0 to drop deleted topics", keepDeleted))
+		if keepDeleted.isNegative() {
+			return cli.Usage(c, fmt.Errorf("--keep-deleted %v is negative; use a time such as 7d, or 0 to drop deleted topics", keepDeleted.value))
 		}
 		key, err := authority()
 		if err != nil {
@@ -86,13 +87,8 @@ damaged, and then removes no files.`,
 		}
 		defer source.Close()
 		o := backup.Options{Source: source, Connect: flags.Secured.Connect, Timeout: flags.Timeout, Dir: args[0], Bucket: bucket,
-			Authority: key, AcceptLoss: *acceptLoss, Note: bar.note, Copied: bar.add}
-		if c.Flags().Changed("keep") {
-			o.Keep = &keep
-		}
-		if c.Flags().Changed("keep-deleted") {
-			o.KeepDeleted = &keepDeleted
-		}
+			Authority: key, AcceptLoss: *acceptLoss, Note: bar.note, Copied: bar.add,
+			Keep: keep.value, KeepInDoubt: keep.inMinutes && !*yes, KeepDeleted: keepDeleted.value, KeepDeletedInDoubt: keepDeleted.inMinutes && !*yes}
 		s, err := backup.Save(c.Context(), o)
 		bar.clear()
 		if err != nil {
@@ -170,6 +166,7 @@ func report(s *backup.Summary, output, headline string, saved bool) error {
 	} else {
 		err = printLines(append([]string{headline}, describe(s)...))
 	}
+	warn(s.Warnings)
 	switch {
 	case err != nil:
 		return err
@@ -203,6 +200,12 @@ func report(s *backup.Summary, output, headline string, saved bool) error {
 			"call millrace backup again when the cause is gone; millrace cluster health shows partitions without a leader or with too few replicas in sync")
 	}
 	return nil
+}
+
+func warn(warnings []string) {
+	for _, line := range listed("warning: ", warnings) {
+		cli.Tell("%s", cli.Printable(line))
+	}
 }
 
 // describe returns the lines about the content of a backup.

@@ -19,3 +19,17 @@ func TestVerifyWarnsThatIntactStatesNeedADamagedFile(t *testing.T) {
 		t.Errorf("the failure is %#v", err)
 	}
 }
+
+func TestKeepKnowsAValueInMinutesOrSeconds(t *testing.T) {
+	for text, want := range map[string]bool{
+		"6m": true, "120m": true, "30 seconds": true, "1m30s": true, "0": false, "0m": false, "1h30m": false, "2 days": false,
+	} {
+		var k keepFlag
+		if err := k.Set(text); err != nil || k.inMinutes != want {
+			t.Errorf("%q: %+v, %v", text, k, err)
+		}
+	}
+	if err := new(keepFlag).Set("30"); err == nil || !strings.Contains(err.Error(), "30d") || strings.Contains(err.Error(), "30m") {
+		t.Errorf("the hint for a number is %v", err)
+	}
+}

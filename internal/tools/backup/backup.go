@@ -49,6 +49,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/meta"
 )
@@ -72,6 +73,10 @@ type Options struct {
 	// Keep is the time for which earlier states stay, and 0 removes them. nil: the value of an
 	// earlier call stays.
 	Keep *time.Duration
+	// KeepInDoubt and KeepDeletedInDoubt mean that the user may have mistaken the unit of that
+	// time. It is then ignored if it would remove something that is older than a day.
+	KeepInDoubt, KeepDeletedInDoubt bool
+
 	Note func(text string)
 	// Copied is called with the size of each piece that was stored, on several goroutines.
 	Copied func(bytes int64)
@@ -111,6 +116,7 @@ type saver struct {
 	savedAt    time.Time // time of the last checkpoint
 	copied     atomic.Int64
 	noted      sync.Map // notes that were given
+	warnings   []string // for the summary
 }
 
 // Save creates a backup, or brings an earlier one up to date. After an error the earlier backup is
@@ -162,6 +168,7 @@ func (s *saver) summarize(ctx context.Context, m *manifest) *Summary {
 		summary.Lacks = append(summary.Lacks, lost...)
 	}
 	summary.Damaged = append(summary.Damaged, s.history.damaged...)
+	summary.Warnings = append(summary.Warnings, s.warnings...)
 	summary.History = describeHistory(m, s.history.states)
 	if summary.History == nil {
 		summary.Dropped = s.dropped(m)
@@ -210,6 +217,11 @@ func (s *saver) resume() (err error) {
 	}
 	if err := s.checkMetadata(); err != nil {
 		return err
+	}
+	if s.options.KeepInDoubt && s.history.removesOldStates(owner, time.Now()) {
+		s.warnings = append(s.warnings, fmt.Sprintf("--keep of %s would remove states that are older than a day, so it stays at %s; %s",
+			text.Duration(s.history.keep), text.Duration(owner.keep()), unitHint))
+		s.history.keep = owner.keep()
 	}
 	if s.previous.ClusterID == "" && len(s.history.states) > 0 {
 		s.note("%s is missing, so all records are copied again", s.dir.locate(manifestName))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -58,7 +59,7 @@ func (s *saver) keepDeleted(moment time.Time) (kept []*deletedTopic) {
 	}
 	for _, d := range list {
 		if s.options.KeepDeleted != nil {
-			d.Until = d.Noticed.Add(*s.options.KeepDeleted)
+			s.setExpiry(d, moment)
 		}
 		switch {
 		case s.source.image.TopicByID(d.ID) != nil: // newer metadata has returned
@@ -77,6 +78,18 @@ func (s *saver) keepDeleted(moment time.Time) (kept []*deletedTopic) {
 		}
 	}
 	return kept
+}
+
+// setExpiry applies Options.KeepDeleted to a deleted topic.
+func (s *saver) setExpiry(d *deletedTopic, moment time.Time) {
+	until := d.Noticed.Add(*s.options.KeepDeleted)
+	removesEarly := d.Until.After(moment) && !until.After(moment)
+	if s.options.KeepDeletedInDoubt && removesEarly && moment.Sub(d.Noticed) > day {
+		s.warnings = append(s.warnings, fmt.Sprintf("--keep-deleted of %s would remove the topic %s, which was deleted over a day ago, so it stays; %s",
+			text.Duration(*s.options.KeepDeleted), d.Name, unitHint))
+		return
+	}
+	d.Until = until
 }
 
 // reviveDeleted adds the deleted topics to the image and to the partitions of a manifest, which

@@ -70,6 +70,15 @@ func openHistory(dir *folder, previous *manifest, keep *time.Duration, note func
 	return h, nil
 }
 
+const unitHint = "m means minutes, so write days for a longer time, as in 180d, or confirm this one with --yes"
+
+// removesOldStates reports whether the time to keep is shorter than that of the last manifest, and
+// too short for a state that is older than a day. That manifest is about to become a state, too.
+func (h *history) removesOldStates(last *manifest, now time.Time) bool {
+	isOld := func(s state) bool { return now.Sub(s.moment) > max(day, h.keep) }
+	return h.keep < last.keep() && (isOld(state{moment: last.Moment}) || slices.ContainsFunc(h.states, isOld))
+}
+
 // newestReadable returns the manifest of the newest state that is not damaged, or an empty one.
 func (h *history) newestReadable() (*manifest, error) {
 	for _, s := range slices.Backward(h.states) {

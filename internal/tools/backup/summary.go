@@ -45,6 +45,8 @@ type Summary struct {
 	// Dropped has the records that this call of Save has dropped, unless an earlier state keeps them.
 	Dropped []Dropped `json:"dropped,omitempty"`
 	Flaws   []Flaw    `json:"flawed_states,omitempty"` // only Verify looks for them
+	// Warnings has the problems that do not make the backup incomplete.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // The kinds of backups.
