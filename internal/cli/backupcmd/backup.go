@@ -38,7 +38,8 @@ complete, and is then replaced: topics and records that were deleted in the clus
 command names them.
 
 With --keep the replaced backups stay as earlier states, which restore --at gives back: all of the last two hours, hourly ones
-for a day, and then daily ones. They share their files. Later calls remember the value, and --keep 0 removes all earlier states.
+for a day, and then daily ones and those before a deletion or a trim. They share their files. Later calls remember the value,
+and --keep 0 removes all earlier states.
 
 A URL such as s3://name/prefix or file:///dir names a bucket, in which each cluster has its own folder. The keys for S3 come
 from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the other usual variables and files of AWS.

@@ -218,6 +218,7 @@ func (s *saver) resume() (err error) {
 	if err := s.checkMetadata(); err != nil {
 		return err
 	}
+	s.history.pinned = owner.Pinned
 	if s.options.KeepInDoubt && s.history.removesOldStates(owner, time.Now()) {
 		s.warnings = append(s.warnings, fmt.Sprintf("--keep of %s would remove states that are older than a day, so it stays at %s; %s",
 			text.Duration(s.history.keep), text.Duration(owner.keep()), unitHint))
@@ -427,6 +428,7 @@ func (s *saver) commit() (*manifest, error) {
 		}
 	}
 	s.keepLists(m)
+	m.Pinned = s.pinned(m)
 	m.Gaps = append(m.Gaps, s.source.unseen()...)
 	if s.unordered && decisionsKnown {
 		m.Gaps = append(m.Gaps, "possibly a transaction that was decided before another one in the backup: producers committed during each attempt; "+

@@ -26,6 +26,7 @@ type history struct {
 	note   func(format string, args ...any)
 	keep   time.Duration // 0 means that the backup keeps no states
 	states []state
+	pinned []time.Time // manifest.Pinned of the last complete backup
 	// damaged has the errors of the states that have stopped the last tidy.
 	damaged []string
 }
@@ -186,7 +187,7 @@ func (h *history) tidy() error {
 	}
 	kept, dropped := earlierThan(m, h.states), []state(nil)
 	if m.keep() > 0 {
-		kept, dropped = thin(kept, m.Moment, m.keep())
+		kept, dropped = thin(kept, m.Moment, m.keep(), m.Pinned...)
 	}
 	if err := h.addFiles(kept, used); err != nil || len(h.damaged) > 0 {
 		return err

@@ -47,6 +47,8 @@ type manifest struct {
 	Folder string `json:"folder,omitempty"`
 	// KeepMs is the time for which earlier states stay, or 0 if the backup keeps none.
 	KeepMs int64 `json:"keep_ms,omitempty"`
+	// Pinned has the moments of the states that precede a deletion, and are not thinned out.
+	Pinned []time.Time `json:"pinned_states,omitempty"`
 
 	image     *meta.Image // decoded Metadata
 	sum       string      // checksum in the file

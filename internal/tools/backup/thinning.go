@@ -51,8 +51,9 @@ func ages(states []state, now time.Time, keep time.Duration) []time.Duration {
 	return list
 }
 
-// thin divides the states that precede a manifest into those that stay and those that go.
-func thin(states []state, now time.Time, keep time.Duration) (kept, dropped []state) {
+// thin divides the states that precede a manifest into those that stay and those that go. The
+// states with the pinned moments stay until they expire.
+func thin(states []state, now time.Time, keep time.Duration, pinned ...time.Time) (kept, dropped []state) {
 	for i, age := range ages(states, now, keep) {
 		s, until := states[i], now
 		if i+1 < len(states) {
@@ -62,7 +63,7 @@ func thin(states []state, now time.Time, keep time.Duration) (kept, dropped []st
 		spans := func(unit time.Duration) bool {
 			return !s.moment.Add(-1).Truncate(unit).Equal(until.Add(-1).Truncate(unit))
 		}
-		stays := len(kept) == 0 || age < keepAllFor || (age < keepHourlyFor && spans(time.Hour)) || spans(day)
+		stays := len(kept) == 0 || age < keepAllFor || (age < keepHourlyFor && spans(time.Hour)) || spans(day) || slices.ContainsFunc(pinned, s.moment.Equal)
 		if stays && age < keep {
 			kept = append(kept, s)
 		} else {
