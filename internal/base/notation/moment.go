@@ -63,9 +63,22 @@ const (
 	zoneForm = `[Zz]|[+-]\d{2}(?::?\d{2})?| ?[A-Za-z][\w+/-]*`
 )
 
+// splitDate returns the parts of a date or a time, of which the last one is the zone. It returns
+// nil for other texts.
+func splitDate(text string) []string {
+	return regexp.MustCompile(`^(?:` + dateForm + `(?:(?:[Tt]| )` + timeForm + `)?|` + timeForm + `) ?(` + zoneForm + `)?$`).FindStringSubmatch(text)
+}
+
+// LacksZone reports whether a text is a date or a time without a zone, which ParseMoment reads as
+// UTC.
+func LacksZone(text string) bool {
+	part := splitDate(strings.Join(strings.Fields(text), " "))
+	return part != nil && part[len(part)-1] == ""
+}
+
 // parseDate parses a date, a time, or both, with an optional time zone.
 func parseDate(text string, now time.Time) (time.Time, error) {
-	part := regexp.MustCompile(`^(?:` + dateForm + `(?:(?:[Tt]| )` + timeForm + `)?|` + timeForm + `) ?(` + zoneForm + `)?$`).FindStringSubmatch(text)
+	part := splitDate(text)
 	if part == nil {
 		if regexp.MustCompile(`^\d{1,2}[-/.]\d{1,2}[-/.]\d{2,4}\b`).MatchString(text) {
 			return time.Time{}, fmt.Errorf("the order of day and month in %s is not clear; write year-month-day, as in 2026-01-31", text)

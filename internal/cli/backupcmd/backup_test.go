@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/tools/backup"
@@ -31,5 +32,24 @@ func TestKeepKnowsAValueInMinutesOrSeconds(t *testing.T) {
 	}
 	if err := new(keepFlag).Set("30"); err == nil || !strings.Contains(err.Error(), "30d") || strings.Contains(err.Error(), "30m") {
 		t.Errorf("the hint for a number is %v", err)
+	}
+}
+
+func TestATimeWithoutAZoneIsRefusedOrNoted(t *testing.T) {
+	utc := time.Date(2027, 1, 2, 9, 0, 0, 0, time.UTC)
+	east := utc.In(time.FixedZone("JST", 9*3600))
+	for _, test := range []struct {
+		value         string
+		now           time.Time
+		refused, note bool
+	}{
+		{"17:30", east, true, false}, {"2027-01-02  17:30", east, true, false}, {"2027-01-03", utc, true, false},
+		{"08:30", east, false, true}, {"yesterday", east, false, true}, {"2027-01-01T17:30:00.123", east, false, true},
+		{"08:30", utc, false, false}, {"17:30+09:00", east, false, false}, {"2027-01-03T17:30Z", east, false, false},
+		{"-1h", east, false, false}, {"1900000000", east, false, false},
+	} {
+		if _, note, err := parseAt(test.value, test.now); (err != nil) != test.refused || (note != "") != test.note {
+			t.Errorf("%+v: %q, %v", test, note, err)
+		}
 	}
 }

@@ -86,9 +86,12 @@ else. Retention is turned off.`,
 			return cli.Usage(c, errors.New("--data-dir is empty"))
 		}
 		if c.Flags().Changed("at") {
-			moment, err := notation.ParseMoment(strings.TrimPrefix(*at, "@"), time.Now())
+			moment, note, err := parseAt(strings.TrimPrefix(*at, "@"), time.Now())
 			if err != nil {
 				return cli.Usage(c, fmt.Errorf("--at %q: %w", *at, err))
+			}
+			if note != "" {
+				cli.Tell("note: %s", note)
 			}
 			o.At = &moment
 		}
@@ -121,6 +124,25 @@ else. Retention is turned off.`,
 		return printLines(slices.Concat([]string{headline}, content, changes(r, *keepAll || *fromSegments), nextSteps(c, r)))
 	}
 	return c
+}
+
+// parseAt parses the value of --at. now is in the local time zone. A user east of Greenwich who
+// means the local time and names no zone would get a state from after the mistake.
+func parseAt(value string, now time.Time) (moment time.Time, note string, err error) {
+	moment, err = notation.ParseMoment(value, now)
+	if err != nil || !notation.LacksZone(value) {
+		return moment, "", err
+	}
+	remedy := fmt.Sprintf("for the time of this machine write --at %q", "@"+value+" local")
+	if moment.After(now) {
+		return moment, "", fmt.Errorf("a time without a zone is in UTC, where it is only %s; %s, or leave out --at for the last backup",
+			now.UTC().Format(time.DateTime), remedy)
+	}
+	local := moment.In(now.Location())
+	if _, offset := local.Zone(); offset != 0 {
+		note = fmt.Sprintf("--at has no time zone, so it means UTC, which is %s here; %s", local.Format(time.DateTime+" MST"), remedy)
+	}
+	return moment, note, nil
 }
 
 // changes returns the lines about the offsets and settings that the restore has set.
