@@ -281,3 +281,25 @@ func TestAReferringBackupKeepsItsFilesAtAnUploadedFiller(t *testing.T) {
 		t.Errorf("with the loss accepted: %+v, %v", s, err)
 	}
 }
+
+func TestAReferringBackupNamesTheLossesInItsSegments(t *testing.T) {
+	t.Parallel()
+	b := newOwnBucket(t)
+	n := b.serve(t.TempDir())
+	n.create("t", 1, "segment.ms=1", "retention.ms=-1")
+	n.writeApart("a=1", "b=1", "c=1", "d=1")
+	n, _ = n.restartWithout([]string{segmentOfT(1)}, "millrace.bucket=file://"+b.dir)
+	n.fillLosses()
+	n.alter("t", "remote.storage.enable=true", "local.retention.bytes=1")
+	n.awaitMoved("t", 3)
+	full, saved := newSite(t, false).save(n, nil), b.mustSave(n)
+	verified, err := Verify(t.Context(), "", b.of(""), nil, noProgress)
+	must(t, err)
+	r, err := b.restoreWith(RestoreOptions{Bucket: b.of("")})
+	must(t, err)
+	for _, s := range []*Summary{saved, verified, r.Backup} {
+		if s.Referred == 0 || !slices.Equal(s.Lacks, full.Lacks) || !strings.Contains(fmt.Sprint(s.Lacks), "t-0 at the offsets 1 to 1") {
+			t.Errorf("%s lacks %q, and a full backup %q", s.Schema, s.Lacks, full.Lacks)
+		}
+	}
+}

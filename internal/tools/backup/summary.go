@@ -5,7 +5,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/storage/remote"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // Summary describes a backup. Its JSON fields are the output of the commands.
@@ -85,7 +88,7 @@ func (f *folder) summarize(m *manifest, schema string) *Summary {
 		if p.Lost != "" || len(p.Kept) > 0 {
 			s.Lost = append(s.Lost, p.String())
 		}
-		for _, filled := range p.Filled {
+		for _, filled := range p.lostOffsets() {
 			s.Lacks = append(s.Lacks, fmt.Sprintf("the records of %s at the %s: the cluster had lost them before they were saved", p, filled))
 		}
 	}
@@ -107,6 +110,18 @@ func (f *folder) summarize(m *manifest, schema string) *Summary {
 	}
 	s.Lacks = append(s.Lacks, m.Gaps...)
 	return s
+}
+
+// lostOffsets returns the offsets at which a copy has fillers, in its files or in its segments.
+func (p *partition) lostOffsets() []fetch.Range {
+	lost := p.Filled
+	for i, end := p.list.Find(p.Start), p.list.Find(p.TieredTo); i < end; i++ {
+		// Only the size shows a filler that release 0.6.0 has uploaded.
+		if s := p.list.At(i); remote.RecordsLoss(s) || s.Bytes == record.HeaderSize {
+			lost = fetch.AddRange(lost, fetch.Range{From: max(s.Base, p.Start), To: s.End})
+		}
+	}
+	return lost
 }
 
 func (p *partition) bytes() (n int64) {
