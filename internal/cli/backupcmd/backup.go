@@ -136,6 +136,8 @@ cluster has deleted since, which does not change the exit code.`,
 		verdict := s.Dir + " is intact"
 		if len(s.Damaged) > 0 {
 			verdict = s.Dir + " is damaged"
+		} else if s.Refused != nil {
+			verdict = s.Dir + " was checked only in part"
 		}
 		return report(s, *output, verdict, false)
 	}
@@ -184,6 +186,10 @@ func report(s *backup.Summary, output, headline string, saved bool) error {
 			hint += "; do not delete objects below topics/, which only a copy of the bucket can replace"
 		}
 		return cli.NewFailure(cli.ExitDamaged, "damaged", "the backup has "+cli.Counted(len(s.Damaged), "damaged file"), hint)
+	case s.Refused != nil && saved:
+		return explain(fmt.Errorf("the new backup is saved, but no files were removed: %w", s.Refused))
+	case s.Refused != nil:
+		return explain(s.Refused)
 	case len(s.Lost) > 0:
 		hint := "restore the backup to another directory, or copy it with cp -al; then call millrace backup with --accept-loss"
 		if s.History != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cli"
+	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/tools/backup"
 )
 
@@ -50,6 +51,15 @@ func TestATimeWithoutAZoneIsRefusedOrNoted(t *testing.T) {
 	} {
 		if _, note, err := parseAt(test.value, test.now); (err != nil) != test.refused || (note != "") != test.note {
 			t.Errorf("%+v: %q, %v", test, note, err)
+		}
+	}
+}
+
+func TestADeniedStateHasTheExitCodeOfItsBucket(t *testing.T) {
+	for _, saved := range []bool{false, true} {
+		err := report(&backup.Summary{Complete: true, Refused: &objstore.Error{Problem: "403", Remedy: "check the keys", Denied: true}}, "json", "", saved)
+		if failure, ok := errors.AsType[*cli.Failure](err); !ok || failure.Exit != cli.ExitDenied || failure.Hint != "check the keys" {
+			t.Errorf("the failure is %#v", err)
 		}
 	}
 }

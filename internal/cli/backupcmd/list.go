@@ -28,7 +28,7 @@ func newList() *cobra.Command {
 		Use:   "list DIR|URL [--cluster ID]",
 		Short: "List the states of a backup, from which restore --at chooses",
 		Long: `A backup has earlier states if it was made with --keep. The command needs no cluster, reads no records, and may run during a
-backup. It exits with 4 if a state cannot be read.
+backup. It exits with 4 if a state is damaged.
 
 TOPICS, PARTITIONS and RECORDS leave out the internal topics. RECORDS counts offsets, so it includes transaction markers and
 the records that compaction has removed. The states share most of their SIZE. A state of the kind referring lasts only as long
@@ -61,6 +61,9 @@ as the segments of tiered topics to which it refers.`,
 		}
 		if err == nil && len(l.Damaged) > 0 {
 			return cli.NewFailure(cli.ExitDamaged, "damaged", cli.Counted(len(l.Damaged), "state")+" of the backup cannot be read", damagedStateHint)
+		}
+		if err == nil && l.Refused != nil {
+			return explain(l.Refused)
 		}
 		return err
 	}

@@ -66,6 +66,7 @@ type folder struct {
 	medium
 	path string // path of the directory, or the URL in the bucket
 
+	refused      error    // one refusedState that a pass over the states has met, or nil
 	segmentsRead sync.Map // see segmentCheck.readData
 }
 

@@ -179,7 +179,8 @@ func (h *history) remove(states []state) error {
 }
 
 // tidy removes the states that have expired or are thinned out. It then removes the files and bytes
-// that no state, manifest or progress covers. It removes nothing if a state that stays is damaged.
+// that no state, manifest or progress covers. It removes nothing if a state that stays is damaged
+// or refused.
 func (h *history) tidy() error {
 	used, m, err := h.dir.usedFiles()
 	if err != nil {
@@ -189,7 +190,7 @@ func (h *history) tidy() error {
 	if m.keep() > 0 {
 		kept, dropped = thin(kept, m.Moment, m.keep(), m.Pinned...)
 	}
-	if err := h.addFiles(kept, used); err != nil || len(h.damaged) > 0 {
+	if err := h.addFiles(kept, used); err != nil || len(h.damaged) > 0 || h.dir.refused != nil {
 		return err
 	}
 	if err := h.remove(dropped); err != nil {
@@ -199,10 +200,11 @@ func (h *history) tidy() error {
 	return h.dir.removeUnused(used)
 }
 
-// addFiles adds the files of states to used, and sets the field damaged.
+// addFiles adds the files of states to used, and sets the fields damaged and dir.refused.
 func (h *history) addFiles(states []state, used map[string]int64) error {
 	h.damaged = nil
-	var mu sync.Mutex // guards used and h.damaged
+	h.dir.refused = nil
+	var mu sync.Mutex // guards used and these fields
 	err := inParallel(states, func(s state) error {
 		data, err := h.dir.loadState(s)
 		mu.Lock()
@@ -212,6 +214,10 @@ func (h *history) addFiles(states []state, used map[string]int64) error {
 			err = h.dir.explainState(s, err)
 		} else if errors.Is(err, fs.ErrNotExist) { // the call has listed it, and has the lock
 			err = h.dir.explainState(s, err)
+		}
+		if errors.As(err, new(refusedState)) {
+			h.dir.refused = err
+			return nil
 		}
 		if hasCode(err, "damaged") {
 			h.damaged = append(h.damaged, err.Error())

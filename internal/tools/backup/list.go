@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -17,6 +18,8 @@ type Listing struct {
 	States    []State `json:"states"` // in the order in which they were made
 	// Damaged has the errors of the states that cannot be read. They are not in States.
 	Damaged []string `json:"damaged"`
+	// Refused is as in Summary. Such states are not in States.
+	Refused error `json:"-"`
 }
 
 // State describes the backup as one call of Save has left it.
@@ -62,8 +65,9 @@ func List(ctx context.Context, dir string, b *Bucket) (*Listing, error) {
 	if err := f.visitStates(earlierThan(m, states), add); err != nil {
 		return nil, err
 	}
+	l.Refused = f.refused
 	if damage != nil && len(l.States) == 0 {
-		return nil, damage
+		return nil, cmp.Or(l.Refused, damage)
 	}
 	return l, add(state{}, m, damage)
 }

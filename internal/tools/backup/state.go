@@ -141,13 +141,21 @@ func decodeState(data []byte) (*manifest, error) {
 	return decodeManifest(text[bytes.LastIndexByte(text, '\n')+1:])
 }
 
+// refusedState is the error for a state that the bucket or the file system refuses to return, for
+// example for lack of a permission. The state may be intact, so nobody is advised to delete it.
+type refusedState struct{ error }
+
+func (e refusedState) Unwrap() error { return e.error }
+
 // loadState returns the file of a state after a check of its checksum. A lasting failure to read it
-// counts as damage, so that it does not keep Save from making new backups.
+// is a refusedState or counts as damage, so that it does not keep Save from making new backups.
 func (f *folder) loadState(s state) ([]byte, error) {
 	data, err := f.readFile(s.name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, context.Canceled), objstore.Temporary(err), isProblem(err):
 		return nil, err
+	case errors.Is(err, fs.ErrPermission), errors.As(err, new(*objstore.Error)):
+		return nil, refusedState{fmt.Errorf("the earlier state %s cannot be read: %w", f.locate(s.name), err)}
 	case err != nil:
 		return nil, problem("damaged", stateHint, "%s cannot be read: %v", f.locate(s.name), err)
 	case !strings.HasPrefix(checksum(data), s.digest):
@@ -172,12 +180,16 @@ func (f *folder) readState(s state) (*manifest, error) {
 }
 
 // visitStates calls each for the states that still exist. A state that cannot be decoded has a nil
-// manifest and an error. Only one manifest is in memory at a time.
+// manifest and an error. A refusedState is skipped, and noted in the folder. Only one manifest is
+// in memory at a time.
 func (f *folder) visitStates(states []state, each func(s state, m *manifest, damage error) error) error {
 	for _, s := range states {
 		m, err := f.readState(s)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
+			continue
+		case errors.As(err, new(refusedState)):
+			f.refused = err
 			continue
 		case isProblem(err):
 			err = each(s, nil, err)

@@ -50,6 +50,8 @@ type Summary struct {
 	Flaws   []Flaw    `json:"flawed_states,omitempty"` // only Verify looks for them
 	// Warnings has the problems that do not make the backup incomplete.
 	Warnings []string `json:"warnings,omitempty"`
+	// Refused is the error of an earlier state that may be intact, but could not be read.
+	Refused error `json:"-"`
 }
 
 // The kinds of backups.

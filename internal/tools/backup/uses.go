@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -41,7 +42,7 @@ func ReadUses(ctx context.Context, b *Bucket) (*Uses, error) {
 		}
 		return damage
 	})
-	if err != nil {
+	if err = cmp.Or(err, f.refused); err != nil {
 		return nil, err
 	}
 	return &Uses{m.Moment, slices.Sorted(maps.Keys(ids))}, nil

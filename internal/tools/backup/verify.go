@@ -74,6 +74,7 @@ func Verify(ctx context.Context, dir string, b, segments *Bucket, progress Progr
 	if err := f.visitStates(states, func(s state, m *manifest, damage error) error { return v.addState(ctx, &s, m, damage) }); err != nil {
 		return nil, err
 	}
+	v.summary.Refused = f.refused
 	if err := v.readFiles(ctx, progress); err != nil {
 		return nil, err
 	}
