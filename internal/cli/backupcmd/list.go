@@ -32,7 +32,7 @@ backup. It exits with 4 if a state is damaged.
 
 TOPICS, PARTITIONS and RECORDS leave out the internal topics. RECORDS counts offsets, so it includes transaction markers and
 the records that compaction has removed. The states share most of their SIZE. A state of the kind referring lasts only as long
-as the segments of tiered topics to which it refers.`,
+as the segments of tiered topics to which it refers, and its row leaves out those that are gone.`,
 		Example: `  millrace backup list /backups/prod
   millrace backup list s3://acme-kafka/prod -o json`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -59,6 +59,7 @@ as the segments of tiered topics to which it refers.`,
 		} else {
 			err = printStates(l)
 		}
+		warn(l.Warnings)
 		if err == nil && len(l.Damaged) > 0 {
 			return cli.NewFailure(cli.ExitDamaged, "damaged", cli.Counted(len(l.Damaged), "state")+" of the backup cannot be read", damagedStateHint)
 		}
@@ -92,7 +93,7 @@ func printStates(l *backup.Listing) error {
 	}
 	if refers {
 		cli.Tell("note: a referring state lasts only as long as its tiered segments, which the cluster deletes millrace.bucket.delete.delay.ms " +
-			"after retention, a trim or a deletion has dropped them; backup verify shows which are gone")
+			"after retention, a trim or a deletion has dropped them; backup verify names those that are gone")
 	}
 	for _, line := range listed("damaged: ", l.Damaged) {
 		cli.Tell("%s", cli.Printable(line))

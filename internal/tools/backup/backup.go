@@ -168,6 +168,7 @@ func (s *saver) summarize(ctx context.Context, m *manifest) *Summary {
 		summary.Lacks = append(summary.Lacks, lost...)
 	}
 	summary.Damaged = append(summary.Damaged, s.history.damaged...)
+	s.checkDeleteDelay(ctx, m)
 	summary.Refused = s.dir.refused
 	summary.Warnings = append(summary.Warnings, s.warnings...)
 	summary.History = describeHistory(m, s.history.states)

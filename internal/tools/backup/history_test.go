@@ -414,6 +414,9 @@ func TestAStateLastsAsLongAsItsSegments(t *testing.T) {
 	if v := s.verify(); !v.Complete || len(v.Damaged) > 0 || len(v.Flaws) == 0 || !strings.Contains(fmt.Sprint(v.Flaws[0].Lacks), "from offset 0 to 1") {
 		t.Errorf("verify: %+v", v)
 	}
+	if l := s.list(); l.States[0].Complete || l.States[0].Records != 4 || !l.States[len(l.States)-1].Complete || len(l.Warnings) > 0 {
+		t.Errorf("the list counts the segment that is gone: %+v", l)
+	}
 	if r, err := s.restoreAt(first.Moment); err != nil || r.Backup.Complete {
 		t.Errorf("the restore: %+v, %v", r, err)
 	}

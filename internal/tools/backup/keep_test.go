@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -74,5 +75,26 @@ func TestAKeepDeletedInMinutesRemovesOldTopicsOnlyWhenConfirmed(t *testing.T) {
 	}
 	if got := save(6*time.Minute, false); len(got.Deleted) > 0 {
 		t.Errorf("after the confirmation the backup keeps %v", got.Deleted)
+	}
+}
+
+func TestAReferringBackupWarnsOfAKeepAboveTheDeletionDelay(t *testing.T) {
+	t.Parallel()
+	b := newOwnBucket(t)
+	s, n := &site{t: t, bucket: b.testBucket, files: b.objects}, b.serve(t.TempDir())
+	n.createTiered("t")
+	n.fill("t", 2)
+	n.awaitMoved("t", 2)
+	if warnings := append(s.save(n, new(day)).Warnings, newSite(t, false).save(n, new(week)).Warnings...); len(warnings) > 0 {
+		t.Errorf("a keep within the delay and a full backup have the warnings %q", warnings)
+	}
+	for _, keep := range []*time.Duration{new(week), nil} {
+		if warnings := s.save(n, keep).Warnings; !strings.Contains(fmt.Sprint(warnings), deleteDelaySetting+"=604800000") {
+			t.Errorf("the warnings are %q", warnings)
+		}
+	}
+	copied := filepath.Join(b.dir, s.list().ClusterID, backupFolder)
+	if l, err := List(t.Context(), copied, nil); err != nil || !strings.Contains(fmt.Sprint(l.Warnings), "--bucket") {
+		t.Errorf("without the bucket the list is %+v, %v", l, err)
 	}
 }

@@ -3,7 +3,10 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/meta"
@@ -17,7 +20,8 @@ type Listing struct {
 	KeepMs    int64   `json:"keep_ms"`
 	States    []State `json:"states"` // in the order in which they were made
 	// Damaged has the errors of the states that cannot be read. They are not in States.
-	Damaged []string `json:"damaged"`
+	Damaged  []string `json:"damaged"`
+	Warnings []string `json:"warnings,omitempty"`
 	// Refused is as in Summary. Such states are not in States.
 	Refused error `json:"-"`
 }
@@ -29,7 +33,8 @@ type State struct {
 	Complete bool      `json:"complete"`
 	Kind     string    `json:"kind"` // Full or Referring
 	// Topics, Partitions and Records leave out the internal topics. Records counts offsets, so it
-	// includes transaction markers and the records that compaction has removed.
+	// includes transaction markers and the records that compaction has removed. It leaves out the
+	// segments that the bucket no longer has.
 	Topics     int   `json:"topics"`
 	Partitions int   `json:"partitions"`
 	Records    int64 `json:"records"`
@@ -54,11 +59,17 @@ func List(ctx context.Context, dir string, b *Bucket) (*Listing, error) {
 		return nil, err
 	}
 	l := &Listing{Schema: "millrace.backup.list/v1", Dir: f.path, States: []State{}, Damaged: []string{}}
+	var unchecked error // after a failure, the segments of the other states are not looked up
 	add := func(_ state, m *manifest, damage error) error {
 		if damage != nil {
 			l.Damaged = append(l.Damaged, damage.Error())
-		} else {
-			l.add(m)
+			return ctx.Err()
+		}
+		s := l.add(m)
+		if s.Referred > 0 && unchecked == nil {
+			if unchecked = s.subtractLostSegments(ctx, m, b); unchecked != nil {
+				l.Warnings = append(l.Warnings, fmt.Sprintf("the referring states may have fewer records than listed: %v", unchecked))
+			}
 		}
 		return ctx.Err()
 	}
@@ -72,7 +83,8 @@ func List(ctx context.Context, dir string, b *Bucket) (*Listing, error) {
 	return l, add(state{}, m, damage)
 }
 
-func (l *Listing) add(m *manifest) {
+// add adds the state of a manifest, and returns it.
+func (l *Listing) add(m *manifest) *State {
 	s := State{Moment: m.Moment, Latest: !m.isEarlier, Complete: len(m.Gaps) == 0, Kind: m.kind()}
 	for _, p := range m.Partitions {
 		s.Bytes += p.bytes()
@@ -89,6 +101,35 @@ func (l *Listing) add(m *manifest) {
 	l.ClusterID = m.ClusterID
 	l.KeepMs = m.KeepMs
 	l.States = append(l.States, s)
+	return &l.States[len(l.States)-1]
+}
+
+var errOtherBucket = errors.New("their segments are in another bucket; millrace backup verify --bucket URL checks them")
+
+// subtractLostSegments corrects the state of a manifest by the segments that the bucket b lacks.
+// b may be nil.
+func (s *State) subtractLostSegments(ctx context.Context, m *manifest, b *Bucket) error {
+	if b == nil {
+		return errOtherBucket
+	}
+	r := newRequests(ctx, b)
+	defer r.cancel(nil)
+	if found, err := r.has(m.Mark); !found {
+		return cmp.Or(err, errOtherBucket)
+	}
+	var mu sync.Mutex // guards s
+	return inParallel(m.Partitions, func(p *partition) error {
+		broken, err := r.brokenSegments(p.list, p.list.Find(p.Start), p.list.Find(p.TieredTo))
+		mu.Lock()
+		defer mu.Unlock()
+		for _, i := range broken {
+			lost := p.list.At(i)
+			s.Complete = false
+			s.Records -= lost.End - max(lost.Base, p.Start)
+			s.Referred -= lost.Bytes
+		}
+		return err
+	})
 }
 
 // openAt is openFolder for the state with the latest moment that is not after a time. It never takes

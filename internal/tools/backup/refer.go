@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/base/text"
@@ -235,4 +238,35 @@ func (s *saver) explainRemote(r *replica, offset int64, err error) error {
 			"check first with millrace cluster health that the leader has the right bucket", remote.Folder(l, l.At(i)), r.Topic, r.Number, l.At(i).End)
 	}
 	return err
+}
+
+const deleteDelaySetting = "millrace.bucket.delete.delay.ms"
+
+// checkDeleteDelay warns if a referring backup promises to keep deleted records for longer than the
+// cluster keeps their segments.
+func (s *saver) checkDeleteDelay(ctx context.Context, m *manifest) {
+	flag, keep := "--keep", m.keep()
+	if deleted := s.options.KeepDeleted; deleted != nil && *deleted > keep {
+		flag, keep = "--keep-deleted", *deleted
+	}
+	if keep == 0 || m.kind() != Referring {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.options.Timeout)
+	defer cancel()
+	// A broker that does not describe its settings is named among the gaps of the backup.
+	brokers, _ := kadm.NewClient(s.source.client).DescribeBrokerConfigs(ctx, s.source.responded...)
+	delayMs := keep.Milliseconds()
+	for _, b := range brokers {
+		for _, c := range b.Configs {
+			if ms, err := strconv.ParseInt(c.MaybeValue(), 10, 64); err == nil && c.Key == deleteDelaySetting {
+				delayMs = min(delayMs, ms)
+			}
+		}
+	}
+	if delayMs < keep.Milliseconds() {
+		s.warnings = append(s.warnings, fmt.Sprintf("%s is %s, but the cluster keeps the deleted segments of tiered topics only for %s, "+
+			"and the backup has no copy of them; raise that time with millrace config set brokers %s=%d",
+			flag, text.Duration(keep), text.Duration(time.Duration(delayMs)*time.Millisecond), deleteDelaySetting, keep.Milliseconds()))
+	}
 }
