@@ -3,6 +3,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -82,6 +83,12 @@ func printStates(l *backup.Listing) error {
 		rows = append(rows, []string{s.Moment.Format(momentLayout), strconv.Itoa(s.Topics), strconv.Itoa(s.Partitions), text.Thousands(s.Records),
 			cli.SizeOf(s.Bytes + s.Referred), s.Kind, complete})
 		refers = refers || s.Kind == backup.Referring
+	}
+	if slices.ContainsFunc(l.States, func(s backup.State) bool { return s.StorageClass != "" }) {
+		rows[0] = append(rows[0], "STORAGE CLASS")
+		for i, s := range l.States {
+			rows[i+1] = append(rows[i+1], cmp.Or(s.StorageClass, "-"))
+		}
 	}
 	if err := cli.PrintTable(os.Stdout, rows); err != nil {
 		return err

@@ -112,6 +112,7 @@ else. Retention is turned off.`,
 		if err != nil {
 			return explain(err)
 		}
+		warn(r.Backup.Warnings)
 		if *output == "json" {
 			return cli.PrintJSON(os.Stdout, r)
 		}

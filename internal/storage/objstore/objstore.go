@@ -30,6 +30,14 @@ type Object struct {
 	Name     string
 	Size     int64
 	Modified time.Time // time of the last change, by the clock of the store
+	// StorageClass is the name that S3 has for it. It is "" in a store without classes.
+	StorageClass string
+}
+
+// Archived reports whether the object has a storage class from which it must be restored before
+// it can be read.
+func (o Object) Archived() bool {
+	return o.StorageClass == "GLACIER" || o.StorageClass == "DEEP_ARCHIVE"
 }
 
 var (

@@ -168,6 +168,9 @@ func (s *saver) summarize(ctx context.Context, m *manifest) *Summary {
 		summary.Lacks = append(summary.Lacks, lost...)
 	}
 	summary.Damaged = append(summary.Damaged, s.history.damaged...)
+	if s.segments != nil {
+		summary.warnOf(cmp.Or(s.dir.archivedFile(m), s.segments.archivedSegment()))
+	}
 	s.checkDeleteDelay(ctx, m)
 	summary.Refused = s.dir.refused
 	summary.Warnings = append(summary.Warnings, s.warnings...)

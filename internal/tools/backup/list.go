@@ -40,6 +40,10 @@ type State struct {
 	Records    int64 `json:"records"`
 	Bytes      int64 `json:"bytes"` // most of them are shared with other states
 	Referred   int64 `json:"referred_bytes"`
+	// StorageClass is set if the state needs an archived object, which a restore cannot read.
+	StorageClass string `json:"storage_class,omitempty"`
+
+	archived archivedObject // one of its segments
 }
 
 // List describes the states of the backup in b, or in dir if b is nil. It reads no records and takes
@@ -58,6 +62,11 @@ func List(ctx context.Context, dir string, b *Bucket) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o, isBucket := f.medium.(*objects); isBucket {
+		if err := o.listFiles(); err != nil {
+			return nil, err
+		}
+	}
 	l := &Listing{Schema: "millrace.backup.list/v1", Dir: f.path, States: []State{}, Damaged: []string{}}
 	var unchecked error // after a failure, the segments of the other states are not looked up
 	add := func(_ state, m *manifest, damage error) error {
@@ -70,6 +79,12 @@ func List(ctx context.Context, dir string, b *Bucket) (*Listing, error) {
 			if unchecked = s.subtractLostSegments(ctx, m, b); unchecked != nil {
 				l.Warnings = append(l.Warnings, fmt.Sprintf("the referring states may have fewer records than listed: %v", unchecked))
 			}
+		}
+		if a := cmp.Or(f.archivedFile(m), s.archived); a.class != "" {
+			if !slices.ContainsFunc(l.States, func(other State) bool { return other.StorageClass == a.class }) {
+				l.Warnings = append(l.Warnings, a.warning())
+			}
+			s.StorageClass = a.class
 		}
 		return ctx.Err()
 	}
@@ -122,6 +137,7 @@ func (s *State) subtractLostSegments(ctx context.Context, m *manifest, b *Bucket
 		broken, err := r.brokenSegments(p.list, p.list.Find(p.Start), p.list.Find(p.TieredTo))
 		mu.Lock()
 		defer mu.Unlock()
+		s.archived = r.archivedSegment()
 		for _, i := range broken {
 			lost := p.list.At(i)
 			s.Complete = false

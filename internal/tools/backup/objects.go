@@ -47,7 +47,7 @@ type objects struct {
 	reading
 
 	mu             sync.Mutex
-	stored         map[string]storedObject // the objects with batches, by fileKey; only a writer has them
+	stored         map[string]storedObject // the objects with batches, by fileKey; see listFiles
 	listedBytes    map[string]int64        // their sizes at the beginning of the call, by the fileKey of their folder
 	fresh          map[string]bool         // the objects that this call has written
 	unwritten      map[string][]byte       // the last files of partitions, by name
@@ -55,8 +55,9 @@ type objects struct {
 }
 
 type storedObject struct {
-	name string
-	size int64
+	name     string
+	size     int64
+	archived archivedObject
 }
 
 func newObjects(r *requests) *objects {
@@ -68,7 +69,7 @@ func (o *objects) listFiles() error {
 	listed, err := o.list(recordsName + "/")
 	for name, object := range listed {
 		if strings.Count(name, "/") == 2 && fileName().MatchString(path.Base(name)) {
-			o.stored[fileKey(name)] = storedObject{name, object.Size}
+			o.stored[fileKey(name)] = storedObject{name, object.Size, o.archivedOf(object)}
 			o.listedBytes[fileKey(path.Dir(name))] += object.Size
 		}
 	}
@@ -199,7 +200,7 @@ func (o *objects) writeLast(p *partition) error {
 	defer o.mu.Unlock()
 	delete(o.unwritten, p.nameOf(&p.Files[last]))
 	o.unwrittenBytes -= cap(added)
-	o.stored[fileKey(p.nameOf(&written))] = storedObject{p.nameOf(&written), written.Bytes}
+	o.stored[fileKey(p.nameOf(&written))] = storedObject{name: p.nameOf(&written), size: written.Bytes}
 	o.fresh[p.nameOf(&written)] = true
 	p.Files = append(p.Files[:first:first], written)
 	return nil
@@ -207,8 +208,12 @@ func (o *objects) writeLast(p *partition) error {
 
 // takesInLocked reports whether a new file of so many bytes takes in the one before it. A file with
 // deleted or uploaded records stays apart, so that it is removed soon. A large one of this call
-// stays apart, because a first copy would otherwise move most of its bytes three times.
+// stays apart, because a first copy would otherwise move most of its bytes three times. An archived
+// one cannot be read.
 func (o *objects) takesInLocked(p *partition, before *file, bytes int64) bool {
+	if o.stored[fileKey(p.nameOf(before))].archived.class != "" {
+		return false
+	}
 	return before.Bytes <= bytes+bytes/4 && before.Bytes+bytes <= fileBytes && before.Base >= p.filesFrom() &&
 		(before.Bytes < largeBytes || !o.fresh[p.nameOf(before)]) && o.hasRoomLocked(p, before.Bytes+bytes)
 }

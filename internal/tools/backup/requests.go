@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/storage/objstore"
@@ -26,6 +27,8 @@ type session struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	noted  sync.Once
+	// archived has the result of archivedSegment.
+	archived atomic.Value
 }
 
 func newRequests(ctx context.Context, b *Bucket) *requests {

@@ -37,10 +37,14 @@ func (r *requests) brokenSegments(l *meta.RemoteList, first, end int) (broken []
 				base, name, ok := remote.SegmentOf(folder, o.Name)
 				switch i := l.Find(base) - first; {
 				case !ok || i < 0 || i >= n || l.At(first+i).Base != base || l.At(first+i).Name != name:
+					return nil
 				case strings.HasSuffix(o.Name, ".log"):
 					bytes[i] += o.Size
 				case o.Name == remote.IndexName(remote.SegmentFolder(folder, base, name)):
 					indexed[i] = o.Size > 0
+				}
+				if o.Archived() {
+					r.archived.Store(r.archivedOf(o))
 				}
 				return nil
 			})
@@ -238,6 +242,7 @@ func (refs *references) close() {
 func (refs *references) describe(s *Summary) {
 	if refs.requests != nil {
 		s.Bucket = refs.store.String()
+		s.warnOf(refs.archivedSegment())
 	}
 	s.Complete = s.Complete && len(refs.gone) == 0
 	s.Lacks = append(s.Lacks, refs.gone...)

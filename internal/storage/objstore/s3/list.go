@@ -100,7 +100,9 @@ func (s *Store) eachEntry(ctx context.Context, l listing, onObject func(objstore
 			if !ok || objstore.CheckName(l.folder+rest) != nil {
 				continue
 			}
-			if err := onObject(objstore.Object{Name: l.folder + rest, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified)}); err != nil {
+			object := objstore.Object{Name: l.folder + rest, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
+				StorageClass: string(o.StorageClass)}
+			if err := onObject(object); err != nil {
 				return err
 			}
 		}

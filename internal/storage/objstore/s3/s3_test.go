@@ -315,3 +315,20 @@ func TestAnEndpointWithTheNameOfTheBucketIsNamed(t *testing.T) {
 	s := open(t, s3.Options{Endpoint: storetest.NewServer(t, nil).Endpoint + "/" + storetest.Bucket})
 	wantError(t, s.List(t.Context(), "", nil), "has the name of a bucket; remove that name")
 }
+
+func TestAListHasTheStorageClass(t *testing.T) {
+	storetest.SetEnv(t)
+	s := open(t, s3.Options{Endpoint: serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `<ListBucketResult><Name>b</Name><IsTruncated>false</IsTruncated>
+			<Contents><Key>cold</Key><StorageClass>DEEP_ARCHIVE</StorageClass></Contents>
+			<Contents><Key>instant</Key><StorageClass>GLACIER_IR</StorageClass></Contents></ListBucketResult>`)
+	})})
+	var got string
+	err := s.List(t.Context(), "", func(o objstore.Object) error {
+		got += fmt.Sprintln(o.StorageClass, o.Archived())
+		return nil
+	})
+	if err != nil || got != "DEEP_ARCHIVE true\nGLACIER_IR false\n" {
+		t.Errorf("the list has %q, %v", got, err)
+	}
+}
