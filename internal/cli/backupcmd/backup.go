@@ -294,7 +294,8 @@ func explain(err error) error {
 		}
 		return cli.NewFailure(exit, problem.Code, problem.Message, problem.Hint)
 	case errors.Is(err, fs.ErrPermission):
-		return cli.NewFailure(cli.ExitFailed, "permission_denied", err.Error(), "run the command as the owner of the directory")
+		return cli.NewFailure(cli.ExitFailed, "permission_denied", err.Error(),
+			"run the command as the owner of the directory; if files in it belong to another user, give them to that owner with chown -R")
 	case errors.As(err, new(*engine.RefusalError)): // it has its own remedy
 		return cli.NewFailure(cli.ExitFailed, "machine_limit", err.Error(), "")
 	case errors.Is(err, vfs.ErrNoSpace), errors.Is(err, syscall.EDQUOT), errors.Is(err, engine.ErrDiskFull):

@@ -60,6 +60,10 @@ func createDirectory(path string) (*directory, error) {
 		f.close()
 		return nil, err
 	}
+	// This also repairs a backup to which root has written with an earlier release.
+	for _, name := range []string{lockName, manifestName, progressName, authorityName, recordsName, filepath.Clean(statesFolder)} {
+		keepOwnerOfTree(filepath.Join(f.path, name))
+	}
 	return f, nil
 }
 
@@ -149,6 +153,7 @@ func (f *directory) replace(name string, text []byte) error {
 	if err := certs.WriteSecret(path+partSuffix, text, 0o600); err != nil {
 		return err
 	}
+	keepOwner(path + partSuffix)
 	if err := os.Rename(path+partSuffix, path); err != nil {
 		return err
 	}
@@ -164,6 +169,7 @@ func (f *directory) makeFolder(path string) error {
 	if err := makePrivate(path); err != nil {
 		return err
 	}
+	keepOwner(path)
 	return vfs.OS.SyncDir(f.path)
 }
 
@@ -219,6 +225,9 @@ func (f *directory) add(p *partition, added *piece) error {
 	out, err := os.OpenFile(f.pathOf(p, &last), flags, 0o600)
 	if err != nil {
 		return err
+	}
+	if last.Bytes == 0 {
+		keepOwner(filepath.Join(f.path, recordsName), filepath.Dir(out.Name()), out.Name())
 	}
 	_, err = out.WriteAt(added.data, last.Bytes)
 	if err = errors.Join(err, out.Close()); err != nil {

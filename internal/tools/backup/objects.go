@@ -82,6 +82,10 @@ func (o *objects) close() {
 	if o.lease != nil {
 		// The next call must not delete the files of a manifest that is still on its way.
 		o.lease.release(o.manifestInDoubt)
+		if dir, isLocal := strings.CutPrefix(o.store.String(), "file://"); isLocal {
+			keepOwner(path.Dir(dir)) // the folder of the cluster
+			keepOwnerOfTree(dir)
+		}
 	}
 }
 

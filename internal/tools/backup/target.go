@@ -93,6 +93,7 @@ func inside(path, dir string) bool {
 
 // finish makes the stage durable and moves its entries to the data directory.
 func (t *target) finish() error {
+	keepOwnerOfTree(t.stage)
 	entries, err := os.ReadDir(t.stage)
 	if err == nil {
 		err = vfs.OS.SyncFS(t.stage)
