@@ -180,6 +180,7 @@ func report(s *backup.Summary, output, headline string, saved bool) error {
 		hint := "take these files from another copy of the backup; or delete them and call millrace backup, which copies their partitions again"
 		if s.History != nil {
 			hint += "; intact earlier states may need the beginning of such a file, so restore what you need from them before you delete it" +
+				", if need be with restore --skip-damaged" +
 				"; a state that needs a damaged or deleted file stays damaged until it expires, or until you delete it in states/"
 		}
 		if s.Kind == backup.Referring {

@@ -26,7 +26,7 @@ import (
 func NewRestore() *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore DIR|URL [--at @TIME] [--data-dir DIR] [--node ID] [--combined] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all] " +
-			"[--from-segments]",
+			"[--skip-damaged] [--from-segments]",
 		Short: "Create the data directory of a node from a backup",
 		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
 cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
@@ -64,12 +64,13 @@ else. Retention is turned off.`,
 	combined := c.Flags().Bool("combined", false, "restore a cluster without its separate controllers; use it for all brokers or for none")
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
+	skipDamaged := c.Flags().Bool("skip-damaged", false, "restore the intact partitions, and name the others; use it for all nodes or for none")
 	fromSegments := c.Flags().Bool("from-segments", false, "restore the uploaded records of tiered topics from a bucket that has no backup")
 	place := addPlaceToRead(c)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Combined: *combined, FromSegments: *fromSegments,
-			Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+			SkipDamaged: *skipDamaged, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
 		}

@@ -40,6 +40,9 @@ type RestoreOptions struct {
 	At *time.Time
 	// FromSegments restores a single node from the segments in Bucket, without a backup.
 	FromSegments bool
+	// SkipDamaged leaves out the records up to the last damaged file of each partition, instead of
+	// failing. All nodes need the same value.
+	SkipDamaged bool
 	// Combined leaves separate controllers out, and lets brokers vote. All nodes need the same value.
 	Combined bool
 	// Authority is the key of the certificate authority, as PEM text. nil: that of the backup, if any.
@@ -87,6 +90,14 @@ type restorer struct {
 // Restore creates the data directory of one node. It checks each file that it reads. After an error
 // the directory is empty.
 func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
+	r, err := restore(ctx, o)
+	if e, ok := errors.AsType[*migrate.Error](err); ok && e.Hint == repairHint {
+		e.Hint = skipHint
+	}
+	return r, err
+}
+
+func restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	f, m, err := o.open(ctx)
 	if err != nil {
 		return nil, err
@@ -105,11 +116,17 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, problem("unknown_node", "name one of these nodes, or leave out --node to restore a single node with all partitions",
 			"the backup has no node %d; its nodes are %s", o.Node, text.Ranges(r.shape.nodes))
 	}
+	var skipped string
+	if o.SkipDamaged {
+		if skipped, err = f.skipDamaged(ctx, m); err != nil {
+			return nil, err
+		}
+	}
 	if r.references, err = f.checkSegments(ctx, m, o.Segments, o.Bucket); err != nil {
 		return nil, err
 	}
 	defer r.references.close()
-	r.shape.keepAll, r.shape.losses = o.KeepAll || m.salvaged, r.references.changes
+	r.shape.keepAll, r.shape.losses = o.KeepAll || m.salvaged, skipped+r.references.changes
 	if r.image, err = r.shape.image(); err != nil {
 		return nil, err
 	}

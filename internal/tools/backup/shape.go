@@ -67,7 +67,7 @@ type shape struct {
 	keepAll       bool // retention is turned off
 	nodes, voters []int32
 	controllers   []int32 // the nodes with only the controller role
-	losses        string  // what the bucket has lost of the backup
+	losses        string  // the records of the backup that are lost or damaged
 	nonce         uint64  // random; only a single node uses it
 }
 

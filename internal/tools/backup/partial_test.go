@@ -1,0 +1,56 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/tools/migrate"
+	"github.com/millrace/millrace/meta"
+)
+
+func (s *site) restore(o RestoreOptions) (*Restored, error) {
+	o.Backup, o.Bucket = s.dir, s.place()
+	o.DataDir, o.Node = s.t.TempDir(), Alone
+	o.Log, o.Progress = slog.New(slog.DiscardHandler), noProgress
+	return Restore(s.t.Context(), o)
+}
+
+func TestSkipDamagedRestoresTheIntactPartitions(t *testing.T) {
+	onBothMedia(t, func(t *testing.T, s *site) {
+		n := serve(t, t.TempDir())
+		n.create("wanted", 1)
+		n.create("other", 2)
+		n.transact(n.connect(kgo.TransactionalID("x")), "committed", kgo.TryCommit, "wanted")
+		n.write("other", 0, "a=1", "b=1")
+		n.write("other", 1, "c=1")
+		first := s.save(n, new(week))
+		n.trim("other", 2)
+		want := n.read()
+		_, err := n.DeleteTopics(t.Context(), "wanted")
+		must(t, err)
+		s.save(n, nil)
+
+		s.corrupt(s.names("/other-0/")[0], 1)
+		_, err = s.restore(RestoreOptions{At: &first.Moment})
+		if e, ok := errors.AsType[*migrate.Error](err); !ok || !strings.Contains(e.Hint, "--skip-damaged") {
+			t.Fatalf("without the flag: %#v", err)
+		}
+		for _, name := range s.names(meta.TransactionsTopic) {
+			must(t, s.files.Delete(t.Context(), name))
+		}
+		r, err := s.restore(RestoreOptions{At: &first.Moment, SkipDamaged: true})
+		must(t, err)
+		lacks := fmt.Sprint(r.Backup.Lacks)
+		if r.Backup.Complete || !strings.Contains(lacks, "other-0 below offset 2") || !strings.Contains(lacks, "last transactions") {
+			t.Errorf("the restore lacks %s", lacks)
+		}
+		if got := serve(t, r.DataDir).read(); got != want {
+			t.Errorf("the restored node has\n%s\nwant\n%s", got, want)
+		}
+	})
+}
