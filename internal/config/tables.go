@@ -404,7 +404,7 @@ var Broker = []Setting{
 		Topic: "millrace.fsync.replicas", Doc: fsyncReplicasDoc},
 	{Name: "millrace.link.dir", Type: String, Null: true,
 		Doc: "Directory with the logins of cluster links. The link NAME reads the Kafka client file NAME.properties, also after a change. " +
-			"A link without a file connects without TLS and SASL."},
+			"A link without a file connects without TLS and SASL. With --secure the default is the first data directory."},
 	{Name: "millrace.metrics.cardinality.limit", Type: Int, Default: "10000", Min: 0, Max: maxInt,
 		Doc: "Most series of topics and partitions, and most series of groups, in one response of /metrics. " +
 			"Above it partitions are summed by topic, and then all together."},

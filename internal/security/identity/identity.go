@@ -59,6 +59,7 @@ func Settings(dir string, fresh bool) map[string]string {
 		"authorizer.class.name":                    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users":                              "User:" + FirstUser + ";User:CN=" + nodeName,
 		"millrace.first.users.file":                filepath.Join(dir, UsersFile),
+		"millrace.link.dir":                        dir,
 	}
 	if fresh {
 		// The nodes of a new cluster wait while the user starts one after the other with a join token.
