@@ -221,7 +221,7 @@ func missingLine(shown, output string) string {
 		before, _, isOpen := strings.Cut(line, "...")
 		i := slices.IndexFunc(rest, func(printed string) bool {
 			if isOpen {
-				return strings.HasPrefix(strings.TrimSpace(printed), before)
+				return strings.HasPrefix(strings.TrimSpace(printed), strings.TrimLeft(before, " "))
 			}
 			return simplify(printed) == simplify(line)
 		})

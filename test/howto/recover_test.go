@@ -3,8 +3,11 @@ package howto
 import (
 	"fmt"
 	"os"
+	"regexp"
+	"testing"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 func repairALog(p *page) {
@@ -91,21 +94,62 @@ func restoreOneNode(p *page) {
 }
 
 func restoreOneTopic(p *page) {
-	p.single("log.dirs="+p.TempDir(), fewCoordinators)
+	c := p.cluster()
+	p.replace("kafka1:9092", c.At.Clients[0])
+	p.getTopicBack("PLAINTEXT", "")
+}
+
+func TestRestoreOneTopicOfASecuredCluster(t *testing.T) {
+	t.Parallel()
+	p := openPage(t, "restore-one-topic")
+	address, dir := brokertest.Addresses(p, 1).Clients[0], p.path("/var/lib/millrace")
+	p.server("millrace server --secure --data-dir "+dir, "SASL_SSL://"+address).Set(fewCoordinators).StartAndAwait()
+	p.replace("kafka1:9092", address)
+	p.shell(". " + dir + "/client.env")
+	p.fill(1)
+	p.getTopicBack(p.quoted("SASL_SSL"), "--authority "+dir+"/millrace-secure-authority.pem")
+}
+
+// getTopicBack trims the topic orders, and follows the page. The topic must end with its old
+// replicas and settings.
+func (p *page) getTopicBack(protocol, backupFlags string) {
+	const describe = `millrace config get topic/orders -o properties
+		millrace topic describe orders -o json | tr -d ' \n' | grep -o '"replicas":\[[^]]*' | tr -cd ,`
 	p.replace("@2026-12-30T09:00:00Z", "@$moment")
-	p.shell(`export moment=$(millrace backup backups/prod --keep 7d | awk '$1 == "moment" {print $NF}')
+	p.shell("millrace topic alter orders -c min.insync.replicas=1 -c millrace.durability=replicated -c retention.ms=30d -c segment.ms=2d")
+	p.until(`for broker in ${MILLRACE_BROKERS//,/ }; do millrace config get topic/orders -b $broker | grep segment.ms; done`)
+	want := p.shell(describe)
+	p.shell(`export moment=$(millrace backup backups/prod --keep 7d ` + backupFlags + ` | awk '$1 == "moment" {print $NF}')
 		millrace topic trim orders --all --yes
 		millrace backup backups/prod`)
 	p.run()
-	p.run()
+	output := p.run()
 	address := brokertest.Addresses(p, 1).Clients[0]
 	p.replace("spare1:9092", address)
-	p.server(p.next(), "PLAINTEXT://"+address).StartAndAwait()
+	p.replace("HOST:PORT", address)
+	printed := func(label string) string {
+		return p.adapt(regexp.MustCompile(`(?m)^  ` + p.quoted(label) + ` +(millrace .*)`).FindStringSubmatch(output)[1])
+	}
+	p.leaveOut("millrace server") // the printed command has further flags
+	p.server(printed("next"), protocol+"://"+address).StartAndAwait()
+	if protocol == "PLAINTEXT" {
+		p.leaveOut("earlier.properties")
+	} else {
+		p.run()
+	}
+	p.wantText(p.run(), "dry run")
 	p.confirmLinkCommands()
 	p.run()
+	p.shell(printed("link"))
 	p.run()
+	p.shell(printed("settings"))
 	p.wantRecords()
-	p.run()
+	wait.ForNoError(p, "the old settings", func() error {
+		if got := p.shell(describe); got != want {
+			return fmt.Errorf("the topic has\n%s\nwant\n%s", got, want)
+		}
+		return nil
+	})
 	p.shell("echo later | millrace produce orders; millrace backup backups/prod; millrace backup verify backups/prod")
 }
 

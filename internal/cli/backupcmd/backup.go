@@ -290,7 +290,7 @@ func explain(err error) error {
 			exit = cli.ExitUnhealthy
 		case "not_super_user":
 			exit = cli.ExitDenied
-		case "authority", "unknown_node", "which_cluster", "which_bucket", "no_state":
+		case "authority", "unknown_node", "which_cluster", "which_bucket", "no_state", "no_topic":
 			exit = cli.ExitUsage
 		}
 		return cli.NewFailure(exit, problem.Code, problem.Message, problem.Hint)

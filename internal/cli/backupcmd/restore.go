@@ -20,13 +20,14 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/storage/objstore/bucket"
 	"github.com/millrace/millrace/internal/tools/backup"
+	"github.com/millrace/millrace/meta"
 )
 
 // NewRestore returns the command restore.
 func NewRestore() *cobra.Command {
 	c := &cobra.Command{
 		Use: "restore DIR|URL [--at @TIME] [--data-dir DIR] [--node ID] [--combined] [--cluster ID] [--bucket URL] [--authority FILE] [--keep-all] " +
-			"[--skip-damaged] [--from-segments]",
+			"[--topic NAME] [--skip-damaged] [--from-segments]",
 		Short: "Create the data directory of a node from a backup",
 		Long: `Without --node the data directory is that of a single node with all partitions. With --node it is that of one node of the saved
 cluster. Restore each node from the same backup, and then start all of them. Their addresses may be new.
@@ -64,13 +65,16 @@ else. Retention is turned off.`,
 	combined := c.Flags().Bool("combined", false, "restore a cluster without its separate controllers; use it for all brokers or for none")
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure (default: the one in the backup)")
 	keepAll := c.Flags().Bool("keep-all", false, "turn off the retention of all topics, to read an old backup; use it for all nodes or for none")
+	topic := c.Flags().String("topic", "", "restore only the topic `NAME`, with --keep-all, and print how to copy it back")
+	cli.CompleteNoFiles(c, "topic")
 	skipDamaged := c.Flags().Bool("skip-damaged", false, "restore the intact partitions, and name the others; use it for all nodes or for none")
 	fromSegments := c.Flags().Bool("from-segments", false, "restore the uploaded records of tiered topics from a bucket that has no backup")
 	place := addPlaceToRead(c)
 	output := cli.AddOutput(c, "text", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll, Combined: *combined, FromSegments: *fromSegments,
-			SkipDamaged: *skipDamaged, Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		o := backup.RestoreOptions{Backup: args[0], DataDir: *dir, Node: backup.Alone, KeepAll: *keepAll || *topic != "", Combined: *combined,
+			FromSegments: *fromSegments, Topic: *topic, SkipDamaged: *skipDamaged,
+			Log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		if c.Flags().Changed("node") {
 			o.Node = *node
 		}
@@ -83,6 +87,8 @@ else. Retention is turned off.`,
 			return cli.Usage(c, errors.New("--from-segments restores a single node from the URL of a bucket, without --node and --bucket"))
 		case *fromSegments && c.Flags().Changed("at"):
 			return cli.Usage(c, errors.New("--at chooses a state of a backup, and --from-segments reads no backup; leave out one of them"))
+		case *topic != "" && (o.Node != backup.Alone || *fromSegments):
+			return cli.Usage(c, errors.New("--topic restores a single node from a backup, without --node and --from-segments"))
 		case *dir == "":
 			return cli.Usage(c, errors.New("--data-dir is empty"))
 		}
@@ -123,7 +129,7 @@ else. Retention is turned off.`,
 		if *fromSegments {
 			content = slices.Concat(listed("  found     ", r.Found), listed("  lacks     ", r.Backup.Lacks))
 		}
-		return printLines(slices.Concat([]string{headline}, content, changes(r, *keepAll || *fromSegments), nextSteps(c, r)))
+		return printLines(slices.Concat([]string{headline}, content, changes(r, o.KeepAll || *fromSegments), nextSteps(c, r), copyBack(r.Topic)))
 	}
 	return c
 }
@@ -253,4 +259,31 @@ func nextSteps(c *cobra.Command, r *backup.Restored) (lines []string) {
 		lines = append(lines, "  next      if the cluster ran with --secrets DIR, use that flag with the old directory in place of --secure")
 	}
 	return append(lines, "  next      "+command)
+}
+
+// copyBack returns the commands that give a topic to a running cluster as it was saved. t may be
+// nil.
+//
+// The link needs the settings that it does not copy. It turns those that it does copy into settings
+// of the topic, with the values of the temporary node, so the second command corrects them.
+func copyBack(t *backup.SavedTopic) []string {
+	if t == nil {
+		return nil
+	}
+	link := fmt.Sprintf("millrace link create earlier --from HOST:PORT --topic %s --no-acls -r %d", t.Name, t.Replicas)
+	alter := "millrace topic alter " + t.Name
+	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
+		setting := " -c " + quoted(name+"="+t.Settings[name])
+		if slices.Contains(meta.CopiedSettings, name) {
+			alter += setting
+		} else {
+			link += setting
+		}
+	}
+	for _, name := range meta.CopiedSettings {
+		if _, own := t.Settings[name]; !own {
+			alter += " -d " + name
+		}
+	}
+	return []string{"  link      " + link, "  settings  " + alter}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/millrace/millrace/meta"
@@ -19,9 +20,37 @@ func (p *partition) dropBelow(offset int64) {
 	p.Filled = rangesFrom(p.Filled, p.Start)
 }
 
-// skipDamaged reads all files, and lets each partition begin after its last damaged one. The earlier
-// files cannot stay, because the damaged one may have their transaction markers or tombstones. It
-// changes the manifest, which must not be written afterwards.
+// SavedTopic has the properties of a topic that a single restored node cannot show.
+type SavedTopic struct {
+	Name     string            `json:"name"`
+	Replicas int               `json:"replicas"`
+	Settings map[string]string `json:"settings"` // its own, without the defaults of the brokers
+}
+
+// selectTopic drops the records of the other topics, except the internal ones. It changes the
+// manifest, which must not be written afterwards.
+func (m *manifest) selectTopic(name string) (*SavedTopic, error) {
+	t := m.image.TopicByName(name)
+	if t == nil {
+		return nil, problem("no_topic", "correct the name, or choose another state with --at; millrace backup list shows the states",
+			"the state of %s has no topic %s", m.Moment.Format(printedMomentLayout), name)
+	}
+	for _, p := range m.Partitions {
+		if p.TopicID != t.ID && !meta.Internal(p.Topic) {
+			p.dropBelow(p.End)
+		}
+	}
+	saved := &SavedTopic{Name: name, Replicas: len(t.Partitions[0].Replicas), Settings: map[string]string{}}
+	if moving := t.Partitions[0].Reassignment; moving != nil {
+		saved.Replicas -= len(moving.Adding)
+	}
+	maps.Copy(saved.Settings, t.Config)
+	return saved, nil
+}
+
+// skipDamaged reads all files, and lets each partition begin after its last damaged one. The
+// earlier files cannot stay, because the damaged one may have their transaction markers or
+// tombstones. It changes the manifest, which must not be written afterwards.
 //
 // Each node reads all partitions, so that all nodes get the same result. It describes the changes
 // for shape.losses.

@@ -54,3 +54,22 @@ func TestSkipDamagedRestoresTheIntactPartitions(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoreOfOneTopicNeedsNoFilesOfTheOthers(t *testing.T) {
+	t.Parallel()
+	n, s := serve(t, t.TempDir()), newSite(t, false)
+	n.create("wanted", 1, "retention.ms=86400000")
+	n.create("other", 1)
+	n.write("wanted", 0, "a=1")
+	n.write("other", 0, "b=1")
+	s.save(n, nil)
+	s.corrupt(s.names("/other-0/")[0], 1)
+	_, err := s.restore(RestoreOptions{Topic: "unknown"})
+	wantProblem(t, err, "no_topic")
+	r, err := s.restore(RestoreOptions{Topic: "wanted", KeepAll: true})
+	must(t, err)
+	n.trim("other", 1)
+	if got, want := serve(t, r.DataDir).read(), n.read(); got != want || fmt.Sprint(*r.Topic) != "{wanted 1 map[retention.ms:86400000]}" {
+		t.Errorf("the restored node has %+v and\n%s\nwant\n%s", r.Topic, got, want)
+	}
+}

@@ -40,6 +40,8 @@ type RestoreOptions struct {
 	At *time.Time
 	// FromSegments restores a single node from the segments in Bucket, without a backup.
 	FromSegments bool
+	// Topic leaves out the records of the other topics, unless it is "". It is for a single node.
+	Topic string
 	// SkipDamaged leaves out the records up to the last damaged file of each partition, instead of
 	// failing. All nodes need the same value.
 	SkipDamaged bool
@@ -70,6 +72,8 @@ type Restored struct {
 	Found []string `json:"found,omitempty"`
 	// Links names the cluster links that were left out. Their topics accept producers.
 	Links []string `json:"removed_links,omitempty"`
+	// Topic describes RestoreOptions.Topic as the saved cluster had it.
+	Topic *SavedTopic `json:"topic,omitempty"`
 }
 
 // restorer is the state of one call of Restore.
@@ -116,6 +120,12 @@ func restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 		return nil, problem("unknown_node", "name one of these nodes, or leave out --node to restore a single node with all partitions",
 			"the backup has no node %d; its nodes are %s", o.Node, text.Ranges(r.shape.nodes))
 	}
+	var topic *SavedTopic
+	if o.Topic != "" {
+		if topic, err = m.selectTopic(o.Topic); err != nil {
+			return nil, err
+		}
+	}
 	var skipped string
 	if o.SkipDamaged {
 		if skipped, err = f.skipDamaged(ctx, m); err != nil {
@@ -149,6 +159,10 @@ func restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	result := &Restored{Schema: "millrace.restore/v1", DataDir: filepath.Clean(o.DataDir), NodeID: r.node, ClusterID: r.image.ClusterID(),
 		Nodes: r.shape.nodes, Voters: r.shape.voters, Controllers: r.shape.controllers, Backup: f.summarize(m, "millrace.backup/v1"), Settings: kept}
 	result.Links = linksOf(m.image)
+	if topic != nil {
+		result.Topic = topic
+		result.Backup.Lacks = append(result.Backup.Lacks, "the records of the topics other than "+topic.Name)
+	}
 	if m.salvaged {
 		result.Found = m.describeSalvaged()
 	}
