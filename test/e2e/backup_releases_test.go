@@ -165,3 +165,37 @@ func TestCopiesThatAreAheadOfADamagedJournalStop(t *testing.T) {
 	tool.Expect(3, backup, "t-0: the cluster has lost")
 	tool.Must(0, mirror, "removed from the copy")
 }
+
+// Each release has made a backup of its own broker. The way back stays open, also from a history
+// with a pinned state.
+func TestBackupsOfAllReleasesAreRestoredAndContinued(t *testing.T) {
+	t.Parallel()
+	for release, flags := range map[string]string{"0.3.0": "", "0.4.0": "", "0.5.0": "", "0.6.0": "", "0.7.0": " --keep 7d"} {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			program, dir := releaseBinary(t, release), t.TempDir()
+			node := brokertest.NewNode(t, program, "--port", "0", "--data-dir", t.TempDir()).Set("millrace.admin.listener=off").StartAndAwait()
+			old, now := brokertest.Tool{T: t, Program: program}, commands(t)
+			backup := "backup " + dir + flags + " -b " + node.Kafka
+			restores := func(flags, want string) {
+				t.Helper()
+				data := t.TempDir()
+				now.Must(0, "restore "+dir+" --data-dir "+data+flags)
+				wantValues(t, start(t, data, 0, "millrace.admin.listener=off").Kafka, "t", want)
+			}
+			now.Must(0, "topic create t deleted -b "+node.Kafka)
+			produceValues(t, node.Client(), "t", "a")
+			old.Must(0, backup)
+			old.Must(0, backup)
+			restores(" --at @"+momentsOf(t, dir)[0], "a")
+
+			produceValues(t, node.Client(), "t", "b")
+			now.Must(0, "topic delete deleted --yes -b "+node.Kafka)
+			now.Must(0, backup)
+			restores("", "a b")
+			old.Must(0, "backup verify "+dir)
+			old.Must(0, backup)
+			now.Must(0, "backup verify "+dir)
+		})
+	}
+}
