@@ -61,13 +61,20 @@ func readLogin(dir string, link *meta.ClusterLink) (*login, error) {
 		return nil, fmt.Errorf("%s: %w; create the directory, or correct the setting", DirSetting, err)
 	}
 	l := &login{file: filepath.Join(dir, name)}
-	if _, err := os.Lstat(l.file); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Lstat(l.file); errors.Is(err, fs.ErrNotExist) || belongsToDataDir(dir, name) {
 		return l, nil
 	}
 	if err := l.read(link.From); err != nil {
 		return nil, fmt.Errorf("the login file %s cannot be used: %s", l.file, text.Printable(err.Error()))
 	}
 	return l, nil
+}
+
+// belongsToDataDir reports whether a file is one of a node's own. With --secure the logins are in its
+// data directory by default.
+func belongsToDataDir(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, "meta.properties"))
+	return (name == "meta.properties" || name == "client.properties") && err == nil
 }
 
 func (l *login) read(from string) error {

@@ -73,6 +73,18 @@ func TestMistakesInALoginFileDoNotShowThePassword(t *testing.T) {
 	}
 }
 
+func TestTheFilesOfADataDirectoryAreNoLogins(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"meta", "client"} {
+		noError(t, os.WriteFile(filepath.Join(dir, name+".properties"), []byte(loginFile), 0o600))
+		link := *loginLink
+		link.Name = name
+		if l, err := readLogin(dir, &link); err != nil || l.String() != "PLAINTEXT" {
+			t.Errorf("%s: %v, %v", name, l, err)
+		}
+	}
+}
+
 func TestOnlyAnAbsentFileMeansNoLogin(t *testing.T) {
 	dir := t.TempDir()
 	if l, err := readLogin(dir, loginLink); err != nil || l.String() != "PLAINTEXT" {
