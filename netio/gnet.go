@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 	"unsafe"
 
 	"github.com/panjf2000/gnet/v2"
@@ -48,12 +49,15 @@ type gnetLoop struct {
 	input  *sleep.Input // waits until epoll is readable
 	// hasTasks is a field of gnet. While it is 1, a new task causes no event.
 	hasTasks   *int32
-	tasksEvent int      // gnet's eventfd, which reports the tasks
-	sentinel   net.Conn // the other end
-	poked      bool     // the sentinel has an unread byte; owned by the loop's goroutine
-	continues  bool     // the event of the sentinel runs a pass; owned by the loop's goroutine
+	tasksEvent int       // gnet's eventfd, which reports the tasks
+	sentinel   net.Conn  // the other end
+	poked      bool      // the sentinel has an unread byte; owned by the loop's goroutine
+	continues  bool      // the event of the sentinel runs a pass; owned by the loop's goroutine
+	ranAt      time.Time // time of the last call of Run
 	guestLoop
 }
+
+const rareTasks = 10 * time.Millisecond
 
 type sentinel struct{ loop *loop }
 
@@ -232,9 +236,12 @@ func (g *gnetLoop) execute() {
 func (g *gnetLoop) Run(context.Context) error {
 	g.woken.Store(false)
 	g.loop.pass()
-	if !g.input.Frequent() {
-		g.poke() // a task cannot call await; after an error gnet waits by itself
+	// A task cannot call await. The way through the sentinel pays only if a long wait may follow.
+	now := time.Now()
+	if now.Sub(g.ranAt) >= rareTasks {
+		g.poke() // after an error gnet waits by itself
 	}
+	g.ranAt = now
 	return nil
 }
 

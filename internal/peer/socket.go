@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 )
 
-// socket is the TCP connection of a stream. It is outside of Go's poller, so that a frame wakes
-// only the thread that reads it. One goroutine reads, and one at a time sends.
+// socket is the TCP connection of a stream. It is outside of Go's poller, so that the solo thread
+// can read it without waking another one. One goroutine reads, and one at a time sends.
 type socket struct {
 	file  *os.File // keeps the descriptor open until the last call of raw has returned
 	raw   syscall.RawConn

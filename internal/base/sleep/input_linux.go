@@ -11,10 +11,9 @@ import (
 
 // Input waits until a descriptor is readable. One goroutine uses it.
 //
-// The descriptor must not be in Go's poller, which would wake another thread for each event. To
-// park, Input waits for an epoll instance of its own, which reports one event of the descriptor.
+// The descriptor must not be in Go's poller, which would wake a thread for each event while the solo
+// thread reads it. So Input parks on an epoll instance of its own, which reports one event of the descriptor.
 type Input struct {
-	history
 	fd    int
 	epoll *os.File
 	raw   syscall.RawConn    // raw connection of epoll
@@ -49,11 +48,6 @@ func (in *Input) Close() { _ = in.epoll.Close() }
 // Wait returns when the descriptor is readable or has ended, or with os.ErrDeadlineExceeded after
 // timeout. With 0 it waits forever.
 func (in *Input) Wait(timeout time.Duration) error {
-	defer in.end()
-	if in.begin(&spareInputs) {
-		defer spareInputs.Add(1)
-		return Poll(in.fd, unix.POLLIN, timeout)
-	}
 	var deadline time.Time
 	if timeout > 0 {
 		deadline = time.Now().Add(timeout)

@@ -3,7 +3,7 @@ package work
 import (
 	"sync"
 
-	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/base/stack"
 )
 
@@ -20,7 +20,7 @@ type Pool struct {
 	started int
 	// idle has the goroutines that wait for a job. The last one is woken first, so that a steady
 	// load keeps few of them busy.
-	idle    []*sleep.Signal
+	idle    []concurrent.Signal
 	stopped bool
 }
 
@@ -40,7 +40,7 @@ func (p *Pool) Go(job func()) {
 		return
 	}
 	p.pushLocked(job)
-	var worker *sleep.Signal
+	var worker concurrent.Signal
 	switch last := len(p.idle) - 1; {
 	case last >= 0:
 		worker, p.idle = p.idle[last], p.idle[:last]
@@ -50,7 +50,7 @@ func (p *Pool) Go(job func()) {
 	}
 	p.mu.Unlock()
 	if worker != nil {
-		worker.Set()
+		worker.Notify()
 	}
 }
 
@@ -89,7 +89,7 @@ func (p *Pool) grow() {
 
 func (p *Pool) run() {
 	stack.Grow()
-	wake := sleep.NewSignal()
+	wake := concurrent.NewSignal()
 	p.mu.Lock()
 	for {
 		for p.n == 0 {
@@ -102,7 +102,7 @@ func (p *Pool) run() {
 			p.idle = append(p.idle, wake)
 			p.idled.Broadcast()
 			p.mu.Unlock()
-			wake.Wait()
+			<-wake
 			p.mu.Lock()
 		}
 		job := p.queue[p.head]
@@ -111,7 +111,6 @@ func (p *Pool) run() {
 		p.n--
 		p.mu.Unlock()
 		job()
-		wake.Yield()
 		p.mu.Lock()
 	}
 }
@@ -132,7 +131,7 @@ func (p *Pool) Stop() {
 	p.mu.Lock()
 	p.stopped = true
 	for _, worker := range p.idle {
-		worker.Set()
+		worker.Notify()
 	}
 	p.idle = nil
 	for p.started > 0 {
