@@ -54,13 +54,14 @@ func (l *Log) SharesFlush() bool {
 	if o == nil || o.journal.durable.segment != o.list.active() {
 		return true
 	}
-	return !l.bypassesLocked(o.list.active().Size() - o.journal.durable.at)
+	return !l.bypassesLocked(o.list.active().Size()-o.journal.durable.at, false)
 }
 
 // bypassesLocked reports whether the open log should sync its own files for so many new bytes.
-func (l *Log) bypassesLocked(bytes int64) bool {
+func (l *Log) bypassesLocked(bytes int64, alone bool) bool {
 	last := &l.mu.o.journal
-	return iosched.StateOf(l.files.dir.disk).Bypasses(writepath.Flush{Bytes: bytes, Previous: last.previous, Bypassed: last.bypassed})
+	flush := writepath.Flush{Bytes: bytes, Previous: last.previous, Bypassed: last.bypassed, Alone: alone}
+	return iosched.StateOf(l.files.dir.disk).Bypasses(flush)
 }
 
 // KeepsBypassing reports, in both results, whether the next flush is Sync while the disk is congested.
@@ -129,7 +130,7 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 			break
 		}
 	}
-	takes := first >= 0 && !l.bypassesLocked(bytes)
+	takes := first >= 0 && !l.bypassesLocked(bytes, part.Alone)
 	l.mu.Unlock()
 	if !takes {
 		return taken{}, false

@@ -53,7 +53,7 @@ func (j *Journal[L, E]) collect(logs []L, committed []bool, next, room int) (res
 	j.begin()
 	most := min(room, max(threshold.Count(mostWrite), 1<<10)) // it must hold all that Take adds of one log
 	for ; next < len(logs); next++ {
-		if need, committed[next] = j.take(logs[next], next, most); need > 0 {
+		if need, committed[next] = j.take(logs[next], next, most, len(logs) == 1); need > 0 {
 			break // this log begins the next write
 		}
 	}
@@ -82,6 +82,8 @@ func (j *Journal[L, E]) begin() {
 
 // Part is the place of one log in the current write.
 type Part struct {
+	Alone bool // the commit has no other log
+
 	buf   []byte
 	start int // length of buf before the entries of this log
 	most  int // limit of the write in bytes
@@ -108,8 +110,8 @@ func (p *Part) Discard() { p.buf = p.buf[:p.start] }
 
 // take adds the new batches of a log to the write. If the write would get larger than most bytes, need
 // is the size of a write with this log alone. done means that the log has nothing new.
-func (j *Journal[L, E]) take(l L, at, most int) (need int, done bool) {
-	j.part = Part{buf: j.buf, start: len(j.buf), most: most}
+func (j *Journal[L, E]) take(l L, at, most int, alone bool) (need int, done bool) {
+	j.part = Part{Alone: alone, buf: j.buf, start: len(j.buf), most: most}
 	end, done := j.o.Take(l, &j.part)
 	j.buf = j.part.buf
 	if len(j.buf) > j.part.start {

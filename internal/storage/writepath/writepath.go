@@ -32,6 +32,9 @@ const (
 	// file therefore needs no more IOPS, and half the bandwidth. Below that the journal is also faster,
 	// because an fsync waits for several writes in a row.
 	MostJournaled = 128 << 10
+	// mostAlone replaces that limit for the only log of a commit on a fast disk. The commit saves no fsync
+	// then, and the second write of the bytes costs one producer a tenth of its peak.
+	mostAlone = 48 << 10
 	// LeastBypass is the size of a commit below which a log always returns to the journal.
 	LeastBypass = 32 << 10
 	// A latency of fewIOPS ns or more is the sign of a disk with few IOPS.
@@ -43,6 +46,7 @@ type Flush struct {
 	Bytes    int64 // new bytes
 	Previous int64 // bytes of the previous flush
 	Bypassed bool  // the previous flush was an fsync
+	Alone    bool  // no other log would share the commit
 }
 
 // Bypasses reports whether a log syncs its own file instead of using the journal.
@@ -52,11 +56,14 @@ type Flush struct {
 // ms. The mean with its previous flush counts, because producers with a full pipeline alternate between
 // large and small ones.
 func (d Disk) Bypasses(f Flush) bool {
-	if !d.Congested || !f.Bypassed {
-		return f.Bytes > d.JournalLimit()
+	switch {
+	case d.Congested && f.Bypassed:
+		limit := min(max(d.Latency*(64<<10)/1e6, LeastBypass), MostJournaled)
+		return max(f.Bytes, (f.Bytes+f.Previous)/2) > d.scaled(limit)
+	case f.Alone && !d.Limited:
+		return f.Bytes > d.scaled(mostAlone)
 	}
-	limit := min(max(d.Latency*(64<<10)/1e6, LeastBypass), MostJournaled)
-	return max(f.Bytes, (f.Bytes+f.Previous)/2) > d.scaled(limit)
+	return f.Bytes > d.JournalLimit()
 }
 
 // JournalLimit returns the most new bytes of one log that a commit writes to the journal.
