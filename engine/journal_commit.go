@@ -64,12 +64,17 @@ func (l *Log) bypassesLocked(bytes int64, alone bool) bool {
 	return iosched.StateOf(l.files.dir.disk).Bypasses(flush)
 }
 
-// KeepsBypassing reports, in both results, whether the next flush is Sync while the disk is congested.
-//
-// Deprecated: Use SharesFlush instead.
+// KeepsBypassing is for a directory in which several logs are syncing their own files. now tells whether
+// this log should do so next, and soon whether its last commit was large enough to expect that.
 func (l *Log) KeepsBypassing() (now, soon bool) {
-	now = iosched.StateOf(l.files.dir.disk).Congested && !l.SharesFlush()
-	return now, now
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	o := l.mu.o
+	if o == nil || o.journal.durable.segment != o.list.active() {
+		return false, false
+	}
+	flush := writepath.Flush{Bytes: o.list.active().Size() - o.journal.durable.at, Previous: o.journal.previous}
+	return iosched.StateOf(l.files.dir.disk).JoinsRound(flush)
 }
 
 // Commit makes everything durable that was appended to the logs before the call, with one flush for

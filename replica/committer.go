@@ -39,6 +39,10 @@ type committer struct {
 	round   []*Partition
 	taken   atomic.Int32 // partitions that workers have taken
 	workers atomic.Int32 // workers that have not ended
+	// shared means that the round has several partitions, and postponed waits for its end. Both are
+	// written under fsyncs.mu.
+	shared    atomic.Bool
+	postponed []*Partition
 
 	lateness metric.Histogram // see Lateness.Flushes
 }
@@ -111,6 +115,7 @@ func (f *Flusher) committerOf(dir *engine.Dir) *committer {
 func (c *committer) add(p *Partition) {
 	o := &c.f.o
 	switch {
+	case c.postpone(p):
 	case p.Log().SharesFlush():
 		if c.journal.add(p) && !o.Inline(c.jobs.submit) && !o.Soon(c.jobs.startCommit) {
 			c.startCommit()
@@ -120,6 +125,24 @@ func (c *committer) add(p *Partition) {
 	case c.fsyncs.add(p) && !o.Soon(c.jobs.startRound):
 		c.startRound()
 	}
+}
+
+// postpone keeps a busy partition until the running round ends, and reports whether it does. Only then is it
+// clear whether the partition has enough for the next round. The journal would take its bytes piece by
+// piece meanwhile, and so write them twice while the disk is the limit.
+func (c *committer) postpone(p *Partition) bool {
+	if !c.shared.Load() || p.Topic.Internal || p.Log().SyncsInBackground() {
+		return false
+	}
+	if _, soon := p.Log().KeepsBypassing(); !soon {
+		return false
+	}
+	c.fsyncs.mu.Lock()
+	defer c.fsyncs.mu.Unlock()
+	if c.shared.Load() {
+		c.postponed = append(c.postponed, p)
+	}
+	return c.shared.Load()
 }
 
 // startCommit gives the next commit of the journal to a worker.
@@ -231,6 +254,7 @@ func (c *committer) startRoundWith(last func(job func())) {
 	workers := min(len(c.round), syncsAtOnce)
 	c.taken.Store(0)
 	c.workers.Store(int32(workers))
+	c.setShared(workers > 1)
 	for range workers - 1 {
 		c.f.o.Go(c.jobs.syncRound)
 	}
@@ -242,7 +266,26 @@ func (c *committer) syncRound() {
 	for i := int(c.taken.Add(1)) - 1; i < len(c.round); i = int(c.taken.Add(1)) - 1 {
 		c.round[i].flush()
 	}
-	if c.workers.Add(-1) == 0 && c.fsyncs.end() {
+	if c.workers.Add(-1) > 0 {
+		return
+	}
+	c.setShared(false) // no other goroutine uses postponed until the next round starts
+	for _, p := range c.postponed {
+		if now, _ := p.Log().KeepsBypassing(); now {
+			c.fsyncs.add(p)
+		} else {
+			p.queueFlush()
+		}
+	}
+	clear(c.postponed)
+	c.postponed = c.postponed[:0]
+	if c.fsyncs.end() {
 		c.startRoundWith(c.f.o.Next)
 	}
+}
+
+func (c *committer) setShared(shared bool) {
+	c.fsyncs.mu.Lock()
+	defer c.fsyncs.mu.Unlock()
+	c.shared.Store(shared)
 }

@@ -6,7 +6,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/writepath"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -91,6 +94,37 @@ func TestRoundsOfSyncsRespondToEachRequest(t *testing.T) {
 		x.work()
 		if i := slices.IndexFunc(done, func(d *bool) bool { return *d != (failure == nil) }); i >= 0 {
 			t.Errorf("%v: request %d has no response, or a wrong one", failure, i)
+		}
+	}
+}
+
+// On a congested disk, a busy partition waits for the end of the running round. It is flushed then,
+// whether it has enough bytes for the next round or returns to the journal.
+func TestAPostponedPartitionIsFlushedAfterTheRound(t *testing.T) {
+	for _, size := range []int{10, 100 << 10} {
+		schedule := func(o *engine.DirOptions) { o.Disks = &iosched.Disks{Clock: func() int64 { return 1 }} }
+		x := newChangedPair(t, vfs.NewMem(), schedule, "min.insync.replicas", "1")
+		x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: meta.LeaderUnchanged, ISR: []int32{1}})
+		for _, size := range []int{900 << 10, 900 << 10, 900 << 10, 40 << 10} {
+			x.append(size)
+			x.work()
+		}
+		p := x.partition(1)
+		p.Log().Dir().Disk().Committed(1, 10e9, false)
+		rounds := p.committer.Load()
+		rounds.shared.Store(true) // the last worker of a round is about to end
+		rounds.fsyncs.running = true
+		rounds.workers.Store(1)
+
+		done := x.append(size)
+		x.work()
+		if *done || len(rounds.postponed) != 1 {
+			t.Fatalf("%d bytes: acknowledged %v, with %d postponed partitions", size, *done, len(rounds.postponed))
+		}
+		rounds.syncRound()
+		x.work()
+		if !*done {
+			t.Errorf("%d bytes are not acknowledged after the round", size)
 		}
 	}
 }

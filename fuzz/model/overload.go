@@ -26,11 +26,12 @@ func (w *world) overload(argument byte) {
 
 // bypassesJournal reports whether the flusher of a broker would sync the files of a durable log.
 func (w *world) bypassesJournal(p *partition) bool {
-	bypasses := !p.log.SharesFlush()
-	if w.timing.IsCongested() && bypasses {
-		w.reach("a log bypasses the journal while the disk is congested")
-	} else if w.timing.IsCongested() {
-		w.reach("a log uses the journal while the disk is congested")
+	now, soon := p.log.KeepsBypassing()
+	bypasses := now || !p.log.SharesFlush()
+	if now {
+		w.reach("a log keeps bypassing the journal")
+	} else if soon && !bypasses {
+		w.reach("a log returns to the journal while the disk is congested")
 	}
 	return bypasses
 }

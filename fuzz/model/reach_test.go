@@ -44,8 +44,8 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			an append during the sync of a segment
 			a journal write during the file work of a log
 			a roll during a flush
-			a log bypasses the journal while the disk is congested
-			a log uses the journal while the disk is congested
+			a log keeps bypassing the journal
+			a log returns to the journal while the disk is congested
 			a kill while the disk is congested
 			a power cut while the disk is congested
 			a crash after a permit for writeback while the disk is congested

@@ -35,8 +35,8 @@ const (
 	// mostAlone replaces that limit for the only log of a commit on a fast disk. The commit saves no fsync
 	// then, and the second write of the bytes costs one producer a tenth of its peak.
 	mostAlone = 48 << 10
-	// LeastBypass is the size of a commit below which a log always returns to the journal.
-	LeastBypass = 32 << 10
+	// leastBypass is the size of a commit below which a log always returns to the journal.
+	leastBypass = 32 << 10
 	// A latency of fewIOPS ns or more is the sign of a disk with few IOPS.
 	fewIOPS = 1.5e6
 )
@@ -58,12 +58,23 @@ type Flush struct {
 func (d Disk) Bypasses(f Flush) bool {
 	switch {
 	case d.Congested && f.Bypassed:
-		limit := min(max(d.Latency*(64<<10)/1e6, LeastBypass), MostJournaled)
+		limit := min(max(d.Latency*(64<<10)/1e6, leastBypass), MostJournaled)
 		return max(f.Bytes, (f.Bytes+f.Previous)/2) > d.scaled(limit)
 	case f.Alone && !d.Limited:
 		return f.Bytes > d.scaled(mostAlone)
 	}
 	return f.Bytes > d.JournalLimit()
+}
+
+// JoinsRound is for a log that needs a flush while several others sync their own files. now tells whether
+// it has enough bytes to join their next round, and soon whether its previous flush lets it expect that.
+func (d Disk) JoinsRound(f Flush) (now, soon bool) {
+	if !d.Congested {
+		return false, false
+	}
+	f.Bypassed = true
+	now = d.Bypasses(f)
+	return now, now || f.Previous >= threshold.Bytes(leastBypass)
 }
 
 // JournalLimit returns the most new bytes of one log that a commit writes to the journal.

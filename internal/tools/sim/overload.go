@@ -19,7 +19,8 @@ type OverloadResult struct {
 	Crashes int `json:"crashes"`
 	// CrashesInBypass counts the part of them at which a log would have continued to bypass the journal.
 	CrashesInBypass int `json:"crashes_in_bypass"`
-	// CrashesInRounds counts those at which several logs waited for such a flush. Their syncs run in rounds.
+	// CrashesInRounds counts those at which several logs waited for such a flush. Their syncs run in rounds,
+	// and the flushes that come during a round are postponed.
 	CrashesInRounds int `json:"crashes_in_rounds"`
 	// These count the requests for which the I/O schedulers of those brokers had granted permits.
 	WriteBacks  int64 `json:"write_back_requests"`
@@ -60,10 +61,10 @@ func (o *overload) step() {
 	}
 }
 
-// bypassingLogs returns the number of logs whose next flush bypasses the journal of a congested disk.
+// bypassingLogs returns the number of logs whose next flush continues to bypass the journal.
 func (n *node) bypassingLogs() (count int) {
 	n.table.Each(func(p *replica.Partition) bool {
-		if n.timing.IsCongested() && !p.Log().SharesFlush() && !p.Topic.Internal && p.Log().FlushedTo() < p.Log().LogEnd() {
+		if now, _ := p.Log().KeepsBypassing(); now && !p.Topic.Internal && p.Log().FlushedTo() < p.Log().LogEnd() {
 			count++
 		}
 		return true
