@@ -169,11 +169,12 @@ func TestAFetchContinuesBehindAFiller(t *testing.T) {
 			version      int16
 			offset, want int64 // want is the base offset of the first batch, or -1
 		}{
-			{"app", 11, 1, 2}, {"app", 12, 1, 2}, {"millrace-test", 11, 1, 0},
-			{"app", 11, 5, -1}, {"app", 12, 5, 4}, {"millrace-test", 11, 5, 4},
+			{"app", 11, 1, 2}, {"app", 12, 1, 2}, {"millrace-demo", 12, 1, 2}, {"millrace-cli", 12, 1, 0},
+			{"app", 10, 5, -1}, {"app", 11, 5, 4}, {"app", 12, 5, 4}, {"millrace-cli", 12, 5, 4},
 		} {
 			versions := kversion.Stable()
 			versions.SetMaxKeyVersion(int16(kmsg.Fetch), c.version)
+			versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2) // like kafka-go, the client does not name its software
 			client := b.Client(kgo.ClientID(c.clientID), kgo.MaxVersions(versions))
 			response, err := fetch.One(fetch.Position{Topic: "t", Offset: c.offset}, 1, false).RequestWith(bounded(t), client.Broker(1))
 			noError(t, err)
