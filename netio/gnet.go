@@ -57,6 +57,7 @@ type gnetLoop struct {
 	guestLoop
 }
 
+// rareTasks is the interval from which tasks count as rare.
 const rareTasks = 10 * time.Millisecond
 
 type sentinel struct{ loop *loop }

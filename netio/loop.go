@@ -56,7 +56,7 @@ type loop struct {
 	ready       []*Conn // connections that can continue with bytes that have arrived
 	closing     []*Conn
 	backlog     []continuation
-	hasWorkLeft bool  // the last pass has ended with its turn
+	hasWorkLeft bool  // the turn of the last pass was over before its work
 	event       bool  // an event of a connection began the pass
 	current     *Conn // the connection of that event
 	closeAsked  bool  // a pass that may close any connection has been requested

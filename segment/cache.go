@@ -34,7 +34,7 @@ type CacheOptions struct {
 // memory. So on a fast disk large durable appends bypass the page cache (direct.go), and other pages
 // are given back when they are on the disk (cache_sweep.go). The budget has these parts:
 //
-//   - the write buffers, which take at most half, and grow only for readers that lag
+//   - the write buffers, which take at most half, and grow for waiting batches and lagging readers
 //   - a window of up to half of the budget, with the newest pages that the leaders have written
 //   - an eighth, at most 256 MiB, for pages that were read from the disk and were just sent
 //   - an eighth for pages that were read ahead, and for copies and scans (cache_passage.go)

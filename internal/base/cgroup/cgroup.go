@@ -60,7 +60,7 @@ func Read(root fs.FS) (l Limits) {
 }
 
 // inheritedMemory returns the limit that version 1 reports for the groups above, which a container
-// cannot see. Amazon ECS sets the limit of a task there.
+// cannot see.
 func inheritedMemory(root fs.FS, name string) []float64 {
 	text, _ := fs.ReadFile(root, name)
 	_, rest, _ := strings.Cut(string(text), "hierarchical_memory_limit ")

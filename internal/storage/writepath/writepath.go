@@ -29,11 +29,11 @@ func (d Disk) PacesBackground() bool { return d.Committing && !d.Limited }
 const (
 	// MostJournaled is the largest number of new bytes of one log that a commit writes to the journal. The
 	// journal writes each byte twice, in full requests. From half a request on, an fsync of the log's own
-	// file therefore needs no more IOPS, and half the bandwidth. Below that the journal is also faster,
-	// because an fsync waits for several writes in a row.
+	// file therefore needs no more IOPS, and half the bandwidth. On a volume the journal is also faster
+	// below that, because an fsync waits for several writes in a row.
 	MostJournaled = 128 << 10
 	// mostAlone replaces that limit for the only log of a commit on a fast disk. The commit saves no fsync
-	// then, and the second write of the bytes costs one producer a tenth of its peak.
+	// then, and the second write of the bytes costs one producer a sixth of its peak.
 	mostAlone = 48 << 10
 	// leastBypass is the size of a commit below which a log always returns to the journal.
 	leastBypass = 32 << 10
