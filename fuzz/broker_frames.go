@@ -16,7 +16,9 @@ import (
 
 // target is the broker that all inputs of the process share. Its state carries over from one input
 // to the next.
-var target struct {
+var target sharedBroker
+
+type sharedBroker struct {
 	sync.Once
 	addr string
 	// login is the address of a listener with SASL.
@@ -56,14 +58,17 @@ func targetAddr(t T) string {
 	return target.addr
 }
 
-// Stop stops the broker that BrokerFrame has started, if any. No target may run after it.
+// Stop stops the broker that BrokerFrame has started, if any. No target may run beside it. A later
+// one starts a new broker.
 func Stop() error {
 	if target.node == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
-	return errors.Join(target.node.Shutdown(ctx), os.RemoveAll(target.dir))
+	err := errors.Join(target.node.Shutdown(ctx), os.RemoveAll(target.dir))
+	target = sharedBroker{}
+	return err
 }
 
 // probe is an ApiVersions request with the correlation id 77.

@@ -1,8 +1,6 @@
 package fuzz
 
 import (
-	"fmt"
-	"os"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,17 +8,18 @@ import (
 	"github.com/millrace/millrace/fuzz/blind"
 )
 
-// TestMain stops the broker that BrokerFrame and LoginFrames share.
-func TestMain(m *testing.M) {
-	code := m.Run()
-	if err := Stop(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		code = 1
-	}
-	os.Exit(code)
+// stopBrokerAfter stops the shared broker when a target ends. Otherwise the allocations of its timers
+// would count for the inputs of later targets.
+func stopBrokerAfter(f *testing.F) {
+	f.Cleanup(func() {
+		if err := Stop(); err != nil {
+			f.Error(err)
+		}
+	})
 }
 
 func FuzzBrokerFrame(f *testing.F) {
+	stopBrokerAfter(f)
 	format := kmsg.NewRequestFormatter(kmsg.FormatterClientID("fuzz"))
 	for _, key := range []int16{0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18, 19, 20, 21, 22, 23, 32, 33, 35, 37, 42, 43, 44, 45, 46, 47, 60, 64, 69, 75} {
 		req := kmsg.RequestForKey(key)

@@ -36,6 +36,7 @@ func FuzzJAASLine(f *testing.F) {
 }
 
 func FuzzLoginFrames(f *testing.F) {
+	stopBrokerAfter(f)
 	versions := []byte{0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff}
 	handshake := func(version byte) []byte {
 		return append([]byte{0, 17, 0, version, 0, 0, 0, 2, 0xff, 0xff, 0, 5}, "PLAIN"...)
