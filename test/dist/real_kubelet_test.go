@@ -241,7 +241,7 @@ func TestKubeletOldVolumesWithANewSecret(t *testing.T) {
 	}
 	r.uninstall()
 	r.set(quickDNS)
-	const warning = "the cluster refuses the password in the secrets"
+	const warning = "the cluster refuses the password that this node hands out"
 	r.awaitLog("millrace-0", warning)
 	if err := try(command("kubectl exec millrace-0 -- /millrace topic list")); err == nil {
 		t.Fatal("the new password works without any step")

@@ -27,7 +27,7 @@ func TestAllNodesNameALostMajority(t *testing.T) {
 
 func TestEachStartWarnsOfANewPasswordInTheSecrets(t *testing.T) {
 	t.Parallel()
-	const warning = "the cluster refuses the password in the secrets"
+	const warning = "the cluster refuses the password that this node hands out"
 	secrets := filepath.Join(t.TempDir(), "secrets")
 	commands(t).Must(0, "cluster secrets "+secrets)
 	n := brokertest.NewNode(t, binary.Path(t), "--data-dir", t.TempDir(), "--port", "0", "--secrets", secrets).

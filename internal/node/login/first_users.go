@@ -104,8 +104,9 @@ func warnOfSecurePassword(im *meta.Image, log *slog.Logger, path string) {
 	text, _ := textfile.Read(path) // it may have been deleted
 	user, password, _ := strings.Cut(strings.TrimSuffix(text, "\n"), ":")
 	if _, differs := compareScramPassword(im, user, sasl.Secret(password)); differs && !strings.Contains(password, "\n") {
-		log.Warn("the cluster refuses the password in the secrets and in client.env, because it keeps the one in its metadata", "user", user,
-			"remedy", "log in with the old password, and run millrace user add "+user+" --replace; without it, see docs/security.md#a-lost-password")
+		log.Warn("the cluster refuses the password that this node hands out to clients, because its metadata has another one", "user", user,
+			"remedy", "put the cluster's password into admin-password of the secrets, or without --secrets into "+path+" and client.env; "+
+				"or log in with it, and run millrace user add "+user+" --replace; if it is lost, see docs/security.md#a-lost-password")
 	}
 }
 
