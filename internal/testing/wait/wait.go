@@ -30,7 +30,8 @@ func ForNoError(t testing.TB, what string, check func() error) {
 	t.Helper()
 	start := time.Now()
 	for {
-		late := time.Since(start) > Limit // read before the check, so a pause of the machine gets one more check
+		began := time.Now()
+		late := began.Sub(start) > Limit // read before the check, so a pause of the machine gets one more check
 		err := check()
 		if err == nil {
 			return
@@ -39,6 +40,8 @@ func ForNoError(t testing.TB, what string, check func() error) {
 			t.Fatalf("waited %v for %s: %v", Limit, what, err)
 		}
 		// The pause is a tenth of the time so far. A short wait ends soon, and a long one costs little.
-		time.Sleep(min(max(time.Since(start)/10, time.Millisecond), 100*time.Millisecond))
+		pause := min(max(time.Since(start)/10, time.Millisecond), 100*time.Millisecond)
+		// A costly check, such as one that starts a process, leaves the cores to the others most of the time.
+		time.Sleep(max(pause, min(3*time.Since(began), 300*time.Millisecond)))
 	}
 }
