@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -181,7 +180,7 @@ func TestACopyHasTheRetentionOfTheOldFiles(t *testing.T) {
 // Release 0.3.0, the first with backups, has made the backup, and runs the broker.
 func TestABackupOfRelease0_3_0IsRestoredAndContinued(t *testing.T) {
 	t.Parallel()
-	old, dir := binary.Release(t, "0.3.0"), t.TempDir()
+	old, dir := releaseBinary(t, "0.3.0"), t.TempDir()
 	runOld := func(args ...string) {
 		t.Helper()
 		brokertest.Tool{T: t, Program: old}.Succeed("", args...)

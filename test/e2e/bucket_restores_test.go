@@ -118,7 +118,7 @@ func TestTwoRestoresOfOneBackupKeepEachOthersObjects(t *testing.T) {
 			}
 			program, bucket := binary.Path(t), t.TempDir()
 			if c.release != "" {
-				program = binary.Release(t, c.release)
+				program = releaseBinary(t, c.release)
 			}
 			url := "file://" + bucket
 			original := newBucketUser(t, program, bucket, c.nodes).create()
@@ -168,7 +168,7 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 			t.Parallel()
 			bucket := t.TempDir()
 			url := "file://" + bucket
-			u := newBucketUser(t, binary.Release(t, "0.4.0"), bucket, 1).create()
+			u := newBucketUser(t, anyReleaseBinary(t, "0.4.0"), bucket, 1).create()
 			id := regexp.MustCompile(`cluster +(\S+),`).FindStringSubmatch(u.tool().Must(0, "backup "+url, "referring"))[1]
 			u.write(3, "d")
 			end(u.nodes[0])
@@ -188,7 +188,7 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 
 			// The node has used nothing that is new, so it can go back.
 			u.nodes[0].Stop()
-			u.nodes[0].Command[0] = binary.Release(t, "0.4.0")
+			u.nodes[0].Command[0] = anyReleaseBinary(t, "0.4.0")
 			wantValues(t, u.nodes[0].StartAndAwait().Kafka, "t", "d e")
 		})
 	}
@@ -197,7 +197,7 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 // The controller is one of the two nodes of 0.4.0, which would accept the change.
 func TestTieringStaysOnWhileNodesOfRelease0_4_0Run(t *testing.T) {
 	t.Parallel()
-	u := newBucketUser(t, binary.Release(t, "0.4.0"), t.TempDir(), 3).create()
+	u := newBucketUser(t, releaseBinary(t, "0.4.0"), t.TempDir(), 3).create()
 	upgraded := u.nodes[2]
 	brokertest.StopAll(upgraded)
 	u.tool().Until(0, "topic create other -p 1 -r 1") // the other nodes have a controller

@@ -153,11 +153,9 @@ func (f *fleet) expectEven(nodes int, voters ...int) {
 // disk, and is restarted. In the second case commands and nodes are killed in the middle of the steps.
 func TestAClusterOutlivesItsFounders(t *testing.T) {
 	t.Parallel()
+	effort.OnlyFull(t, "it tells in one long story what shorter tests check step by step")
 	t.Run("undisturbed", func(t *testing.T) { outliveFounders(t, false) })
-	t.Run("with kills", func(t *testing.T) {
-		effort.OnlyFull(t, "it runs the same story again, with many more commands")
-		outliveFounders(t, true)
-	})
+	t.Run("with kills", func(t *testing.T) { outliveFounders(t, true) })
 }
 
 // Both commands plan to hand their vote to node 4.

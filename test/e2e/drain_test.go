@@ -233,10 +233,9 @@ func TestTheFirstDiskLeavesASecureNode(t *testing.T) {
 
 // Beside a node of 0.3.0, * works as before, and a cordon in a file works on its own node.
 func TestCordonsDuringAnUpgrade(t *testing.T) {
-	effort.OnlyFull(t, "it builds release 0.3.0")
 	t.Parallel()
 	a, b := t.TempDir(), t.TempDir()
-	cluster := brokertest.NewCluster(t, binary.Release(t, "0.3.0"), []string{"", a + "," + b, ""})
+	cluster := brokertest.NewCluster(t, releaseBinary(t, "0.3.0"), []string{"", a + "," + b, ""})
 	brokertest.StartAll(cluster.Nodes...)
 	upgrade := func(i int, settings ...string) {
 		cluster.Nodes[i].Stop()

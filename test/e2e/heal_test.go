@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/filler"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/segment"
@@ -329,7 +330,7 @@ func TestALossIsAcceptedInAClusterWithTheLastRelease(t *testing.T) {
 // The leader needs the start of its missing range in one case, and the end in the other one.
 func TestOnlyTheOffsetsThatAllReplicasLackAreGivenUp(t *testing.T) {
 	t.Parallel()
-	for first := range 2 {
+	for first := range effort.Pick(1, 2) {
 		t.Run(fmt.Sprint("node ", first+1, " lacks the first segment"), func(t *testing.T) {
 			t.Parallel()
 			c := newHealing(t, prepareThree(t), 1, 2)

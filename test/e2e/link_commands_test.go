@@ -18,7 +18,7 @@ func TestLinkCommands(t *testing.T) {
 
 func TestLinkCommandsNameTheRemedyForAnEarlierRelease(t *testing.T) {
 	t.Parallel()
-	node := brokertest.NewNode(t, binary.Release(t, "0.5.0"), "--port", "0", "--data-dir", t.TempDir()).StartAndAwait()
+	node := brokertest.NewNode(t, releaseBinary(t, "0.5.0"), "--port", "0", "--data-dir", t.TempDir()).StartAndAwait()
 	tool := commands(t, "-b", node.Kafka)
 	tool.Expect(1, "link create old --from "+node.Kafka, "earlier release", "upgrade all nodes")
 	tool.Until(0, "cluster health")

@@ -193,7 +193,7 @@ func TestLinkAndBackupKeepWhatAnEarlierReleaseHasLost(t *testing.T) {
 	t.Parallel()
 	source := newLinkCluster(t, 1)
 	node := source.Nodes[0]
-	node.Command[0] = binary.Release(t, "0.5.0")
+	node.Command[0] = releaseBinary(t, "0.5.0")
 	p := startLinkPair(t, source, newLinkCluster(t, 1))
 	for _, topic := range []string{"removed", "first", "trimmed"} {
 		createTopic(t, p.SourceAdmin, 1, 1, map[string]*string{"segment.bytes": new("1048576")}, topic)

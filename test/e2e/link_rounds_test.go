@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
@@ -119,6 +120,7 @@ func TestLinkSurvivesAKillOfTheActingBroker(t *testing.T) {
 			t.Parallel()
 			target := newLinkCluster(t, 3)
 			if separate {
+				effort.OnlyFull(t, "repeats the steps with another setting")
 				target = brokertest.NewSeparateCluster(t, binary.Path(t), 3, 1, brokertest.NoDemotion, "offsets.topic.num.partitions=3")
 			}
 			p := startLinkPair(t, newLinkCluster(t, 1), target)

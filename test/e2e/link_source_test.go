@@ -91,7 +91,7 @@ func TestLinksWaitForTheLastNodeOfRelease0_5_0(t *testing.T) {
 	t.Parallel()
 	target := newLinkCluster(t, 3)
 	for _, node := range target.Nodes {
-		node.Command[0] = binary.Release(t, "0.5.0")
+		node.Command[0] = releaseBinary(t, "0.5.0")
 	}
 	p := startLinkPair(t, newLinkCluster(t, 1), target)
 	upgrade := func(node *brokertest.Node) {

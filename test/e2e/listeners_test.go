@@ -18,7 +18,6 @@ import (
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
-	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -249,7 +248,6 @@ func TestABrokerWithoutTheListenerIsNoController(t *testing.T) {
 }
 
 func TestListenersDoNotChangeBesideAnOlderRelease(t *testing.T) {
-	effort.OnlyFull(t, "it upgrades three nodes")
 	t.Parallel()
 	c := brokertest.NewCluster(t, releaseBinary(t, "0.3.0"), make([]string, 3))
 	c.Start(0, 1, 2)

@@ -379,7 +379,7 @@ func TestAClusterChangesItsMechanismNodeByNode(t *testing.T) {
 func TestContainersWithSCRAMAreUpgradedNodeByNode(t *testing.T) {
 	effort.OnlyFull(t, "it restarts each node of a cluster several times")
 	t.Parallel()
-	c := &loginCluster{Cluster: brokertest.NewCluster(t, binary.Release(t, "0.3.0"), make([]string, 3),
+	c := &loginCluster{Cluster: brokertest.NewCluster(t, releaseBinary(t, "0.3.0"), make([]string, 3),
 		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INNER:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name=INNER",
 		"sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
 		"listener.name.inner.scram-sha-512.sasl.jaas.config="+scramLine("node", "node-secret"))}

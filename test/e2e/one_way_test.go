@@ -219,7 +219,7 @@ func TestNodesWorkWhenAControllerPortIsBlocked(t *testing.T) {
 func TestABrokerWithoutMetadataIsFencedOnce(t *testing.T) {
 	effort.OnlyFull(t, "it waits for time limits of the nodes")
 	t.Parallel()
-	now, old := binary.Path(t), binary.Release(t, "0.4.0")
+	now, old := binary.Path(t), releaseBinary(t, "0.4.0")
 	for _, test := range []struct {
 		name, brokers, controller string
 		block                     func(*portFilter)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -58,7 +59,7 @@ func TestDataOfRelease0_7_0(t *testing.T) {
 }
 
 func openDataOf(t *testing.T, release string) {
-	old := releaseBinary(t, release)
+	old := anyReleaseBinary(t, release)
 	for _, c := range []struct {
 		name    string
 		end     func(*broker)
@@ -70,8 +71,8 @@ func openDataOf(t *testing.T, release string) {
 		{"kill, no transaction indexes", (*broker).Kill, "*.txnindex"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.name != "kill" && release > "0.2.0" && release < "0.7.0" {
-				effort.OnlyFull(t, "repeats a case of the releases before and after it")
+			if c.name != "kill" && release != binary.LastRelease() {
+				effort.OnlyFull(t, "repeats a case of the last release")
 			}
 			dir := t.TempDir()
 			b := newBroker(t, "--port", "0", "--data-dir", dir)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/testing/brokertest"
-	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/meta"
 )
@@ -42,12 +41,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"} {
-		t.Run(release, func(t *testing.T) {
-			if release == "0.5.0" {
-				effort.OnlyFull(t, "repeats the steps of the releases before and after it")
-			}
-			upgradeNodeByNode(t, release)
-		})
+		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
 

@@ -22,6 +22,12 @@ var releases string
 
 var errNoHistory = errors.New("its commit is not in this clone, or git is missing; git fetch --unshallow brings the commit")
 
+// LastRelease returns the number of the latest release.
+func LastRelease() string {
+	words := strings.Fields(releases)
+	return words[len(words)-2]
+}
+
 // Release returns the binary of an earlier release, such as "0.3.0". The first call on a machine
 // builds it from the history of the repository, and keeps it in millrace-test below
 // os.UserCacheDir. Release skips the test if the history is missing.
