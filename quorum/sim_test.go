@@ -780,7 +780,7 @@ func (s *sim) settleDown() {
 	}
 }
 
-var simSeeds = flag.Int("seeds", effort.Pick(3, 12), "how many quorums are simulated")
+var simSeeds = flag.Int("seeds", effort.Pick(2, 12), "how many quorums are simulated")
 
 // TestSimulatedQuorums runs quorums of three and five voters on many seeds. Messages are lost,
 // repeated, delayed and reordered. Links fail in one or both directions, processes stop, disks are

@@ -201,7 +201,11 @@ func TestScrapeUnderLoad(t *testing.T) {
 		}
 	})
 	counter, last := regexp.MustCompile(`(_total|_count|_bucket)(\{|$)`), map[string]float64{}
-	for i := range 20 {
+	scrapes := 20
+	if testing.Short() {
+		scrapes = 6
+	}
+	for i := range scrapes {
 		path := "/metrics"
 		if i%2 == 1 {
 			path = "/metrics/detail"

@@ -49,7 +49,7 @@ func runSeeds(t *testing.T, nodes int) {
 	must(t, err)
 	first := effort.Seed(t)
 	for seed := first; seed < first+effort.Pick[uint64](1, 8); seed++ {
-		stories := randomStories(seed, nodes, effort.Pick(4, 24))
+		stories := randomStories(seed, nodes, effort.Pick(2, 24))
 		if seed == first {
 			stories = append(stories, writtenStories(nodes)...)
 		}

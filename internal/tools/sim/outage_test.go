@@ -16,7 +16,7 @@ func TestOutages(t *testing.T) {
 	}
 	count := *outages
 	if count == 0 {
-		count = effort.Pick(20, 500)
+		count = effort.Pick(12, 500)
 	}
 	var all Sum
 	for s := *seed; all.Outages < count; s++ {

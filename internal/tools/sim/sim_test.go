@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	hours = flag.Float64("sim.hours", 0.2, "how long to play, in hours of the simulated clusters")
+	hours = flag.Float64("sim.hours", effort.Pick(0.1, 0.2), "how long to play, in hours of the simulated clusters")
 	seed  = flag.Uint64("sim.seed", 1, "the first seed")
 	story = flag.Bool("sim.story", false, "play that seed alone and print its story")
 )

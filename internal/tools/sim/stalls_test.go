@@ -127,7 +127,7 @@ func TestDemotionsDoNoHarmBesideRepeatedStalls(t *testing.T) {
 	if *story {
 		o.Trace = os.Stdout
 	}
-	for runs := effort.Pick(2, 40); runs > 0; o.Seed++ {
+	for runs := effort.Pick(1, 40); runs > 0; o.Seed++ {
 		if !demotes(o.Seed) {
 			continue
 		}

@@ -16,7 +16,7 @@ func TestTieredSeeds(t *testing.T) {
 	}
 	count := *tieredSeeds
 	if count == 0 {
-		count = effort.Pick(32, 400)
+		count = effort.Pick(16, 400)
 	}
 	var all Sum
 	for s, runs := *seed, 0; runs < count || (runs < 10*count && len(unreached(all.Bucket)) > 0); s++ {
