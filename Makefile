@@ -191,41 +191,20 @@ SINGLE := $(SINGLE)|internal/(base/(diskspace|invariant|javaregexp|notation)|clu
 
 CONCURRENT = $$($(GO) list ./... | grep -vE '/($(SINGLE))$$') ./internal/storage/iosched
 
-# race-quick also leaves out the tools, the schema formats, and long tests that run the jobs of a log in their own goroutine.
-TOOLS   := millrace/(bench.*|kafkatest|test/.*|internal/(tools|schemas)/.*)
-STEPPED := TestBatchesThatOnlyTheJournalHasSurvive|TestCopiesAndScansStayInTheBudget|TestJournalAfterChangesOfALog|TestJournalCrash.*|.*WithSubmits
-STEPPED := $(STEPPED)|TestRefusalsTakeNothingOffline|TestNoCrashDuringADeletionLooksLikeDamage|TestBatchesInBuffersAreNotMarkedAsWritten
-STEPPED := $(STEPPED)|TestAnOfflineLogKeepsItsCommittedBatches|TestALogWithoutReplicasSaysWhatItHasLost|TestWhatEndsTheDirectPath
-STEPPED := $(STEPPED)|TestALackOfDescriptorsTakesNothingOffline|TestAFlippedBitInTheMiddleOfTheLastSegmentLeavesTheLogOnline|TestRecordsReplaceAFillerInOneStep
-STEPPED := $(STEPPED)|TestAReaderAtTheEndChecksOnlyItsOffsets|TestRecordsReplaceARestoredCommitMarker|TestATransactionWithALostMarkerIsRefusedAndThenAborted
-STEPPED := $(STEPPED)|TestAFillerStaysAloneInItsSegmentAndAgesWithTheNextOne|TestAReaderWaitsOnlyForItsTransactions|Test.*OnAnOverloadedDisk
-STEPPED := $(STEPPED)|TestACommitTakesAllSegmentsOfALogOrNone|TestALogMayEndInsideAFiller|TestARepairKeepsThePartsThatASourceHas|TestALiveProducerIsNotEvicted
-STEPPED := $(STEPPED)|TestTruncatedRecordsAreKeptThroughAPowerCut|TestSumsEndWithATruncation|TestHealedTransactionsKeepTheirOutcome
-STEPPED := $(STEPPED)|TestTransactionIndexIsRebuiltOnAFullDisk|TestAnIndexStaysDistrustedUntilItsReplay|TestARepairTakesOnlyTheDamagedPartOfAFiller
-STEPPED := $(STEPPED)|TestAMissingOldSegmentIsDamage|TestTornSubmittedWrites|TestAnAcceptanceSurvivesAPowerCutAtEachStep|TestATrimDeletesWholeSegmentsDurably
-STEPPED := $(STEPPED)|TestARepairSurvivesAPowerCut|TestDeletedRecordsStayDeletedWithoutTheTable|TestCrashAtEveryWriteToTheJournal
-STEPPED := $(STEPPED)|TestLimitedFlowsGetMoreStreamsUntilTheLoadEnds|TestACopyFillsTheLinkBehindInSyncPartitions|TestBuffersOfAFollowerDoNotCount
-STEPPED := $(STEPPED)|TestStreamsThatShareAFullLinkEndAgain|TestProducersDoNotStarveACopy|TestOneStreamStaysAlone|TestTwoPartitionsThatNeverPauseGetAStreamEach
-STEPPED := $(STEPPED)|TestOnePartitionFillsALongPath|TestCopiesUseSeveralStreams|TestThrottledReplicas|TestCopiesOnSeveralStreamsKeepTheQueueOfALinkShort
-STEPPED := $(STEPPED)|TestAThrottleHoldsForTheSumOfTheStreams
-# It also leaves out tests that reach a limit of size or compare a document, on paths that smaller tests take, too.
-LARGE := TestGroupRequestsAreBounded|TestDescribeTopicPartitionsIsBounded|TestCreateTopicsWithTenThousandPartitions|TestSlowReader
-LARGE := $(LARGE)|TestAProduceOfManyTopicsKeepsItsOrderOverTurns|TestPageOfMetricsIsCurrent|TestAlertsAndDashboardUseExistingMetrics
-# These take ten seconds or more with the detector, which sees their goroutines in shorter tests, too.
-LARGE := $(LARGE)|TestSumsOverThreeNodes|TestLagsOverThreeNodes|TestARestartedNodeIsInSyncOnlyAfterItHasCaughtUp|TestWhichBatchesBypassThePageCache
-LARGE := $(LARGE)|TestAMissingOrDamagedObjectIsACorruptMessage|TestUncleanElectionsOfLeaderlessPartitions|TestCacheFilesMayBeRemovedOrEmptiedByHand
-LARGE := $(LARGE)|TestEverySettingAtItsLargestValue|TestEachRequestNeedsItsRights|TestTenThousandGroups|TestATopicIsCopiedExactlyOnce
-LARGE := $(LARGE)|TestRecordsThatWouldContradictTheLogDoNotReturn|TestADamagedIndexHidesNoBatch
+# race-quick also leaves out the tools, the packages whose goroutines it sees in the tests of broker, and the costly tests in a list.
+TOOLS   := millrace/(bench.*|kafkatest|test/.*|internal/tools/.*)
+HELPERS := internal/((schemas|security|config)(/.*)?|base/(stack|tcpport)|cluster/(leftbehind|ownname|wallclock))
+HELPERS := $(HELPERS)|internal/node/(clusterlink/source|diagnosis|login|observe|oldclients|upkeep)
 
-race-quick compile-race: SINGLE := $(SINGLE)|$(TOOLS)
-race-quick: ALONE := $(ALONE)|$(STEPPED)|$(LARGE)
-race-quick: race ## like race, for the broker's packages only
+race-quick compile-race: SINGLE := $(SINGLE)|$(TOOLS)|$(HELPERS)
+race-quick: ALONE += $(shell sed -n 's/^Test/|&/p' .ci/race-later.txt)
+race-quick: race ## like race, for the broker's packages and without the costly tests
 
 # Only the test binaries are built with cgo. gotestsum and the go commands that tests start use the packages that are already compiled.
 # By default the race detector sleeps for a second at the end of each package.
 race: build ## test the concurrent packages with the race detector (needs a C compiler)
-	$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED) GORACE=atexit_sleep_ms=50' \
-	  -short -vet=off -count=1 -skip '^($(ALONE))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
+	@$(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) --raw-command -- env CGO_ENABLED=1 $(GO) test -json -race -exec 'env CGO_ENABLED=$(CGO_ENABLED) GORACE=atexit_sleep_ms=50' \
+	  -short -vet=off -count=1 -skip '^($(subst $() ,,$(ALONE)))$$' -timeout 25m $(TESTFLAGS) $(CONCURRENT)
 
 # These targets fill the build cache for the tests, race-quick and compat-quick, so that no compiler competes with a test.
 compile-tests:
@@ -277,7 +256,7 @@ soak: ## the full figures, 35 minutes: KILLS (200) kills -9 under load and under
 
 COMPAT = $(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON)) -- -tags compat -vet=off -count=1 -timeout 40m ./test/compat
 # `make test-all` runs the examples in Go.
-EXAMPLES = $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=-examples.json)) -- -tags compat -vet=off -count=1 -run '^Test(Python|Java)$$' ./examples
+EXAMPLES = $(WITH_BINARY) $(GOTESTSUM) $(if $(JSON),--jsonfile $(JSON:.json=-examples.json)) -- -tags compat -vet=off -count=1 -run '^Test(Python|Java)$$' ./examples
 
 compat: build ## third-party clients and tools against the real binary, compared with Apache Kafka (installs them first)
 	@test/compat/setup.sh
@@ -292,8 +271,9 @@ QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestBucketOfRclon
 
 compat-quick: build ## a share of compat without a Kafka broker: Java, librdkafka, franz-go, Kafka's tools, and the stored answers of Kafka
 	@test/compat/setup.sh quick
-	$(COMPAT) -run '^($(QUICK_TESTS))$$' -parallel 4 -only kcat,franz-go,confluent-kafka -diff.stored -daily-use 0 $(COMPATFLAGS)
-	$(EXAMPLES)
+	$(EXAMPLES) & \
+	  $(COMPAT) -run '^($(QUICK_TESTS))$$' -parallel 4 -only kcat,franz-go,confluent-kafka -records 5000 -diff.stored -daily-use 0 $(COMPATFLAGS); \
+	  status=$$?; wait $$! && exit $$status
 
 compat-answers: build ## ask a live Kafka, and renew its stored answers in test/compat/testdata/kafka
 	@test/compat/setup.sh quick
