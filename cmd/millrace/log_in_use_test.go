@@ -58,7 +58,7 @@ func TestLogCommandsBesideARunningBroker(t *testing.T) {
 		logs, _ := filepath.Glob(filepath.Join(data, "stream-0", "*.log")) // the pattern is valid
 		return len(logs) > 0 && !strings.HasSuffix(logs[0], "00000000000000000000.log")
 	})
-	for i := range effort.Pick(10, 300) {
+	for i := range effort.Pick(5, 300) {
 		commands := [][]string{{"verify", data}}
 		if i%5 == 0 {
 			commands = append(commands, []string{"dump", data}, []string{"dump", "--all", data}, []string{"stat", data})

@@ -173,7 +173,7 @@ func TestBackupsOfAllReleasesAreRestoredAndContinued(t *testing.T) {
 	for release, flags := range map[string]string{"0.3.0": "", "0.4.0": "", "0.5.0": "", "0.6.0": "", "0.7.0": " --keep 7d"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
-			program, dir := anyReleaseBinary(t, release), t.TempDir()
+			program, dir := releaseBinary(t, release), t.TempDir()
 			node := brokertest.NewNode(t, program, "--port", "0", "--data-dir", t.TempDir()).Set("millrace.admin.listener=off").StartAndAwait()
 			old, now := brokertest.Tool{T: t, Program: program}, commands(t)
 			backup := "backup " + dir + flags + " -b " + node.Kafka

@@ -114,7 +114,7 @@ func TestTwoRestoresOfOneBackupKeepEachOthersObjects(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if name == "one node" {
-				effort.OnlyFull(t, "the other cases also have a single node, and restores by this build")
+				effort.OnlyFull(t, "repeats the steps of two nodes")
 			}
 			program, bucket := binary.Path(t), t.TempDir()
 			if c.release != "" {
@@ -168,7 +168,7 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 			t.Parallel()
 			bucket := t.TempDir()
 			url := "file://" + bucket
-			u := newBucketUser(t, anyReleaseBinary(t, "0.4.0"), bucket, 1).create()
+			u := newBucketUser(t, releaseBinary(t, "0.4.0"), bucket, 1).create()
 			id := regexp.MustCompile(`cluster +(\S+),`).FindStringSubmatch(u.tool().Must(0, "backup "+url, "referring"))[1]
 			u.write(3, "d")
 			end(u.nodes[0])
@@ -188,7 +188,7 @@ func TestTheBucketOfRelease0_4_0OpensWhole(t *testing.T) {
 
 			// The node has used nothing that is new, so it can go back.
 			u.nodes[0].Stop()
-			u.nodes[0].Command[0] = anyReleaseBinary(t, "0.4.0")
+			u.nodes[0].Command[0] = releaseBinary(t, "0.4.0")
 			wantValues(t, u.nodes[0].StartAndAwait().Kafka, "t", "d e")
 		})
 	}

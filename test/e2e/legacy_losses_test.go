@@ -89,7 +89,7 @@ func TestLossesOfRelease0_6_0(t *testing.T) {
 	for _, wasAccepted := range []bool{false, true} {
 		t.Run(fmt.Sprint("accepted=", wasAccepted), func(t *testing.T) {
 			t.Parallel()
-			dir, old := t.TempDir(), anyReleaseBinary(t, "0.6.0")
+			dir, old := t.TempDir(), releaseBinary(t, "0.6.0")
 			b := brokertest.NewNode(t, old, "--port", "0", "--data-dir", dir)
 			loseRecords(t, b, dir)
 			appendToAll(t, b.StartAndAwait(), "a", segmentsOfRecords)

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -59,7 +58,7 @@ func TestDataOfRelease0_7_0(t *testing.T) {
 }
 
 func openDataOf(t *testing.T, release string) {
-	old := anyReleaseBinary(t, release)
+	old := releaseBinary(t, release)
 	for _, c := range []struct {
 		name    string
 		end     func(*broker)
@@ -71,8 +70,8 @@ func openDataOf(t *testing.T, release string) {
 		{"kill, no transaction indexes", (*broker).Kill, "*.txnindex"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.name != "kill" && release != binary.LastRelease() {
-				effort.OnlyFull(t, "repeats a case of the last release")
+			if c.name != "kill" && release < "0.7.0" {
+				effort.OnlyFull(t, "repeats a case of a later release")
 			}
 			dir := t.TempDir()
 			b := newBroker(t, "--port", "0", "--data-dir", dir)

@@ -54,7 +54,7 @@ func TestSchemasOfRelease0_4_0(t *testing.T) {
 	for name, end := range map[string]func(*broker){"stop": (*broker).Stop, "kill": (*broker).Kill} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			old := brokertest.NewNode(t, anyReleaseBinary(t, "0.4.0"), "--schemas", "--port", "0", "--data-dir", dir).StartAndAwait()
+			old := brokertest.NewNode(t, releaseBinary(t, "0.4.0"), "--schemas", "--port", "0", "--data-dir", dir).StartAndAwait()
 			stored := registerAllTypes(registryOf(old))
 			descriptor := askForSchema(registryOf(old), "GET /subjects/batch/versions/1?format=serialized", "")
 			brokertest.Produce(t, old.Client(kgo.AllowAutoTopicCreation()), nestedRecord("events", stored[0].ID, 1), nestedRecord("events", stored[0].ID, 2))

@@ -17,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
 	"github.com/millrace/millrace/internal/testing/effort"
@@ -118,7 +117,7 @@ func (f *follower) end(sent []uint64) {
 // and no record is lost.
 func TestAPlaintextClusterIsSecuredWithoutAStop(t *testing.T) {
 	t.Parallel()
-	old := releaseBinary(t, effort.Pick(binary.LastRelease(), "0.1.0"))
+	old := releaseBinary(t, effort.Pick("0.2.0", "0.1.0"))
 	steps := documentedSteps(t)
 	if len(steps) != 3 {
 		t.Fatalf("the section has %d steps with settings or commands", len(steps))

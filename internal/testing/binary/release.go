@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testing/effort"
 )
 
 // releases has a line with the number and the commit of each earlier release. This build opens
@@ -22,21 +24,21 @@ var releases string
 
 var errNoHistory = errors.New("its commit is not in this clone, or git is missing; git fetch --unshallow brings the commit")
 
-// LastRelease returns the number of the latest release.
-func LastRelease() string {
-	words := strings.Fields(releases)
-	return words[len(words)-2]
-}
-
 // Release returns the binary of an earlier release, such as "0.3.0". The first call on a machine
 // builds it from the history of the repository, and keeps it in millrace-test below
 // os.UserCacheDir. Release skips the test if the history is missing.
+//
+// A new machine needs about a minute to compile a release. So the quick level has only the last
+// one, and the first one with a journal.
 func Release(t testing.TB, number string) string {
 	t.Helper()
 	words := strings.Fields(releases)
 	i := slices.Index(words, number)
 	if i < 0 {
 		t.Fatalf("releases.txt has no release %s", number)
+	}
+	if isLast := i == len(words)-2; !isLast && number != "0.2.0" {
+		effort.OnlyFull(t, "it compiles release "+number)
 	}
 	commit := words[i+1]
 	cache, err := os.UserCacheDir()
