@@ -18,6 +18,7 @@ import (
 // does not know such a stop. It serves the directory, and this release frees what remains.
 func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 	t.Parallel()
+	old := releaseBinary(t, "0.3.0")
 	const huge = 1 << 40 // holes take no space, but their removal takes the same steps
 	dir := t.TempDir()
 	b := start(t, dir, 0, "log.segment.delete.delay.ms=200")
@@ -69,7 +70,7 @@ func TestRelease0_3_0ServesADirectoryWithTrash(t *testing.T) {
 		}
 	}
 
-	for _, program := range []string{releaseBinary(t, "0.3.0"), millrace} {
+	for _, program := range []string{old, millrace} {
 		b.Command[0] = program
 		b.StartAndAwait()
 		client := b.Client()

@@ -289,7 +289,7 @@ func TestTwoFullFillersSurviveRestartsAndReplication(t *testing.T) {
 }
 
 // Node 1 accepts the loss, and the other replica runs the other release.
-func TestALossIsAcceptedInAClusterWithTheLastRelease(t *testing.T) {
+func TestALossIsAcceptedInAClusterWithRelease0_6_0(t *testing.T) {
 	t.Parallel()
 	old := releaseBinary(t, "0.6.0")
 	for oldNode := range 2 {

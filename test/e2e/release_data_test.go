@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/millrace/millrace/internal/testing/brokertest"
-	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -70,9 +69,6 @@ func openDataOf(t *testing.T, release string) {
 		{"kill, no transaction indexes", (*broker).Kill, "*.txnindex"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.name != "kill" && release < "0.7.0" {
-				effort.OnlyFull(t, "repeats a case of a later release")
-			}
 			dir := t.TempDir()
 			b := newBroker(t, "--port", "0", "--data-dir", dir)
 			b.Command[0] = old
