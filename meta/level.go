@@ -21,15 +21,16 @@ import "github.com/millrace/millrace/wire"
 //	9  several replication streams between two nodes, the missed offsets of cluster links
 //	10 commits without the flush of one replica, the log starts of followers
 //	11 the list of replicas that have left the ISR intact
+//	12 the point from which each topic has been durable
 //
-// Level 10 is that of release 0.8.0, and is frozen like the levels before it. New records and new
-// frames between nodes belong to level 11.
+// Level 11 is that of release 0.9.0, and is frozen like the levels before it. New records and new
+// frames between nodes belong to level 12.
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 11
+	NewestLevel int16 = 12
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.

@@ -62,6 +62,12 @@ func TestDataOfRelease0_8_0(t *testing.T) {
 	openDataOf(t, "0.8.0")
 }
 
+// Release 0.9.0 adds the list of replicas that have left the ISR intact.
+func TestDataOfRelease0_9_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.9.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {
