@@ -6,10 +6,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync/atomic"
 )
 
-// Queue starts writes and does not wait for them. AIO is the queue of the kernel, and ManualQueue
-// that of tests and of the simulator.
+// Queue starts writes and does not wait for them. AIO is the queue of the kernel, CallerQueue
+// that of goroutines which may block, and ManualQueue that of tests and of the simulator.
 type Queue interface {
 	// Takes reports whether Submit is likely to start a write to w.File, so that the caller does not
 	// fill it in vain.
@@ -38,6 +39,24 @@ type Write struct {
 // ErrUnfinished means that a write has stored only some of its bytes, or none, and that none is known
 // to be durable. It says nothing against the disk.
 var ErrUnfinished = errors.New("the write was cut short")
+
+// CallerQueue holds one write until a goroutine waits for it. That goroutine then makes the system
+// call in Hurry, so the write needs no thread of its own. Write.Then is left to the submitter.
+type CallerQueue struct{ waiting atomic.Pointer[Write] }
+
+// Takes implements Queue.
+func (q *CallerQueue) Takes(*Write) bool { return q.waiting.Load() == nil }
+
+// Submit implements Queue.
+func (q *CallerQueue) Submit(w *Write) bool { return q.waiting.CompareAndSwap(nil, w) }
+
+// Hurry implements Queue. It returns at once if another goroutine has begun the write.
+func (q *CallerQueue) Hurry() {
+	if w := q.waiting.Swap(nil); w != nil {
+		_, err := w.File.WriteAt(w.Bytes, w.Offset)
+		w.Ended(err)
+	}
+}
 
 // ManualQueue keeps each write until its owner ends it, so that writes end late and in any order. It
 // works with any File. One goroutine uses it.

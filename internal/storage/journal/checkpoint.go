@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/threshold"
 )
 
-// startCheckpoint requests a job that syncs the logs of the full files. The caller holds writing.
+// startCheckpoint requests a job that syncs the logs of the full files. The caller holds mu.
 func (j *Journal[L, E]) startCheckpoint() {
 	// No file is used again before the files of a crash are gone, because it may have void entries
 	// for them.
@@ -21,9 +21,9 @@ func (j *Journal[L, E]) startCheckpoint() {
 // checkpoint syncs the logs of the full files, and makes the files free. Each log is synced once for
 // all of these files.
 func (j *Journal[L, E]) checkpoint() {
-	j.lock()
+	j.mu.Lock()
 	full := slices.Clone(j.full)
-	j.writing.Unlock()
+	j.mu.Unlock()
 	var logs []L
 	known := map[L]bool{}
 	for _, f := range full {
@@ -34,9 +34,9 @@ func (j *Journal[L, E]) checkpoint() {
 			}
 		}
 	}
-	j.lock()
+	j.mu.Lock()
 	j.busyLogs = len(logs)
-	j.writing.Unlock()
+	j.mu.Unlock()
 	j.checkpointStep(full, logs)
 }
 
@@ -59,8 +59,8 @@ func (j *Journal[L, E]) checkpointStep(full []*file[L], logs []L) {
 
 // reuse makes files free whose logs are synced. err is the error of the syncs.
 func (j *Journal[L, E]) reuse(full []*file[L], err error) {
-	j.lock()
-	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	j.checkpointing = false
 	j.bytesDuring = j.bytes.Load() - j.bytesBefore
 	j.stuck = err != nil
@@ -80,7 +80,7 @@ func (j *Journal[L, E]) reuse(full []*file[L], err error) {
 	j.noteSettled()
 }
 
-// noteSettled finds the oldest write that a recovery may need. The caller holds writing.
+// noteSettled finds the oldest write that a recovery may need. The caller holds mu.
 func (j *Journal[L, E]) noteSettled() {
 	switch {
 	case j.old.left > 0:

@@ -51,14 +51,14 @@ func (j *Journal[L, E]) room(need int) int {
 	}
 }
 
-// Usage describes the files. It may wait for a write.
+// Usage describes the files.
 func (j *Journal[L, E]) Usage() Usage {
-	j.lock()
-	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	return j.usage()
 }
 
-// usage describes the files. The caller holds writing.
+// usage describes the files. The caller holds mu.
 func (j *Journal[L, E]) usage() Usage {
 	u := Usage{Logs: j.busyLogs, DuringCheckpoint: int64(j.bytesDuring)}
 	add := func(f *file[L], used int64) {
@@ -79,7 +79,7 @@ func (j *Journal[L, E]) usage() Usage {
 	return u
 }
 
-// plan makes room for later writes, by another file or by a checkpoint. The caller holds writing.
+// plan makes room for later writes, by another file or by a checkpoint. The caller holds mu.
 func (j *Journal[L, E]) plan() {
 	u := j.usage()
 	if u.IsHalfFull() {
@@ -93,10 +93,10 @@ func (j *Journal[L, E]) plan() {
 // AwaitRoom is for a log that Commit has left out. If the journal is full and room is being made, it
 // returns true, and calls retry once, on any goroutine, when another Commit is worth trying. This
 // backpressure keeps a congested disk from getting one fsync for each log. Otherwise the caller
-// syncs the log. AwaitRoom may wait for a journal write.
+// syncs the log.
 func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
-	j.lock()
-	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	if !j.makingRoomLocked() {
 		return false
 	}
@@ -108,10 +108,10 @@ func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 	return true
 }
 
-// MakingRoom reports whether AwaitRoom would return true. It may wait for a journal write.
+// MakingRoom reports whether AwaitRoom would return true.
 func (j *Journal[L, E]) MakingRoom() bool {
-	j.lock()
-	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	return j.makingRoomLocked()
 }
 
@@ -123,7 +123,7 @@ func (j *Journal[L, E]) makingRoomLocked() bool {
 }
 
 // resume makes the calls of AwaitRoom. Each job that makes room ends with it, also after a failure. The
-// caller holds writing.
+// caller holds mu.
 func (j *Journal[L, E]) resume() {
 	stalled := j.stalled
 	j.stalled = nil
@@ -158,8 +158,8 @@ func (j *Journal[L, E]) retire() {
 
 // Grow makes another file in the background, if there may be one more.
 func (j *Journal[L, E]) Grow() {
-	j.lock()
-	defer j.writing.Unlock()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	j.want()
 }
 
@@ -171,8 +171,8 @@ func (j *Journal[L, E]) want() {
 	}
 	j.o.Background(func() {
 		defer func() {
-			j.lock()
-			defer j.writing.Unlock()
+			j.mu.Lock()
+			defer j.mu.Unlock()
 			j.wanted.Store(false)
 			j.resume()
 		}()
@@ -184,13 +184,13 @@ func (j *Journal[L, E]) want() {
 		j.lock()
 		err := j.mark()
 		size, number := j.claim()
-		j.writing.Unlock()
+		j.unlock()
 		var f *file[L]
 		if err == nil {
 			f, err = j.create(size, number, false)
 		}
-		j.lock()
-		defer j.writing.Unlock()
+		j.mu.Lock()
+		defer j.mu.Unlock()
 		if err != nil {
 			j.files--
 			j.unable(err)
@@ -202,12 +202,14 @@ func (j *Journal[L, E]) want() {
 }
 
 // make makes a file for a void entry, which must be written even if little space is left. The
-// caller holds writing.
+// caller holds the turn and mu, which is released meanwhile.
 func (j *Journal[L, E]) make() (f *file[L], err error) {
 	size, number := j.claim()
 	size = min(size, mostWrite) // commits wait meanwhile
 	if err = j.mark(); err == nil {
+		j.mu.Unlock()
 		f, err = j.create(size, number, true)
+		j.mu.Lock()
 	}
 	if err != nil {
 		j.files--
@@ -334,12 +336,12 @@ func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
 }
 
 // mark writes the version to meta.properties that other programs refuse. They would not find the
-// records that are only in the journal. The caller holds writing.
+// records that are only in the journal. The caller holds the turn and mu, which is released meanwhile.
 func (j *Journal[L, E]) mark() error {
 	if j.marked {
 		return nil
 	}
-	if err := j.o.Mark(); err != nil {
+	if err := j.withoutMu(j.o.Mark); err != nil {
 		return err
 	}
 	j.marked = true

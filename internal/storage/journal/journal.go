@@ -13,7 +13,7 @@
 // Journal writes are ordered by their sequence numbers. Files are reused in the order in which they
 // were written, so a void entry outlives the entries in earlier files. A torn write could still
 // destroy a void entry and leave the entries before it in the same file. So a file is overwritten
-// only when the disk says that all its writes are settled (see restate). The layout of a write is
+// only when the disk says that all its writes are settled (see prepareFile). The layout of a write is
 // in docs/format.md.
 package journal
 
@@ -26,7 +26,6 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/threshold"
-	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -45,7 +44,7 @@ type Options[L comparable, E any] struct {
 
 	// Take adds the new batches of a log to a write, or leaves the log out. done means that it has nothing
 	// new. Committed follows when they are durable, and returns false if the log needs a sync nevertheless.
-	// Both run while other writes wait.
+	// Both delay other writes, and may run at the same time.
 	Take      func(l L, part *Part) (end E, done bool)
 	Committed func(l L, end E) bool
 	Identity  func(l L) (topic string, id wire.UUID, partition int32)
@@ -69,33 +68,41 @@ type Options[L comparable, E any] struct {
 // Journal is the write-ahead log of one log directory.
 type Journal[L comparable, E any] struct {
 	o Options[L, E]
-	// writing is held during a journal write, from the reading of its batches up to the move of
-	// the marks.
-	writing sync.Mutex
-	making  sync.Mutex // held while a job makes a file; locked before writing
+	// The locks are taken in this order. write.go describes the steps of a write.
+	making sync.Mutex // held while a job makes a file
+	turn   sync.Mutex // held while a write is prepared and submitted, and to keep new writes out
+	mu     sync.Mutex // never held across I/O, because the end of each write needs it
 
-	// The following fields are guarded by writing.
+	// The following fields are guarded by turn.
+
+	part   Part
+	marked bool // meta.properties says that there may be a journal
+
+	// The following fields are guarded by mu. A change of current also needs the turn and drain.
+
+	ring    [mostRunning]write[L, E]
+	blank   write[L, E]    // the write without entries of prepareFile
+	running []*write[L, E] // submitted writes that have not finished, the oldest first
+	// These are the numbers of the last write that was submitted, that has finished, and that has
+	// finished without moving its marks.
+	numbered, finishedTo, lastFailed uint64
+	finished                         sync.Cond // finishedTo has risen
+	due                              []func()  // see callDone
 
 	current       *file[L]
 	full          []*file[L] // full files in the order in which they were written; their logs are not synced yet
 	free          []*file[L] // free files in the order in which they became free
 	files         int
 	number        uint64 // number in the name of the next file
-	sequence      uint64 // sequence of the next write
+	sequence      uint64 // sequence of the next write that finishes
 	missed        bool   // there were commits before the first file; Tick makes it
 	checkpointing bool   // jobs sync the logs of full files
-	marked        bool   // meta.properties says that there may be a journal
-	buf           []byte
-	taken         []taken[L, E]
-	part          Part
 	// stalled has the calls of AwaitRoom, and stuck means that the last checkpoint has failed.
 	stalled  []func()
 	stuck    bool
 	busyLogs int // number of logs in the last checkpoint
 	// bytesBefore is the value of bytes at the start of that checkpoint, and bytesDuring its rise until the end.
 	bytesBefore, bytesDuring uint64
-	// submitted is the commit of StartCommit.
-	submitted submission
 	// settledOnDisk is the value of settled in the newest write on the disk. A recovery looks at
 	// all writes from there on.
 	settledOnDisk uint64
@@ -108,10 +115,10 @@ type Journal[L comparable, E any] struct {
 	owed map[string]L
 	old  oldFiles
 
-	settled atomic.Uint64             // the logs of all writes below this sequence are synced
-	wanted  atomic.Bool               // a job will make a file
-	failed  atomic.Int64              // time in ms of the last failed attempt to make a file
-	queue   atomic.Pointer[vfs.Queue] // the queue of the last StartCommit
+	settled  atomic.Uint64 // the logs of all writes below this sequence are synced
+	wanted   atomic.Bool   // a job will make a file
+	failed   atomic.Int64  // time in ms of the last failed attempt to make a file
+	cutShort atomic.Bool   // a write has ended with vfs.ErrUnfinished
 
 	writes, bytes, voids, synced, submits atomic.Uint64 // see Stats
 	waits                                 atomic.Uint64
@@ -138,7 +145,17 @@ const (
 
 // New returns a journal without files. Start comes next.
 func New[L comparable, E any](o Options[L, E]) *Journal[L, E] {
-	return &Journal[L, E]{o: o, sequence: 1, marked: o.Marked, owed: map[string]L{}}
+	j := &Journal[L, E]{o: o, sequence: 1, marked: o.Marked, owed: map[string]L{}}
+	j.finished.L = &j.mu
+	connect := func(w *write[L, E]) {
+		w.io.Ended = func(err error) { j.end(w, err) }
+		w.io.Then = j.callDone
+	}
+	connect(&j.blank)
+	for i := range j.ring {
+		connect(&j.ring[i])
+	}
+	return j
 }
 
 // Stats counts the work since the start.
@@ -169,7 +186,8 @@ func (j *Journal[L, E]) Tick(now int64, lowSpace bool) {
 		j.failed.Store(0)
 	}
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain() // the checkpoint of a retired file must know all its logs
 	maxAge := j.usage().MaxAge()
 	isOld := func(f *file[L]) bool { return f != nil && f.first != 0 && now-f.since >= maxAge }
 	if isOld(j.current) {

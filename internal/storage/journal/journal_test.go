@@ -58,7 +58,9 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 	dir := Dir{FS: mem, Path: "/", ID: testID}
 	j := newTestJournal(dir)
 	for range 2 {
+		j.lock()
 		f, err := j.make()
+		j.unlock()
 		must(t, err)
 		j.free = append(j.free, f)
 	}

@@ -19,6 +19,8 @@ func (j *Journal[L, E]) Start(ls Listing, old Contents) error {
 	j.settled.Store(j.settledOnDisk)
 	j.old = oldFiles{old.files, ls.Markers, len(old.Logs)}
 	if j.old.left == 0 {
+		j.lock()
+		defer j.unlock()
 		return j.removeOld()
 	}
 	return nil
@@ -34,21 +36,31 @@ type oldFiles struct {
 // Release tells that a log does not need the old files any more. The last call removes them.
 func (j *Journal[L, E]) Release() error {
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	j.old.left--
 	if j.old.left > 0 {
 		return nil
 	}
-	if err := j.o.SyncMarks(); err != nil {
+	if err := j.withoutMu(j.o.SyncMarks); err != nil {
 		return j.o.Fail(err)
 	}
 	return j.removeOld()
 }
 
-// removeOld durably removes the files that a crash has left, the oldest first. If they returned
-// after a power cut, logs that were cut since would take old batches from them. The caller holds
-// writing, unless the directory is still being opened.
+// removeOld gives up the files that a crash has left. The caller holds the turn and mu.
 func (j *Journal[L, E]) removeOld() error {
+	if err := j.withoutMu(j.removeOldFiles); err != nil {
+		return err
+	}
+	j.old.files, j.old.markers = nil, nil
+	j.noteSettled()
+	return nil
+}
+
+// removeOldFiles durably removes these files, the oldest first. If they returned after a power cut,
+// logs that were cut since would take old batches from them.
+func (j *Journal[L, E]) removeOldFiles() error {
 	if err := j.o.removeMarkers(j.old.markers...); err != nil {
 		return j.o.Fail(err)
 	}
@@ -60,8 +72,6 @@ func (j *Journal[L, E]) removeOld() error {
 	if err := j.o.FS.SyncDir(j.o.Path); err != nil {
 		return j.o.Fail(err)
 	}
-	j.old.files, j.old.markers = nil, nil
-	j.noteSettled()
 	return nil
 }
 
@@ -70,11 +80,12 @@ func (j *Journal[L, E]) removeOld() error {
 func (j *Journal[L, E]) Remove() (removed bool, err error) {
 	j.Close()
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	if j.old.left > 0 || !j.marked {
 		return false, nil // a log that cannot be reached needs the old files
 	}
-	if err := j.removeFiles(); err != nil {
+	if err := j.withoutMu(j.removeFiles); err != nil {
 		return false, err
 	}
 	j.marked = false
@@ -82,7 +93,7 @@ func (j *Journal[L, E]) Remove() (removed bool, err error) {
 }
 
 // removeFiles removes all files of the journal, the oldest first. So no crash leaves entries
-// without the void entry that cancels them. The caller holds writing.
+// without the void entry that cancels them. The caller holds the turn.
 func (j *Journal[L, E]) removeFiles() error {
 	entries, err := j.o.FS.ReadDir(j.o.Path)
 	if err != nil {
@@ -117,7 +128,8 @@ func (j *Journal[L, E]) Close() {
 	j.making.Lock() // a job that comes later finds the directory closed
 	defer j.making.Unlock()
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	for _, f := range slices.Concat(j.full, j.free, []*file[L]{j.current}) {
 		if f != nil {
 			_ = f.file.Close() // all writes were synced

@@ -9,7 +9,8 @@ import (
 // files that a crash has left may have entries of any log, and so may a refused or failed write.
 func (j *Journal[L, E]) Knows(l L) bool {
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	return j.knows(l)
 }
 
@@ -20,7 +21,8 @@ func (j *Journal[L, E]) knows(l L) bool {
 // Void writes a void entry, unless the journal has no valid entry of the log.
 func (j *Journal[L, E]) Void(l L) error {
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	return j.voidLocked(l)
 }
 
@@ -28,7 +30,8 @@ func (j *Journal[L, E]) Void(l L) error {
 // the entry is then owed. lowSpace tells whether the volume is known to be nearly full.
 func (j *Journal[L, E]) Forget(l L, lowSpace bool) error {
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	if len(j.owed) == 0 || !lowSpace { // after one failure, the next logs do not try to make a file
 		if j.voidLocked(l) == nil {
 			return nil
@@ -53,7 +56,8 @@ func (j *Journal[L, E]) Owe(l L) {
 // be done.
 func (j *Journal[L, E]) VoidOwed(dirName string) error {
 	j.lock()
-	defer j.writing.Unlock()
+	defer j.unlock()
+	j.drain()
 	return j.voidOwedLocked(dirName)
 }
 
@@ -84,12 +88,15 @@ func (j *Journal[L, E]) voidLocked(l L) error {
 		}
 		j.next()
 	}
-	j.begin()
+	if err := j.prepareFile(); err != nil {
+		return err
+	}
+	w := j.begin(result{})
 	e := Entry{Kind: Void}
 	e.Topic, e.ID, e.Partition = j.o.Identity(l)
-	j.buf = e.append(j.buf, 0)
-	j.taken = append(j.taken, taken[L, E]{l: l})
-	if err := j.write(); err != nil {
+	w.buf = e.append(w.buf, 0)
+	w.taken = append(w.taken, taken[L, E]{l: l})
+	if err := j.runAlone(w); err != nil {
 		return err
 	}
 	j.o.LastWrite(l).Store(0)

@@ -1,0 +1,298 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// Each write takes the same three steps.
+//
+//  1. The holder of Journal.turn prepares it (begin, collect).
+//  2. That goroutine submits it to a vfs.Queue, and gives up the turn. The queue is the kernel's for
+//     StartCommit. For all other writes it is a vfs.CallerQueue, so the waiting goroutine writes.
+//  3. The queue ends the write, and the journal finishes its writes in the order of their submission.
+//     Only then do the sequence, the end of the file and the marks of the logs move.
+//
+// So the state of the journal describes only finished writes, and a refused write leaves nothing to
+// undo. Code that needs to know all writes calls drain first.
+//
+// The functions of this file are called with turn and mu, unless they say otherwise.
+
+// mostRunning is the number of writes that may be in flight.
+const mostRunning = 1
+
+// write is a write of the journal. It is used again after it has finished.
+type write[L, E any] struct {
+	result
+	number uint64 // counts all writes, while a refused one lends its sequence to the next
+	buf    []byte
+	taken  []taken[L, E]
+
+	io      vfs.Write
+	queue   vfs.Queue
+	own     vfs.CallerQueue
+	settled uint64 // as in the header
+	began   int64  // time of the submission in ns
+	ended   bool
+	failure error // nil if the write is durable
+}
+
+// result tells where the result of a write goes. See StartCommit for the fields, which may be nil.
+type result struct {
+	committed []bool
+	err       *error
+	done      func()
+}
+
+// taken is a log in a write.
+type taken[L, E any] struct {
+	l   L
+	end E
+	at  int // index in the arguments of Commit
+}
+
+// lock takes the turn and mu.
+func (j *Journal[L, E]) lock() {
+	j.turn.Lock()
+	j.mu.Lock()
+}
+
+func (j *Journal[L, E]) unlock() {
+	j.mu.Unlock()
+	j.turn.Unlock()
+}
+
+// withoutMu releases mu for a call that does I/O.
+func (j *Journal[L, E]) withoutMu(call func() error) error {
+	j.mu.Unlock()
+	defer j.mu.Lock()
+	return call()
+}
+
+// drain waits until all writes have finished. The turn keeps new ones from beginning.
+func (j *Journal[L, E]) drain() {
+	for len(j.running) > 0 {
+		j.await(j.running[0].number)
+	}
+}
+
+// await waits until the write with this number has finished. It releases mu meanwhile, and does not
+// need the turn.
+func (j *Journal[L, E]) await(number uint64) {
+	for j.finishedTo < number {
+		oldest, q := j.running[0].number, j.running[0].queue
+		j.mu.Unlock()
+		q.Hurry()
+		j.mu.Lock()
+		for j.finishedTo < oldest {
+			j.finished.Wait()
+		}
+	}
+}
+
+// admits reports whether a write may begin without waiting for those in flight.
+func (j *Journal[L, E]) admits() bool { return len(j.running) == 0 }
+
+// begin returns an empty write to the current file.
+func (j *Journal[L, E]) begin(r result) *write[L, E] {
+	w := &j.ring[0]
+	w.result = r
+	w.io.File = j.current.file
+	w.buf = extend(w.buf[:0], writeHeaderSize)
+	clear(w.taken)
+	w.taken = w.taken[:0]
+	return w
+}
+
+// runAndUnlock submits a write of Commit, releases both locks, and waits. If it returns false, the
+// marks of the logs may not have moved. The directory is then offline, or the disk is full, where the
+// files of the logs may need no new block.
+func (j *Journal[L, E]) runAndUnlock(w *write[L, E]) (ok bool) {
+	if j.prepareFile() != nil {
+		j.unlock()
+		return false
+	}
+	j.submit(w, &w.own)
+	number := w.number
+	j.unlock()
+	w.own.Hurry()
+	defer j.callDone() // a later write of StartCommit may have waited for this one
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.await(number)
+	return j.lastFailed < number
+}
+
+// runAlone submits a write after drain, and waits for it with the turn.
+func (j *Journal[L, E]) runAlone(w *write[L, E]) error {
+	j.submit(w, &w.own)
+	j.drain()
+	return w.failure
+}
+
+// submit gives a write its place and starts it in q. It releases mu meanwhile, because io_submit may
+// wait for the lock of the inode. It returns false if q refuses the write.
+func (j *Journal[L, E]) submit(w *write[L, E], q vfs.Queue) bool {
+	f := j.current
+	j.numbered++
+	w.number = j.numbered
+	w.queue = q
+	w.failure = nil
+	w.ended = w != &j.blank && len(w.taken) == 0
+	w.io.Bytes = nil
+	j.running = append(j.running, w)
+	if w.ended {
+		j.finishInOrder()
+		return true
+	}
+	w.io.Offset = f.end
+	w.settled = j.settled.Load()
+	h := header{j.sequence, w.settled, j.o.ID, f.size}
+	j.mu.Unlock()
+	j.seal(w, f, h)
+	j.begun.Add(1)
+	w.began = j.o.Clock()
+	started := q.Submit(&w.io)
+	j.mu.Lock()
+	if !started {
+		j.ended.Add(1)
+		j.running = j.running[:len(j.running)-1]
+	}
+	return started
+}
+
+// seal completes the bytes of a write. The caller holds only the turn.
+func (j *Journal[L, E]) seal(w *write[L, E], f *file[L], h header) {
+	if w == &j.blank {
+		sealWrite(f.head[:writeHeaderSize], h)
+		w.io.Bytes = f.head
+		return
+	}
+	w.buf = endWrite(w.buf, h)
+	w.io.Bytes = w.buf
+	if w.io.Offset == 0 {
+		copy(f.head, w.buf)
+	}
+}
+
+// end takes the result of a write from its queue. The caller holds neither lock.
+func (j *Journal[L, E]) end(w *write[L, E], err error) {
+	j.ended.Add(1)
+	if err == nil {
+		j.o.Disk.Committed(int64(len(w.io.Bytes)), j.o.Clock()-w.began, true)
+	} else {
+		err = j.classify(err)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	w.ended = true
+	w.failure = err
+	j.finishInOrder()
+}
+
+// classify handles the error of a write. A failed flush is final, because the kernel may have dropped
+// the write. A write finds no space if a copy of the file shares its blocks. That affects no earlier
+// write, and neither does a write that was cut short. The next write takes its place.
+func (j *Journal[L, E]) classify(err error) error {
+	if errors.Is(err, vfs.ErrUnfinished) {
+		if !j.cutShort.Swap(true) {
+			j.o.Log.Warn("a write to the journal was cut short, so its partitions are synced alone; check the limit of file sizes", "path", j.o.Path)
+		}
+		return err
+	}
+	if sync := (*vfs.SyncError)(nil); errors.As(err, &sync) && errors.Is(sync.Err, vfs.ErrNoSpace) {
+		return j.o.NoRoom()
+	}
+	return j.o.Fail(fmt.Errorf("journal: %w", err))
+}
+
+// finishInOrder finishes the writes that have ended, up to the first one in flight. It does not need
+// the turn.
+func (j *Journal[L, E]) finishInOrder() {
+	for len(j.running) > 0 && j.running[0].ended {
+		w := j.running[0]
+		j.running = slices.Delete(j.running, 0, 1)
+		j.finish(w)
+		j.finishedTo = w.number
+		j.finished.Broadcast()
+	}
+}
+
+// finish notes the result of the oldest write, and moves the marks of its logs.
+func (j *Journal[L, E]) finish(w *write[L, E]) {
+	if w.failure != nil {
+		j.refusedAt = j.sequence // after any error the write may still reach the disk
+	} else if w.io.Bytes != nil {
+		j.noteWritten(w)
+	}
+	offline := j.o.Err() // the directory may have gone offline during the write
+	if w.failure != nil || offline != nil {
+		j.lastFailed = w.number
+	} else if w.committed != nil {
+		for _, t := range w.taken {
+			w.committed[t.at] = j.o.Committed(t.l, t.end)
+		}
+	}
+	if w.done != nil {
+		*w.err = offline
+		j.due = append(j.due, w.done)
+	}
+}
+
+// noteWritten notes that the current file has a write.
+func (j *Journal[L, E]) noteWritten(w *write[L, E]) {
+	f := j.current
+	if f.first == 0 {
+		f.first, f.since = j.sequence, j.o.Now()
+	}
+	f.end += int64(len(w.io.Bytes))
+	f.last, j.settledOnDisk = j.sequence, w.settled
+	j.sequence++
+	if w == &j.blank {
+		return
+	}
+	for _, t := range w.taken {
+		if j.o.LastWrite(t.l).Load() < f.first {
+			f.logs = append(f.logs, t.l)
+		}
+		j.o.LastWrite(t.l).Store(f.last)
+	}
+	f.entries += len(w.taken)
+	j.writes.Add(1)
+	j.bytes.Add(uint64(len(w.buf)))
+	if w.done != nil {
+		j.submits.Add(1)
+	}
+}
+
+// callDone calls the funcs of StartCommit whose writes have finished. The caller holds no lock.
+func (j *Journal[L, E]) callDone() {
+	j.mu.Lock()
+	for len(j.due) > 0 {
+		done := j.due[0]
+		j.due = slices.Delete(j.due, 0, 1)
+		j.mu.Unlock()
+		done()
+		j.mu.Lock()
+	}
+	j.mu.Unlock()
+}
+
+// mustRestate reports whether the current file has old writes which the disk does not call settled.
+func (j *Journal[L, E]) mustRestate() bool {
+	f := j.current
+	return f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last
+}
+
+// prepareFile begins a reused file with an empty write if necessary, which says that the old writes
+// are settled. It changes only the first sector. So a power cut leaves either all old writes or none.
+func (j *Journal[L, E]) prepareFile() error {
+	if !j.mustRestate() {
+		return nil
+	}
+	j.blank.io.File = j.current.file
+	return j.runAlone(&j.blank)
+}
