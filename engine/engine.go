@@ -149,7 +149,7 @@
 //  2. Log.flushing, for one flush at a time
 //  3. tableSlot.mu, for small files and the record in the table
 //  4. Dir.cleaned, for the checkpoint of the cleaner
-//  5. the locks of the journal, for making a file and for writing to it, and then Dir.metaMu
+//  5. the locks of the journal, in the order of its type, and then Dir.metaMu
 //  6. Log.mu, for logState and opened; the parts of opened have a pointer to this mutex
 //  7. Dir.mu
 //

@@ -23,7 +23,7 @@ import (
 // before it changes a part of a log, the table of logs durably has a syncedTo above that part, and
 // a recovery ignores entries below it.
 //
-// Log.mu may be locked during a journal write, but none of the other locks of a Log.
+// Log.mu may be locked while the journal holds its locks, but none of the other locks of a Log.
 
 // newJournal connects a journal to the directory.
 func (d *Dir) newJournal() *journal.Journal[*Log, taken] {
@@ -84,6 +84,7 @@ func (l *Log) leaveJournal() error {
 	l.mu.Lock()
 	if o := l.mu.o; o != nil {
 		o.durable = position{} // no later write takes records that are about to be removed
+		o.inFlight = inFlight{}
 	}
 	l.mu.Unlock()
 	j := l.files.dir.journal

@@ -24,6 +24,12 @@ type position struct {
 	at      int64
 }
 
+// inFlight is the end of the batches that a journal write has taken. It counts only while that write runs.
+type inFlight struct {
+	write uint64 // journal.Part.Write
+	end   position
+}
+
 func (c *Config) usesJournal() bool { return c.Durable || c.GroupCommit }
 
 // SharesFlush reports whether the next flush should be Dir.Commit, together with other logs.
@@ -35,10 +41,11 @@ func (l *Log) SharesFlush() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o := l.mu.o
-	if o == nil || o.durable.segment != o.list.active() {
+	if o == nil {
 		return true
 	}
-	return !iosched.StateOf(l.files.dir.disk).Bypasses(o.list.active().Size()-o.durable.at, false)
+	from := o.unwrittenFrom(o.inFlight.write)
+	return from.segment != o.list.active() || !iosched.StateOf(l.files.dir.disk).Bypasses(from.segment.Size()-from.at, false)
 }
 
 // KeepsBypassing reports whether the log should sync its own files whatever SharesFlush says, because it is
@@ -103,7 +110,12 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 		l.mu.Unlock()
 		return taken{}, false
 	}
-	from := o.durable
+	from := o.unwrittenFrom(part.Follows)
+	if from.offset >= end {
+		l.mu.Unlock()
+		part.Await()
+		return taken{o, from}, false
+	}
 	synced := l.offsets.syncedTo.Load()
 	segments := o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
@@ -140,7 +152,19 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 		}
 		from.offset, from.at = next, 0
 	}
+	l.mu.Lock()
+	o.inFlight = inFlight{part.Write, to}
+	l.mu.Unlock()
 	return taken{o, to}, false
+}
+
+// unwrittenFrom returns where a journal write begins that follows the running write with this number.
+// The caller holds Log.mu.
+func (o *opened) unwrittenFrom(follows uint64) position {
+	if follows != 0 && o.inFlight.write == follows && o.inFlight.end.offset > o.durable.offset {
+		return o.inFlight.end
+	}
+	return o.durable
 }
 
 // committed moves the mark of a log after its write is durable. It returns false if the log needs a

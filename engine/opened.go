@@ -23,6 +23,7 @@ type opened struct {
 	producers     logstate.Producers
 	producerFiles producerFiles
 	durable       position         // end of the batches that are durable; the next journal write begins here
+	inFlight      inFlight         // or here, if it follows the write that has taken these batches
 	unverifiedGap batchcheck.Range // see findUnverifiedGap
 
 	// expiredAt and sealedIdleAt are the times in ms at which Tick last expired producers and

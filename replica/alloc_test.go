@@ -68,7 +68,7 @@ func TestReplicationOfABatchAllocatesNothing(t *testing.T) {
 
 func TestAFlushOutsideTheJournalIsPassedOnWithoutAnAllocation(t *testing.T) {
 	p := newTrio(t).partition(1)
-	b := &committer{dir: p.Log().Dir()}
+	b := &groupCommit{committer: &committer{dir: p.Log().Dir()}}
 	b.partitions = append(b.partitions, p)
 	b.logs = append(b.logs, p.Log())
 	b.committed = append(b.committed, false)

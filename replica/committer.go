@@ -10,12 +10,13 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// committer makes the partitions of one log directory durable. It has two lanes, and each runs one group
-// commit at a time for all its queued partitions. Partitions that come meanwhile wait for the next one, so
-// a slow disk gets larger writes.
+// committer makes the partitions of one log directory durable. It has two lanes, and each runs a group
+// commit for all its queued partitions. Partitions that come meanwhile wait for the next one, so a slow
+// disk gets larger writes.
 //
 //   - The journal's lane makes one write for all of them. Under a light load the goroutine that has
-//     appended the batches submits it, and handles its completion. Otherwise a worker waits for it.
+//     appended the batches submits it, and handles its completion. Otherwise a worker waits for it. On
+//     a disk that takes two writes at once (writepath.Overlap), a second commit begins beside the first.
 //   - The partitions that bypass the journal sync their own files at the same time, in a round. An fsync of
 //     a growing file also commits the file system's own journal, and a round shares those requests. These
 //     are the partitions with a large flush, and all busy ones while the disk is in the bypass mode.
@@ -25,17 +26,11 @@ type committer struct {
 	f    *Flusher
 	dir  *engine.Dir
 	jobs struct { // the methods with these names, as func values
-		startCommit, commit, commitCollected, endSubmitted, startRound, syncRound func()
-		submit                                                                    func(vfs.Queue)
+		startCommit, commit, startRound, syncRound func()
+		submit                                     func(vfs.Queue)
 	}
 	journal, fsyncs lane
-
-	// The running commit of the journal owns these fields.
-	partitions []*Partition
-	logs       []*engine.Log
-	committed  []bool
-	err        error
-	began      int64 // time of collect in ns
+	commits         [2]groupCommit
 
 	// The workers of the running round share these.
 	round   []*Partition
@@ -47,23 +42,45 @@ type committer struct {
 	lateness metric.Histogram // see Lateness.Flushes
 }
 
+// groupCommit is a commit of the journal. It is used again after its end.
+type groupCommit struct {
+	*committer
+	running                    atomic.Bool
+	commitJob, endSubmittedJob func() // commitCollected and endSubmitted, as func values
+
+	partitions []*Partition
+	logs       []*engine.Log
+	committed  []bool
+	err        error
+	began      int64 // time of collect in ns
+}
+
 // syncsAtOnce limits the workers of a round.
 const syncsAtOnce = 24
 
-// lane is the queue of a group commit.
+// lane is the queue of the group commits of one kind. Where its methods get overlaps, that allows two
+// of them at once.
 type lane struct {
-	mu      sync.Mutex
-	next    []*Partition
-	running bool // a group commit is running or about to start
+	mu       sync.Mutex
+	next     []*Partition
+	running  int  // group commits that are running or about to start
+	starting bool // one of them has not taken its partitions yet
 }
 
-// add queues a partition. If it returns true, the caller starts the group commit.
-func (l *lane) add(p *Partition) (start bool) {
+// add queues a partition. If it returns true, the caller starts a group commit.
+func (l *lane) add(p *Partition, overlaps bool) (start bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.next = append(l.next, p)
-	start = !l.running
-	l.running = true
+	return l.startLocked(overlaps)
+}
+
+func (l *lane) startLocked(overlaps bool) (start bool) {
+	start = len(l.next) > 0 && !l.starting && (l.running == 0 || (l.running == 1 && overlaps))
+	if start {
+		l.running++
+		l.starting = true
+	}
 	return start
 }
 
@@ -74,15 +91,16 @@ func (l *lane) take(last []*Partition) []*Partition {
 	defer l.mu.Unlock()
 	queued := l.next
 	l.next = last[:0]
+	l.starting = false
 	return queued
 }
 
 // end ends a group commit. If it returns true, the caller starts the next one.
-func (l *lane) end() (again bool) {
+func (l *lane) end(overlaps bool) (again bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.running = len(l.next) > 0
-	return l.running
+	l.running--
+	return l.startLocked(overlaps)
 }
 
 // committerOf returns the committer of a log directory.
@@ -97,11 +115,15 @@ func (f *Flusher) committerOf(dir *engine.Dir) *committer {
 	c := &committer{f: f, dir: dir}
 	c.jobs.startCommit = c.startCommit
 	c.jobs.commit = c.commit
-	c.jobs.commitCollected = c.commitCollected
-	c.jobs.endSubmitted = c.endSubmitted
 	c.jobs.submit = c.submit
 	c.jobs.startRound = c.startRound
 	c.jobs.syncRound = c.syncRound
+	for i := range c.commits {
+		g := &c.commits[i]
+		g.committer = c
+		g.commitJob = g.commitCollected
+		g.endSubmittedJob = g.endSubmitted
+	}
 	f.mu.committers = append(f.mu.committers, c)
 	return c
 }
@@ -116,12 +138,12 @@ func (c *committer) add(p *Partition) {
 	o := &c.f.o
 	switch {
 	case usesJournal(p):
-		if c.journal.add(p) && !o.Inline(c.jobs.submit) && !o.Soon(c.jobs.startCommit) {
+		if c.journal.add(p, c.overlaps()) && !o.Inline(c.jobs.submit) && !o.Soon(c.jobs.startCommit) {
 			c.startCommit()
 		}
 	case p.Log().SyncsInBackground() && !p.hasBuffered():
 		o.Rest(p.flushJob)
-	case c.fsyncs.add(p) && !o.Soon(c.jobs.startRound):
+	case c.fsyncs.add(p, false) && !o.Soon(c.jobs.startRound):
 		c.startRound()
 	}
 }
@@ -135,26 +157,34 @@ func usesJournal(p *Partition) bool {
 	return p.Log().SharesFlush()
 }
 
+func (c *committer) overlaps() bool { return iosched.StateOf(c.dir.Disk()).Overlaps }
+
 // startCommit gives the next commit of the journal to a worker.
 func (c *committer) startCommit() { c.f.o.Go(c.jobs.commit) }
 
 // collect begins the flushes of the partitions that are queued for the journal.
-func (c *committer) collect() {
-	queued := c.journal.take(c.partitions)
-	c.partitions = queued[:0]
+func (c *committer) collect() *groupCommit {
+	g := &c.commits[0] // the lane starts one commit at a time, and only while one of these is free
+	if g.running.Load() {
+		g = &c.commits[1]
+	}
+	g.running.Store(true)
+	queued, overlaps := c.journal.take(g.partitions), c.overlaps()
+	g.partitions = queued[:0]
 	for _, p := range queued {
-		p.beginFlush()
+		p.beginFlush(overlaps)
 		log := p.Log()
 		if log.Dir() != c.dir { // the replica has moved to another directory since it was queued
 			c.f.o.Go(p.flushJob)
 			continue
 		}
-		c.partitions = append(c.partitions, p)
-		c.logs = append(c.logs, log)
-		c.committed = append(c.committed, false)
+		g.partitions = append(g.partitions, p)
+		g.logs = append(g.logs, log)
+		g.committed = append(g.committed, false)
 	}
-	clear(queued[len(c.partitions):])
-	c.began = c.f.o.Clock()
+	clear(queued[len(g.partitions):])
+	g.began = c.f.o.Clock()
+	return g
 }
 
 // submit starts a commit without a worker, if q and the journal take it.
@@ -163,14 +193,14 @@ func (c *committer) submit(q vfs.Queue) {
 		c.startCommit()
 		return
 	}
-	c.collect()
-	if !c.dir.StartCommit(q, c.logs, c.committed, &c.err, c.jobs.endSubmitted) {
-		c.f.o.Go(c.jobs.commitCollected)
+	g := c.collect()
+	if !c.dir.StartCommit(q, g.logs, g.committed, &g.err, g.endSubmittedJob) {
+		c.f.o.Go(g.commitJob)
 	}
 }
 
 // endSubmitted continues after the write of submit. It must not block.
-func (c *committer) endSubmitted() {
+func (c *groupCommit) endSubmitted() {
 	round, again := c.endCommit()
 	if round {
 		c.startRound()
@@ -181,12 +211,9 @@ func (c *committer) endSubmitted() {
 }
 
 // commit makes the queued partitions durable, on a worker.
-func (c *committer) commit() {
-	c.collect()
-	c.commitCollected()
-}
+func (c *committer) commit() { c.collect().commitCollected() }
 
-func (c *committer) commitCollected() {
+func (c *groupCommit) commitCollected() {
 	c.err = c.dir.Commit(c.logs, c.committed)
 	c.holdBack()
 	round, again := c.endCommit()
@@ -203,7 +230,7 @@ func (c *committer) commitCollected() {
 
 // holdBack takes the partitions out of the commit that have found the journal full. They are queued again
 // when it has room. Internal topics sync their own files instead, so that groups and transactions go on.
-func (c *committer) holdBack() {
+func (c *groupCommit) holdBack() {
 	for i, p := range c.partitions {
 		if c.err == nil && !c.committed[i] && !p.Topic.Internal && c.dir.MakingRoom() && c.dir.AwaitRoom(p.queueFlush) {
 			c.partitions[i] = nil
@@ -213,7 +240,7 @@ func (c *committer) holdBack() {
 
 // endCommit ends the flushes that the commit has covered. The other partitions sync their own files. The
 // results tell whether the caller has to start their round, and whether a worker makes the next commit.
-func (c *committer) endCommit() (round, again bool) {
+func (c *groupCommit) endCommit() (round, again bool) {
 	o := &c.f.o
 	c.f.took.Observe(o.Clock() - c.began)
 	o.Begin()
@@ -224,7 +251,7 @@ func (c *committer) endCommit() (round, again bool) {
 			p.endFlush(c.err)
 		case p.Log().SyncsInBackground():
 			o.Rest(p.flushJob)
-		case c.fsyncs.add(p):
+		case c.fsyncs.add(p, false):
 			round = true
 		}
 	}
@@ -233,7 +260,8 @@ func (c *committer) endCommit() (round, again bool) {
 	clear(c.logs)
 	c.logs = c.logs[:0]
 	c.committed = c.committed[:0]
-	return round, c.journal.end() && !o.Inline(c.jobs.submit)
+	c.running.Store(false)
+	return round, c.journal.end(c.overlaps()) && !o.Inline(c.jobs.submit)
 }
 
 func (c *committer) startRound() { c.startRoundWith(c.f.o.Go) }
@@ -260,7 +288,7 @@ func (c *committer) syncRound() {
 		return
 	}
 	iosched.NoteRound(c.dir.Disk(), c.f.o.Clock()-c.roundBegan)
-	if c.fsyncs.end() {
+	if c.fsyncs.end(false) {
 		c.startRoundWith(c.f.o.Next)
 	}
 }

@@ -1,10 +1,13 @@
 package replica
 
 import (
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 )
@@ -20,7 +23,8 @@ type submitting struct {
 }
 
 func newSubmitting(t *testing.T) *submitting {
-	x := &submitting{pair: newPair(t, "min.insync.replicas", "1")}
+	schedule := func(o *engine.DirOptions) { o.Disks = &iosched.Disks{Clock: func() int64 { return 0 }, Serial: true} }
+	x := &submitting{pair: newChangedPair(t, vfs.NewMem(), schedule, "min.insync.replicas", "1")}
 	x.apply(meta.PartitionChangeRecord{TopicID: pairTopic, Leader: meta.LeaderUnchanged, ISR: []int32{1}})
 	x.append(10)
 	x.work()
@@ -78,6 +82,57 @@ func TestASubmittedWriteAcknowledgesAtItsEnd(t *testing.T) {
 	x.endWrite()
 	if !*second || len(x.round) > 0 || len(x.jobs) > 0 {
 		t.Errorf("after the second write: acknowledged %v, %d further commits, %d jobs", *second, len(x.round), len(x.jobs))
+	}
+}
+
+// On a disk that takes two writes, a record that arrives during one does not wait for its end. It is
+// acknowledged only after both, in whichever order they end.
+func TestASecondWriteBeginsBesideTheFirst(t *testing.T) {
+	for _, reversed := range []bool{false, true} {
+		x := newSubmitting(t)
+		iosched.ForceOverlap(x.partition(1).Log().Dir().Disk(), true)
+		first := x.append(10)
+		x.endRound(&x.queue)
+		second := x.append(10)
+		x.endRound(&x.queue)
+		third := x.append(10)
+		if len(x.ends) != 2 || len(x.round) > 0 {
+			t.Fatalf("%d writes are running, and %d are about to start", len(x.ends), len(x.round))
+		}
+		if reversed {
+			slices.Reverse(x.ends)
+		}
+		end := x.ends[0]
+		x.ends = x.ends[1:]
+		end()
+		if *first == reversed || *second {
+			t.Fatalf("reversed %v: one write has acknowledged %v and %v", reversed, *first, *second)
+		}
+		x.endWrite()
+		if !*first || !*second || *third {
+			t.Fatalf("reversed %v: two writes have acknowledged %v, %v and %v", reversed, *first, *second, *third)
+		}
+		x.endRound(&x.queue)
+		x.endWrite()
+		if !*third || len(x.round) > 0 || len(x.jobs) > 0 {
+			t.Errorf("after the third write: acknowledged %v, %d further commits, %d jobs", *third, len(x.round), len(x.jobs))
+		}
+	}
+}
+
+// The lateness of a disk counts from the oldest append that no finished flush covers.
+func TestEachFlushHasItsOwnLateness(t *testing.T) {
+	var s flushState
+	s.request()
+	s.begin(true)
+	s.nextSince = 10
+	s.request()
+	s.begin(true)
+	s.nextSince = 20
+	afterFirst := s.uncoveredSince()
+	s.end(true)
+	if afterSecond := s.uncoveredSince(); afterFirst != 10 || afterSecond != 20 {
+		t.Errorf("unflushed since %d after the first flush, and since %d after the second", afterFirst, afterSecond)
 	}
 }
 

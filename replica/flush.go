@@ -32,7 +32,7 @@ func (p *Partition) flushUnlocked(started bool) {
 
 // queueFlush gives a flush to the committer.
 func (p *Partition) queueFlush() {
-	if p.flushJob == nil { // only one flush of the partition is started at a time
+	if p.flushJob == nil { // a second flush is started only after the first has begun
 		p.flushJob = p.flush
 	}
 	p.committer.Load().add(p)
@@ -74,7 +74,7 @@ func (p *Partition) FlushSoon() {
 // flush syncs the files of the partition, outside the event loops. It covers all records that were
 // appended before it began. The waiting requests get their responses before the log notes the sync.
 func (p *Partition) flush() {
-	p.beginFlush()
+	p.beginFlush(false)
 	began := p.table.o.Flush.o.Clock()
 	_, err := p.Log().Sync()
 	p.table.o.Flush.took.Observe(p.table.o.Flush.o.Clock() - began)
@@ -86,10 +86,11 @@ func (p *Partition) flush() {
 	}
 }
 
-// beginFlush begins the only flush of the partition. Later appends need another one.
-func (p *Partition) beginFlush() {
+// beginFlush begins a flush. Later appends need another one. With overlaps that one need not wait, if
+// producers wait for it.
+func (p *Partition) beginFlush(overlaps bool) {
 	p.mu.Lock()
-	p.mu.flush.begin()
+	p.mu.flush.begin(overlaps && p.Topic.Config().Durability == config.Fsync)
 	p.mu.Unlock()
 }
 

@@ -49,9 +49,10 @@ const (
 // short: allocations and rolls wait behind it.
 const osFlushBytes = 4 << 20
 
-// Flusher groups the flushes of partitions. Each partition has at most one running flush, which
-// covers everything that was appended before it began. Each log directory has a committer, which
-// runs the flushes of its partitions together. The flusher starts no goroutine: Go, Rest and Later run its jobs.
+// Flusher groups the flushes of partitions. Each flush covers everything that was appended
+// before it began, so a partition needs few of them (see flushState). Each log directory has a
+// committer, which runs the flushes of its partitions together. The flusher starts no goroutine: Go,
+// Rest and Later run its jobs.
 type Flusher struct {
 	o    FlusherOptions
 	took metric.Histogram

@@ -339,7 +339,7 @@ func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake
 	c := p.Topic.Config()
 	if bytesIn > 0 {
 		f.lastFailure, f.failedTwice = "", false
-		p.mu.flush.unflushed += bytesIn
+		p.mu.flush.noteBytes(bytesIn)
 		f.unacked += bytesIn
 		flush, later = p.dirtyLocked(c)
 		flush = flush || p.flushForLeaderLocked(&h, c)

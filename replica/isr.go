@@ -68,7 +68,7 @@ func (p *Partition) tick(now int64) {
 	var wake woken
 	p.mu.Lock()
 	c, o := p.Topic.Config(), &p.table.o
-	flush := !p.mu.flush.running && !p.Log().Failed() && p.unflushedLocked(c)
+	flush := p.mu.flush.flushes == 0 && !p.Log().Failed() && p.unflushedLocked(c)
 	defer p.flushUnlocked(flush)
 	l := p.mu.leading
 	if l == nil || !p.opened.Load() || !p.mu.epochStartSet {

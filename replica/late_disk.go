@@ -48,7 +48,7 @@ func (p *Partition) lateness(now int64) time.Duration {
 func (p *Partition) noteLatenessLocked() {
 	if p.mu.unflushedSince.Load() != 0 {
 		p.committer.Load().lateness.Observe(int64(p.lateness(p.table.o.Flush.o.Clock())))
-		p.mu.unflushedSince.Store(p.mu.flush.nextSince)
+		p.mu.unflushedSince.Store(p.mu.flush.uncoveredSince())
 	}
 }
 

@@ -246,7 +246,7 @@ func (p *Partition) refuseAppend(err error, flush bool) error {
 func (p *Partition) completeAppend(c *config.TopicConfig, a engine.Appended, bytes int, o *AppendOptions, w *AckWaiter, flushNow bool) (pending bool) {
 	var flushLater bool
 	if !a.Duplicate {
-		p.mu.flush.unflushed += int64(bytes)
+		p.mu.flush.noteBytes(int64(bytes))
 		p.countAppendLocked(int64(bytes), a.LastOffset-a.BaseOffset+1)
 		p.mu.flush.noteAppend(o.Now)
 		if p.mu.state.AllowsLate && c.Durability == config.Fsync {

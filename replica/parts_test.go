@@ -14,14 +14,14 @@ func TestRequestsDuringAFlushShareTheNextOne(t *testing.T) {
 	if !s.request() {
 		t.Fatal("the first request starts no flush")
 	}
-	s.begin()
+	s.begin(false)
 	if first, second := s.request(), s.request(); first || second {
 		t.Fatal("a second flush starts beside the first")
 	}
 	if !s.end(true) {
 		t.Fatal("no flush follows for the later records")
 	}
-	s.begin()
+	s.begin(false)
 	if s.end(true) {
 		t.Fatal("a third flush follows without a request")
 	}
@@ -30,7 +30,7 @@ func TestRequestsDuringAFlushShareTheNextOne(t *testing.T) {
 func TestADiskIsBehindUntilNoFlushIsDue(t *testing.T) {
 	var s flushState
 	s.request()
-	s.begin()
+	s.begin(false)
 	s.noteAppend(1000)
 	s.noteAppend(1000 + AheadFor - 1)
 	if s.outrun {
@@ -44,7 +44,7 @@ func TestADiskIsBehindUntilNoFlushIsDue(t *testing.T) {
 		if s.outrun != want {
 			t.Fatalf("outrun is %t, want %t", s.outrun, want)
 		}
-		s.begin()
+		s.begin(false)
 	}
 }
 

@@ -106,7 +106,7 @@ func TestFailedFlushIsRepeated(t *testing.T) {
 	x.append(10)
 	x.settle()
 	p := x.partition(2)
-	p.mu.flush.running = true
+	p.mu.flush.flushes = 1
 	done := x.append(10)
 	x.settle()
 	p.endFlush(wire.KafkaStorageError)

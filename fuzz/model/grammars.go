@@ -14,8 +14,8 @@ import (
 // together. Each such part of the engine has a grammar of its own. A grammar that is listed twice
 // generates twice as many scripts.
 var grammars = map[string][]*swarm.Grammar{
-	"WriterDurability": {anyWrites, journalWrites, journalWrites, journalFiles, slowCheckpoints, bufferedWrites, ownFlushes, moves, derivedState,
-		fillers, removedFiles, limits, writesAfterCrashes},
+	"WriterDurability": {anyWrites, journalWrites, journalWrites, twoWrites, journalFiles, slowCheckpoints, bufferedWrites, ownFlushes, moves,
+		derivedState, fillers, removedFiles, limits, writesAfterCrashes},
 	"WriterRemovals": {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions, limits},
 	"WriterUploads":  {uploads},
 	"DamageTwin":     {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction, offlineRepairs},
@@ -47,6 +47,21 @@ var journalWrites = &swarm.Grammar{
 	Letters:  "tZDMuqkprfsGzTAeJnwmH",
 	Phrases: "n0-2|n0-2 a j0|M1 p|M1 k|M1 a|M0 a j0|M1 Z0|p1|k1|p1 q|p1 n0-2 t|a J t|a J r|a J D|a j4|l3 j0|z255 B|a o16 f|a o16 s|a o16 r|" +
 		"a o0-1 j0|a F0-1 j0-3|a E0-1 j0-3|H255 d|g j0|x110 w0",
+	Modifiers: faultsInside,
+	Longest:   longestScript / 2,
+}
+
+// twoWrites has two writes of the journal in flight, which end in both orders and may fail, while
+// records are removed or the journal changes its file.
+var twoWrites = &swarm.Grammar{
+	Header:   randomOptions(fsync|probesAlways|largeJournalFiles, earlyRolls|startsBehind),
+	Preludes: "B B B|B B B|B B x110 w0 B|B B b0-15 z0-255",
+	Required: []string{
+		"a J16-23 a J16-23|a J16-23 a J48-55|a J20-23 n0-2 a J16|n0 a J20 n1 a J48|a J16-23 a j0|a J16 a J16 w1 a J16",
+		"w0|w1|w0 t255|w0 t|t255|t|w0 D|D|x110 w0|x110 w0 a j0|w0 a j0|p|k",
+	},
+	Letters:   "tZDpkfrw",
+	Phrases:   "n0-2|n0-2 a J16|a J16 w1|t a j0|t a f|x110 w0|z0-255|p1|b0-3",
 	Modifiers: faultsInside,
 	Longest:   longestScript / 2,
 }

@@ -28,6 +28,7 @@ func TestSeedsReachEachPromise(t *testing.T) {
 			a journal file is used again
 			a commit with several journal writes
 			a crash during a submitted write
+			two writes are in flight
 			an operation waits for a submitted write
 			a submitted write stores a part of its blocks
 			a truncation of records in the journal

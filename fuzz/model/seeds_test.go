@@ -69,6 +69,9 @@ func durabilitySeeds() (s seeds) {
 	// place.
 	s.add(fsync|probesAlways|largeJournalFiles, "B B B z160 a n1 a z0 * a J w a j", "J3|J5 w|J7 w|J7 v w v j|J7 t0|J7 w D|J7 x110 w|J1 v w|J1 p8")
 
+	// Two writes are in flight. They end in both orders, and the first one may fail.
+	s.add(fsync|probesAlways|largeJournalFiles, "B B B a * p8", "J16 a J48 w1|J20 a J16 w0|J20 a J48 w0 t255|J16 a j0|J16 a J16 x110 w0 a j0")
+
 	// The first journal write of a log fails while an operation that removes its records waits for
 	// it.
 	s.add(fsync, "B A J E1 *", "t0|Z9|D")

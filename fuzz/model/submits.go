@@ -1,7 +1,10 @@
 package model
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -10,6 +13,12 @@ const (
 	writeRefused = 2 * (iota + 1)
 	writeLost
 	writeWithoutLastBlock
+)
+
+// Further bits of the argument.
+const (
+	writeOverlaps  = 16 // until the next submit, the disk takes a second write beside a running one
+	writeOvertakes = 32 // the end of the write comes before the other jobs
 )
 
 // submit starts a commit in each directory, and does not wait for it. Bit 0 of the argument adds the
@@ -23,12 +32,13 @@ func (w *world) submit(current *partition, argument byte) {
 			}
 		}
 		if len(own) > 0 {
-			w.submitTo(d, own, argument&14)
+			iosched.ForceOverlap(d.Disk(), argument&writeOverlaps != 0)
+			w.submitTo(d, own, argument)
 		}
 	}
 }
 
-func (w *world) submitTo(d *engine.Dir, list []*partition, fate byte) {
+func (w *world) submitTo(d *engine.Dir, list []*partition, argument byte) {
 	var logs []*engine.Log
 	var before []partition
 	for _, p := range list {
@@ -37,7 +47,7 @@ func (w *world) submitTo(d *engine.Dir, list []*partition, fate byte) {
 	}
 	committed := make([]bool, len(logs))
 	var err error
-	d.StartCommit(w.newQueue(fate), logs, committed, &err, func() {
+	d.StartCommit(w.newQueue(argument), logs, committed, &err, func() {
 		if d.Err() == nil { // otherwise the next operation meets the error
 			w.must(err)
 		}
@@ -50,11 +60,19 @@ func (w *world) submitTo(d *engine.Dir, list []*partition, fate byte) {
 }
 
 // newQueue returns a queue for one write.
-func (w *world) newQueue(fate byte) *vfs.ManualQueue {
+func (w *world) newQueue(argument byte) *vfs.ManualQueue {
+	fate := argument & 14
 	q := &vfs.ManualQueue{Refuse: func() bool { return fate == writeRefused }}
 	isDue := false
 	q.Later = func(job func()) {
-		w.jobs = append(w.jobs, func() {
+		at := len(w.jobs)
+		if argument&writeOvertakes != 0 {
+			at = 0
+		}
+		if w.runningWrites() > 1 {
+			w.reach("two writes are in flight")
+		}
+		w.jobs = slices.Insert(w.jobs, at, func() {
 			isDue = true
 			job()
 		})
@@ -75,6 +93,15 @@ func (w *world) newQueue(fate byte) *vfs.ManualQueue {
 	}
 	w.queues = append(w.queues, q)
 	return q
+}
+
+func (w *world) runningWrites() (count int) {
+	for _, q := range w.queues {
+		if q.Running() {
+			count++
+		}
+	}
+	return count
 }
 
 // tearWrites lets the running writes reach the disk that a crash leaves: in full, in part or not at all.

@@ -78,7 +78,9 @@ type observer struct {
 	trustedTo            int64
 	sampleBegan, sampled int64
 
-	bypass bypass
+	bypass        bypass
+	overlap       writepath.Overlap
+	forcesOverlap bool // see ForceOverlap
 }
 
 func (o *observer) pin(kind Kind) {
@@ -96,6 +98,7 @@ func (o *observer) publish(now int64) {
 		SlowReads:  o.usualRead > fastRead,
 		BusyFrom:   busyFrom,
 	}
+	state.Overlaps = o.forcesOverlap || o.overlap.Allows(state, now)
 	if old := o.state.Load(); old == nil || *old != state {
 		o.state.Store(new(state))
 	}

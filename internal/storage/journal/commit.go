@@ -20,7 +20,7 @@ func (j *Journal[L, E]) Commit(logs []L, committed []bool) error {
 		w.committed = committed
 		next, need = j.collect(w, logs, next, room)
 		if len(w.taken) == 0 {
-			if j.current.end == 0 { // not even an empty file has room for this log
+			if j.position() == 0 { // not even an empty file has room for this log
 				next, need = next+1, 0
 			}
 			j.unlock()
@@ -34,7 +34,7 @@ func (j *Journal[L, E]) Commit(logs []L, committed []bool) error {
 // awaitBegin waits until the journal admits a write of need bytes for a commit of so many logs, and
 // begins it. It returns nil if the directory is offline or no file has room.
 func (j *Journal[L, E]) awaitBegin(need, logs int) (w *write[L, E], room int) {
-	for !j.admits() {
+	for !j.admits(need) {
 		j.await(j.running[0].number)
 	}
 	if j.o.Err() != nil {
@@ -60,11 +60,11 @@ func (j *Journal[L, E]) StartCommit(q vfs.Queue, logs []L, committed []bool, err
 	defer j.callDone() // a commit without new batches has finished already
 	j.mu.Lock()
 	defer j.unlock()
-	if !j.admits() {
+	if !j.admits(0) {
 		return false
 	}
 	room := j.room(0)
-	if room == 0 || j.mustRestate() {
+	if room == 0 || j.needsPreparing() {
 		return false
 	}
 	clear(committed)
@@ -95,10 +95,10 @@ func (j *Journal[L, E]) collect(w *write[L, E], logs []L, next, room int) (rest,
 // take adds the new batches of a log to a write. If the write would get larger than most bytes, need
 // is the size of a write with this log alone. done means that the log has nothing new.
 func (j *Journal[L, E]) take(w *write[L, E], l L, at, most int, alone bool) (need int, done bool) {
-	j.part = Part{Alone: alone, buf: w.buf, start: len(w.buf), most: most}
+	j.part = Part{Alone: alone, Write: w.id, Follows: w.follows, buf: w.buf, start: len(w.buf), most: most}
 	end, done := j.o.Take(l, &j.part)
 	w.buf = j.part.buf
-	if len(w.buf) > j.part.start {
+	if len(w.buf) > j.part.start || j.part.awaits {
 		w.taken = append(w.taken, taken[L, E]{l, end, at})
 	}
 	return j.part.need, done
@@ -107,11 +107,15 @@ func (j *Journal[L, E]) take(w *write[L, E], l L, at, most int, alone bool) (nee
 // Part is the place of one log in a write.
 type Part struct {
 	Alone bool // the commit has no other log
+	// Write identifies this write, and Follows the one that is in flight; 0: none. A log that Follows
+	// has taken continues behind those batches.
+	Write, Follows uint64
 
-	buf   []byte
-	start int // length of buf before the entries of this log
-	most  int // limit of the write in bytes
-	need  int // see take
+	buf    []byte
+	start  int // length of buf before the entries of this log
+	most   int // limit of the write in bytes
+	need   int // see take
+	awaits bool
 }
 
 // Reserve reports whether the write has room for so many entries of a topic, with so many bytes of
@@ -128,6 +132,9 @@ func (p *Part) Add(e *Entry, size int) []byte {
 	p.buf = e.append(p.buf, size)
 	return p.buf[len(p.buf)-size:]
 }
+
+// Await replaces Add for a log whose new batches are all in the write Follows.
+func (p *Part) Await() { p.awaits = true }
 
 // Discard removes the entries that were added.
 func (p *Part) Discard() { p.buf = p.buf[:p.start] }

@@ -15,6 +15,7 @@ import (
 // file is an open file of the journal.
 type file[L any] struct {
 	file    vfs.File
+	direct  bool // the file is open with O_DIRECT
 	size    int64
 	end     int64  // position of the next write
 	first   uint64 // sequence of the first write; 0: none
@@ -26,16 +27,13 @@ type file[L any] struct {
 }
 
 // room returns the number of bytes that a write may have, or 0 if no file has room. It continues
-// in the next file if the current one is partly used and has fewer than need bytes left.
+// in the next file if the current one is partly used and has fewer than need bytes left. The journal
+// must have admitted the write.
 func (j *Journal[L, E]) room(need int) int {
 	for {
-		f := j.current
-		if f != nil {
-			// The end of each file is kept for void entries.
-			if room := f.size - max(f.size/16, vfs.Block) - f.end; room >= threshold.Bytes(leastRoom) && (room >= int64(need) || f.end == 0) {
-				j.plan()
-				return int(room)
-			}
+		if room := j.roomInCurrent(need); room > 0 {
+			j.plan()
+			return room
 		}
 		if j.next() {
 			continue
@@ -49,6 +47,20 @@ func (j *Journal[L, E]) room(need int) int {
 		j.startCheckpoint()
 		return 0
 	}
+}
+
+// roomInCurrent is room without a change of the file. The end of each file is kept for void entries.
+func (j *Journal[L, E]) roomInCurrent(need int) int {
+	f := j.current
+	if f == nil {
+		return 0
+	}
+	position := j.position()
+	room := f.size - max(f.size/16, vfs.Block) - position
+	if room < threshold.Bytes(leastRoom) || (room < int64(need) && position > 0) {
+		return 0
+	}
+	return int(room)
 }
 
 // Usage describes the files.
@@ -288,7 +300,7 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	if f, err = j.o.FS.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
 		return nil, err
 	}
-	return &file[L]{file: f, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
+	return &file[L]{file: f, direct: direct != 0, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
 // A journal that grows slowly writes slowStep bytes after each pause of slowPause ns. That is 16 MiB/s,

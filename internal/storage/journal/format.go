@@ -140,6 +140,11 @@ func endWrite(b []byte, h header) []byte {
 	return b
 }
 
+// stateUnfinished notes in the first entry of a write how many writes before it are not durable yet.
+func stateUnfinished(b []byte, count int) {
+	binary.BigEndian.PutUint16(b[writeHeaderSize+6:], uint16(count))
+}
+
 // sealWrite fills in the header of the journal write b.
 func sealWrite(b []byte, h header) {
 	binary.BigEndian.PutUint32(b, magic)
@@ -157,6 +162,15 @@ type storedWrite struct {
 	at                int64 // position in the file
 	size              int   // size, including the zeros at the end
 	entries           []byte
+}
+
+// durableTo returns the sequence up to which the writes were durable when this one began.
+func (w storedWrite) durableTo() uint64 {
+	unfinished := uint64(0)
+	if len(w.entries) >= entryHeader {
+		unfinished = uint64(binary.BigEndian.Uint16(w.entries[6:]))
+	}
+	return w.sequence - min(1+unfinished, w.sequence)
 }
 
 // parseWrite reads the write at the start of b. ok is false if there is no complete write of this
@@ -204,9 +218,9 @@ func (s *writeScanner) bytes(at int64) ([]byte, error) {
 }
 
 // each calls fn for the writes at the start of the file, and returns the sequence of the last one.
-// behind is the largest sequence of the complete writes that follow closely after the end; 0: none.
-// They are of an earlier round, or a write before them is damaged. The entries are valid during the
-// call.
+// Complete writes may follow closely after the end. They are of an earlier round, or a write before
+// them is damaged or was in flight at a power cut. behind is the largest sequence that they call
+// durable; 0: none. The entries are valid during the call.
 func (s *writeScanner) each(fn func(w storedWrite) error) (last, behind uint64, err error) {
 	at := int64(0)
 	for at < s.size {
@@ -225,13 +239,13 @@ func (s *writeScanner) each(fn func(w storedWrite) error) (last, behind uint64, 
 		last = w.sequence
 		at += int64(w.size)
 	}
-	for end := min(at+largestWrite+vfs.Block, s.size); at < end; at += vfs.Block {
+	for end := min(at+mostRunning*largestWrite+vfs.Block, s.size); at < end; at += vfs.Block {
 		b, err := s.bytes(at)
 		if err != nil {
 			return last, 0, err
 		}
 		if w, ok := parseWrite(b, s.directory); ok {
-			behind = max(behind, w.sequence)
+			behind = max(behind, w.durableTo())
 		}
 	}
 	return last, behind, nil

@@ -13,7 +13,7 @@
 // Journal writes are ordered by their sequence numbers. Files are reused in the order in which they
 // were written, so a void entry outlives the entries in earlier files. A torn write could still
 // destroy a void entry and leave the entries before it in the same file. So a file is overwritten
-// only when the disk says that all its writes are settled (see prepareFile). The layout of a write is
+// only when the disk says that all its writes are settled (see restate). The layout of a write is
 // in docs/format.md.
 package journal
 
@@ -80,9 +80,10 @@ type Journal[L comparable, E any] struct {
 
 	// The following fields are guarded by mu. A change of current also needs the turn and drain.
 
-	ring    [mostRunning]write[L, E]
-	blank   write[L, E]    // the write without entries of prepareFile
-	running []*write[L, E] // submitted writes that have not finished, the oldest first
+	ring     [mostRunning]write[L, E]
+	blank    write[L, E]    // the write without entries of restate
+	running  []*write[L, E] // submitted writes that have not finished, the oldest first
+	prepared uint64         // id of the last write
 	// These are the numbers of the last write that was submitted, that has finished, and that has
 	// finished without moving its marks.
 	numbered, finishedTo, lastFailed uint64
@@ -109,6 +110,7 @@ type Journal[L comparable, E any] struct {
 	// refusedAt is the sequence of the last write that was refused or failed; 0: none. That write may be
 	// on the disk nevertheless.
 	refusedAt uint64
+	orphan    orphan
 	// owed holds removed logs, by directory name, whose void entry found no room on a full disk.
 	// The entry is written before the partition directory is created again. A crash before that may
 	// bring back the old log, as a crash before its removal would.

@@ -16,7 +16,7 @@ import (
 // Contents is the part of a journal that a crash has left.
 type Contents struct {
 	Logs map[string]*Redo // by the name of the partition directory
-	// Damaged means that a write is damaged, and a complete one follows.
+	// Damaged means that a write is damaged, although a later one calls it durable.
 	Damaged bool
 
 	files   []string // names, in the order of their writes

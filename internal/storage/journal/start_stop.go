@@ -139,4 +139,5 @@ func (j *Journal[L, E]) Close() {
 	j.full = nil
 	j.free = nil
 	j.current = nil
+	j.orphan = orphan{}
 }

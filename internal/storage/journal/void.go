@@ -88,7 +88,7 @@ func (j *Journal[L, E]) voidLocked(l L) error {
 		}
 		j.next()
 	}
-	if err := j.prepareFile(); err != nil {
+	if err := j.prepareFiles(); err != nil {
 		return err
 	}
 	w := j.begin(result{})

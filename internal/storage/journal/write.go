@@ -1,10 +1,12 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -19,19 +21,25 @@ import (
 // So the state of the journal describes only finished writes, and a refused write leaves nothing to
 // undo. Code that needs to know all writes calls drain first.
 //
+// A second write may begin behind a running one (see admits). It continues the batches of the first, so
+// it fails if the first one fails. It may also survive a power cut alone, and therefore says in its
+// bytes that its predecessor was not durable yet.
+//
 // The functions of this file are called with turn and mu, unless they say otherwise.
 
 // mostRunning is the number of writes that may be in flight.
-const mostRunning = 1
+const mostRunning = 2
 
 // write is a write of the journal. It is used again after it has finished.
 type write[L, E any] struct {
 	result
-	number uint64 // counts all writes, while a refused one lends its sequence to the next
-	buf    []byte
-	taken  []taken[L, E]
+	id, follows uint64 // see Part
+	buf         []byte
+	taken       []taken[L, E]
 
+	number  uint64 // counts the submitted writes, while a refused one lends its sequence to the next
 	io      vfs.Write
+	direct  bool // the file is open with O_DIRECT
 	queue   vfs.Queue
 	own     vfs.CallerQueue
 	settled uint64 // as in the header
@@ -93,12 +101,40 @@ func (j *Journal[L, E]) await(number uint64) {
 	}
 }
 
-// admits reports whether a write may begin without waiting for those in flight.
-func (j *Journal[L, E]) admits() bool { return len(j.running) == 0 }
+// admits reports whether a write of need bytes may begin without waiting for those in flight.
+//
+// A second write stays in the file of the first, because a recovery applies later files despite a hole.
+// That file must have O_DIRECT. Otherwise Linux reports an error once for each open file, and one write
+// could take the error of the other.
+func (j *Journal[L, E]) admits(need int) bool {
+	if len(j.running) == 0 {
+		return true
+	}
+	return len(j.running) < mostRunning && j.running[0].failure == nil && j.current.direct &&
+		iosched.StateOf(j.o.Disk).Overlaps && j.roomInCurrent(need) > 0
+}
+
+// position returns the place of the next write in the current file.
+func (j *Journal[L, E]) position() int64 {
+	position := j.current.end
+	for _, w := range j.running {
+		position += int64(len(w.io.Bytes))
+	}
+	return position
+}
 
 // begin returns an empty write to the current file.
 func (j *Journal[L, E]) begin(r result) *write[L, E] {
 	w := &j.ring[0]
+	if len(j.running) > 0 && j.running[0] == w {
+		w = &j.ring[1]
+	}
+	w.follows = 0
+	if len(j.running) > 0 {
+		w.follows = j.running[0].id
+	}
+	j.prepared++
+	w.id = j.prepared
 	w.result = r
 	w.io.File = j.current.file
 	w.buf = extend(w.buf[:0], writeHeaderSize)
@@ -111,7 +147,7 @@ func (j *Journal[L, E]) begin(r result) *write[L, E] {
 // marks of the logs may not have moved. The directory is then offline, or the disk is full, where the
 // files of the logs may need no new block.
 func (j *Journal[L, E]) runAndUnlock(w *write[L, E]) (ok bool) {
-	if j.prepareFile() != nil {
+	if j.prepareFiles() != nil {
 		j.unlock()
 		return false
 	}
@@ -136,41 +172,48 @@ func (j *Journal[L, E]) runAlone(w *write[L, E]) error {
 // submit gives a write its place and starts it in q. It releases mu meanwhile, because io_submit may
 // wait for the lock of the inode. It returns false if q refuses the write.
 func (j *Journal[L, E]) submit(w *write[L, E], q vfs.Queue) bool {
-	f := j.current
+	f, unfinished := j.current, len(j.running)
+	w.queue = q
+	w.direct = f.direct
+	w.failure = nil
+	if w.follows != 0 && j.lastFailed == j.numbered {
+		w.failure = errPredecessor
+	}
 	j.numbered++
 	w.number = j.numbered
-	w.queue = q
-	w.failure = nil
-	w.ended = w != &j.blank && len(w.taken) == 0
 	w.io.Bytes = nil
+	w.io.Offset = j.position()
+	// A commit without new batches only waits for its predecessor.
+	w.ended = w.failure != nil || len(w.buf) == writeHeaderSize
 	j.running = append(j.running, w)
 	if w.ended {
 		j.finishInOrder()
 		return true
 	}
-	w.io.Offset = f.end
 	w.settled = j.settled.Load()
-	h := header{j.sequence, w.settled, j.o.ID, f.size}
+	h := header{j.sequence + uint64(unfinished), w.settled, j.o.ID, f.size}
 	j.mu.Unlock()
-	j.seal(w, f, h)
+	j.seal(w, f, h, unfinished)
 	j.begun.Add(1)
 	w.began = j.o.Clock()
 	started := q.Submit(&w.io)
 	j.mu.Lock()
 	if !started {
 		j.ended.Add(1)
+		j.numbered--
 		j.running = j.running[:len(j.running)-1]
 	}
 	return started
 }
 
 // seal completes the bytes of a write. The caller holds only the turn.
-func (j *Journal[L, E]) seal(w *write[L, E], f *file[L], h header) {
+func (j *Journal[L, E]) seal(w *write[L, E], f *file[L], h header, unfinished int) {
 	if w == &j.blank {
 		sealWrite(f.head[:writeHeaderSize], h)
 		w.io.Bytes = f.head
 		return
 	}
+	stateUnfinished(w.buf, unfinished)
 	w.buf = endWrite(w.buf, h)
 	w.io.Bytes = w.buf
 	if w.io.Offset == 0 {
@@ -182,14 +225,18 @@ func (j *Journal[L, E]) seal(w *write[L, E], f *file[L], h header) {
 func (j *Journal[L, E]) end(w *write[L, E], err error) {
 	j.ended.Add(1)
 	if err == nil {
-		j.o.Disk.Committed(int64(len(w.io.Bytes)), j.o.Clock()-w.began, true)
+		now := j.o.Clock()
+		if w.direct {
+			iosched.NoteDirectWrite(j.o.Disk, now-w.began, w.follows != 0, now)
+		}
+		j.o.Disk.Committed(int64(len(w.io.Bytes)), now-w.began, true)
 	} else {
 		err = j.classify(err)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	w.ended = true
-	w.failure = err
+	w.failure = cmp.Or(w.failure, err)
 	j.finishInOrder()
 }
 
@@ -224,7 +271,7 @@ func (j *Journal[L, E]) finishInOrder() {
 // finish notes the result of the oldest write, and moves the marks of its logs.
 func (j *Journal[L, E]) finish(w *write[L, E]) {
 	if w.failure != nil {
-		j.refusedAt = j.sequence // after any error the write may still reach the disk
+		j.noteRefused(w)
 	} else if w.io.Bytes != nil {
 		j.noteWritten(w)
 	}
@@ -239,6 +286,19 @@ func (j *Journal[L, E]) finish(w *write[L, E]) {
 	if w.done != nil {
 		*w.err = offline
 		j.due = append(j.due, w.done)
+	}
+}
+
+var errPredecessor = errors.New("the write before this one has failed")
+
+// noteRefused notes a write that does not count. After any error it may still reach the disk.
+func (j *Journal[L, E]) noteRefused(w *write[L, E]) {
+	j.refusedAt = j.sequence
+	if len(j.running) > 0 {
+		j.running[0].failure = errPredecessor
+	}
+	if w.io.Bytes != nil && w.io.Offset > j.current.end {
+		j.orphan = orphan{j.current.file, w.io.Offset}
 	}
 }
 
@@ -279,20 +339,4 @@ func (j *Journal[L, E]) callDone() {
 		j.mu.Lock()
 	}
 	j.mu.Unlock()
-}
-
-// mustRestate reports whether the current file has old writes which the disk does not call settled.
-func (j *Journal[L, E]) mustRestate() bool {
-	f := j.current
-	return f.end == 0 && f.last != 0 && j.settledOnDisk <= f.last
-}
-
-// prepareFile begins a reused file with an empty write if necessary, which says that the old writes
-// are settled. It changes only the first sector. So a power cut leaves either all old writes or none.
-func (j *Journal[L, E]) prepareFile() error {
-	if !j.mustRestate() {
-		return nil
-	}
-	j.blank.io.File = j.current.file
-	return j.runAlone(&j.blank)
 }

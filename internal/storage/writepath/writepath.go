@@ -17,6 +17,7 @@ type Disk struct {
 	Congested  bool // commits have lately waited in the disk's queue, or the disk is in the bypass mode
 	Committing bool // there have been commits lately, whose latency other work has to respect
 	SlowReads  bool // reads have lately had less than about 250 MB/s
+	Overlaps   bool // the journal may have two writes in flight; see Overlap
 	// BusyFrom is not 0 in the bypass mode (see Mode). A log with so many bytes in the last one or two seconds
 	// then syncs its own file, however small the flush is.
 	BusyFrom int64

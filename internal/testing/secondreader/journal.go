@@ -10,7 +10,7 @@ import (
 const (
 	journalBlock    = 4096
 	longestWrite    = 1_073_152
-	searchedForMore = 1_077_248 // bytes behind a chain
+	searchedForMore = 2_150_400 // bytes behind a chain
 )
 
 const journalName = `^millrace-journal-[0-9a-fA-F]{16}$`
@@ -25,6 +25,7 @@ type journalEntry struct {
 
 type journalWrite struct {
 	sequence, settled uint64
+	unfinished        uint64 // writes before this one that were not durable when it began
 	entries           []journalEntry
 	hasInvalidEntry   bool
 	padded            int // the length with the padding
@@ -81,7 +82,7 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 	}
 	for _, rest := range rests {
 		for at := 0; at < min(len(rest), searchedForMore); at += journalBlock {
-			if w, valid := readWrite(rest[at:], directory); valid && w.sequence > newest {
+			if w, valid := readWrite(rest[at:], directory); valid && w.sequence > newest && w.sequence-newest > 1+w.unfinished {
 				d.JournalDamaged = true
 			}
 		}
@@ -125,6 +126,9 @@ func readWrite(b []byte, directory ID) (w journalWrite, valid bool) {
 		return w, false
 	}
 	w.sequence, w.settled = u64(b, 16), u64(b, 24)
+	if length >= 48+60 {
+		w.unfinished = uint64(binary.BigEndian.Uint16(b[48+6:]))
+	}
 	w.padded = (length + journalBlock - 1) / journalBlock * journalBlock
 	for b = b[48:length]; len(b) > 0; b = b[u32(b, 0):] {
 		e, valid := readEntry(b)

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/storage/objstore"
 	"github.com/millrace/millrace/internal/tools/simdisk"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
@@ -111,6 +112,7 @@ func (n *node) start() {
 	seed := rand.New(rand.NewPCG(n.w.o.Seed, uint64(n.lives)<<8|uint64(n.id)))
 	n.timing = n.newTiming()
 	disks, clock := n.timing.Options()
+	iosched.ForceOverlap(disks.Of(0), overlaps(n.w.o.Seed))
 	dir, err := engine.OpenDir(engine.DirOptions{
 		FS: n.disk, Path: "/d", Go: later, Log: log, NodeID: n.id, BootID: fmt.Sprint("boot ", n.boots), Rand: seed.Uint64,
 		JournalBytes: 64 << 10, // so that the files are used again

@@ -6,6 +6,9 @@ import "github.com/millrace/millrace/internal/vfs"
 // random, so that the other seeds keep their events.
 func submits(seed uint64) bool { return seed%13 >= 6 && seed%13 < 12 }
 
+// overlaps reports whether these brokers have two writes in flight.
+func overlaps(seed uint64) bool { return submits(seed) && seed%2 == 0 }
+
 // newInline returns FlusherOptions.Inline for a new life, or nil. The end of each write is a
 // background job. Some commits find no thread or no queue, and some writes are refused or cut short.
 func (n *node) newInline(later func(job func())) func(func(vfs.Queue)) bool {
