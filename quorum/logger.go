@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 )
 
 // raftPanic is the value with which Raft panics if its log is inconsistent.
@@ -32,7 +33,27 @@ func (l raftLogger) print(level slog.Level, v []any) {
 }
 
 func (l raftLogger) printf(level slog.Level, format string, v []any) {
-	l.write(level, func() string { return fmt.Sprintf(format, v...) })
+	l.write(level, func() string {
+		args := slices.Clone(v)
+		for i, arg := range args {
+			if n, ok := arg.(uint64); ok {
+				args[i] = raftNumber(n)
+			}
+		}
+		return fmt.Sprintf(format, args...)
+	})
+}
+
+// raftNumber is an argument of a log message. Raft prints the ids of members with %x, and no other
+// numbers. Operators know a member by its node id, which is another number.
+type raftNumber uint64
+
+func (n raftNumber) Format(f fmt.State, verb rune) {
+	if verb == 'x' {
+		fmt.Fprint(f, "node ", nodeID(uint64(n)))
+	} else {
+		fmt.Fprintf(f, fmt.FormatString(f, verb), uint64(n))
+	}
 }
 
 func (l raftLogger) Debug(v ...any)                   { l.print(slog.LevelDebug, v) }
