@@ -75,7 +75,8 @@ type role struct {
 	resigning   bool   // see handingOver
 	resignAt    int64  // earliest time in ms for the next attempt of handOverIfSick
 	// contacts holds the state of the other members by Raft id.
-	contacts map[uint64]*contact
+	contacts  map[uint64]*contact
+	checksums sentChecksums
 }
 
 // decision is an entry that this leader has appended.

@@ -261,7 +261,7 @@ func (v *voter) screen(m *raftpb.Message) bool {
 		}
 		v.recovery.fence = max(v.recovery.fence, m.GetTerm())
 		v.leaveTerm(m.GetTerm())
-	case kind == raftpb.MsgApp && v.contradictsApplied(m):
+	case kind == raftpb.MsgApp && (v.contradictsApplied(m) || v.showsAnotherHistory(m)):
 		v.refuseLeader(from)
 		return false
 	case kind == raftpb.MsgAppResp && v.isBeyondLog(m):

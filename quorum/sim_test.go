@@ -93,6 +93,10 @@ type simNode struct {
 	// copies counts how often the files of the node were replaced by copies of them.
 	copies   uint64
 	restored bool // the node's disk was replaced by a backup
+	// diverged states that the node has another history than the others. It may stop with an error,
+	// which is then kept in refusal.
+	diverged bool
+	refusal  error
 }
 
 type simEvent struct {
@@ -370,12 +374,17 @@ func (n *simNode) turn(do func()) {
 		return
 	}
 	if n.v.dead != nil {
-		n.s.violation("node %d died: %v", n.id, n.v.dead)
+		n.refusal = n.v.dead
+		if !n.diverged {
+			n.s.violation("node %d died: %v", n.id, n.v.dead)
+		}
 		n.life++
 		n.v = nil
 		return
 	}
-	n.check()
+	if !n.diverged {
+		n.check()
+	}
 	n.schedule()
 	if s, due := n.v.snapshotDue(); due {
 		life := n.life

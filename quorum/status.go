@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/metric"
@@ -67,6 +68,7 @@ type Replica struct {
 // contact is a leader's knowledge of another member in its term.
 type contact struct {
 	end             uint64 // index of the last entry that the member has acknowledged
+	firstEnd        uint64 // the first value of end in this term
 	heard, caughtUp int64
 }
 
@@ -80,6 +82,7 @@ func (v *voter) noteContact(m *raftpb.Message) {
 	c.heard = v.o.Now()
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
 		c.end = max(c.end, m.GetIndex())
+		c.firstEnd = cmp.Or(c.firstEnd, c.end)
 	}
 	if c.end >= v.last {
 		c.caughtUp = c.heard

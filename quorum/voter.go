@@ -165,6 +165,9 @@ func (v *voter) takeReady() {
 	}
 	for _, m := range rd.Messages {
 		if v.leads && early(m) && !v.skipsHeartbeat(m) {
+			if m.GetType() == raftpb.MsgApp {
+				v.addChecksums(m)
+			}
 			v.sendMessage(m)
 		}
 	}
