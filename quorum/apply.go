@@ -152,6 +152,34 @@ func (v *voter) noteFirstCommit() {
 	}
 }
 
+// noteApplied stores the last applied entry after the image has changed, at most once per heartbeat.
+// After a crash the voter would otherwise take its latest decisions for uncommitted, and let a leader
+// of restored voters overwrite them. The write comes after the publication, so no response waits for it.
+func (v *voter) noteApplied() {
+	if v.sole || !v.remembered || v.dead != nil || v.disk.backlog != nil || v.image.Index() == v.noted.image || v.now < v.noted.at+v.heartbeat {
+		return
+	}
+	v.noted.image, v.noted.at = v.image.Index(), v.now
+	term, err := v.disk.Term(v.applied)
+	if err == nil && v.applied > v.disk.ballot.ballot.commit {
+		err = v.store(write{applied: entryID{term, v.applied}})
+	}
+	if err != nil && !isFull(err) {
+		v.die(fmt.Errorf("ballot: %w", err))
+		v.failAll(v.dead)
+	}
+}
+
+// everApplied returns the index up to which this voter has applied its log, in this run or before.
+func (v *voter) everApplied() uint64 {
+	if noted := v.disk.ballot.ballot.applied; noted.index > v.applied {
+		if term, err := v.disk.Term(noted.index); err == nil && term == noted.term {
+			return noted.index
+		}
+	}
+	return v.applied
+}
+
 // noteCommit stores that all entries which this voter has applied are committed.
 func (v *voter) noteCommit() error {
 	if v.dead == nil && v.applied <= v.disk.ballot.ballot.commit {

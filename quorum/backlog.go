@@ -31,6 +31,7 @@ const (
 type write struct {
 	hard    *raftpb.HardState // nil: the term and the vote stay
 	commit  bool              // hard is also stored if only its commit index is new
+	applied entryID           // the new value of ballot.applied, or zero
 	entries []*raftpb.Entry
 	flush   bool
 
@@ -60,6 +61,13 @@ func (d *disk) perform(w *write, now int64) error {
 			commit = min(commit, w.entries[0].GetIndex()-1) // the log may still have other entries there
 		}
 		if err := w.ballot.vote(w.hard.GetTerm(), w.hard.GetVote(), commit); err != nil {
+			return err
+		}
+	}
+	if w.applied.index > 0 {
+		b := w.ballot.ballot
+		b.applied = w.applied
+		if err := w.ballot.save(b); err != nil {
 			return err
 		}
 	}
@@ -107,7 +115,7 @@ func (v *voter) store(w write) error {
 		return nil
 	}
 	flushes := w.flush && d.flushed() < d.last()
-	if !flushes && !w.commit && len(w.entries) == 0 && !d.ballot.differsFrom(w.hard) {
+	if !flushes && !w.commit && w.applied.index == 0 && len(w.entries) == 0 && !d.ballot.differsFrom(w.hard) {
 		return nil
 	}
 	running := new(w)

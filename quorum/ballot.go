@@ -23,7 +23,8 @@ const ballotName = quorumfile.Ballot
 
 // A ballot file has two slots of one page each. They are written in turn, so a torn write leaves
 // the other slot intact. The list of voters always names the owner of the file. Older releases
-// ignore the origin and write zeros there. docs/format.md has the layout under "The ballot".
+// ignore the origin and the applied entry, and write zeros there. docs/format.md has the layout
+// under "The ballot".
 const (
 	ballotMagic   = "MRQUORM\x01" // the last byte is the version
 	ballotPage    = 4096
@@ -32,6 +33,7 @@ const (
 	ballotVoter   = 20
 	ballotSlots   = 2
 	ballotOrigin  = 12 // bytes of the identity of the file and of its checksum
+	ballotApplied = 20 // bytes of the applied entry and of its checksum
 	maxVoters     = (ballotPage - ballotHeader - ballotFixed) / ballotVoter
 	ballotTmpName = ballotName + ".tmp"
 )
@@ -45,6 +47,9 @@ type ballot struct {
 	voters []voterID
 	// origin is the identity of the file to which the ballot was written, or 0. See copyMark.
 	origin uint64
+	// applied is a later committed entry than commit, or zero. It only serves to refuse a leader
+	// without it, so a log that has lost it does not count as damaged.
+	applied entryID
 }
 
 // copyMark is set in the origin of a ballot whose directory is known to be a copy. The other bits
@@ -228,9 +233,15 @@ func (b *ballot) append(dst []byte, sequence uint64) []byte {
 	covered := dst[at+ballotHeader:]
 	binary.BigEndian.PutUint32(dst[at+8:], record.CRC32C(covered))
 	binary.BigEndian.PutUint32(dst[at+12:], uint32(len(covered)))
-	if b.origin != 0 && len(dst)+ballotOrigin <= at+ballotPage {
+	hasApplied := b.applied.index > b.commit && len(dst)+ballotOrigin+ballotApplied <= at+ballotPage
+	if hasApplied || (b.origin != 0 && len(dst)+ballotOrigin <= at+ballotPage) {
 		dst = binary.BigEndian.AppendUint64(dst, b.origin)
 		dst = binary.BigEndian.AppendUint32(dst, record.CRC32C(dst[len(dst)-8:]))
+	}
+	if hasApplied {
+		dst = binary.BigEndian.AppendUint64(dst, b.applied.index)
+		dst = binary.BigEndian.AppendUint64(dst, b.applied.term)
+		dst = binary.BigEndian.AppendUint32(dst, record.CRC32C(dst[len(dst)-16:]))
 	}
 	return append(dst, make([]byte, at+ballotPage-len(dst))...)
 }
@@ -260,6 +271,10 @@ func parseBallot(page []byte) (sequence uint64, b ballot, ok bool) {
 	}
 	if rest := page[ballotHeader+length:]; len(rest) >= ballotOrigin && record.CRC32C(rest[:8]) == binary.BigEndian.Uint32(rest[8:]) {
 		b.origin = binary.BigEndian.Uint64(rest)
+	}
+	rest := page[min(ballotHeader+length+ballotOrigin, ballotPage):]
+	if len(rest) >= ballotApplied && record.CRC32C(rest[:16]) == binary.BigEndian.Uint32(rest[16:]) {
+		b.applied = entryID{index: binary.BigEndian.Uint64(rest), term: binary.BigEndian.Uint64(rest[8:])}
 	}
 	return sequence, b, sequence > 0
 }

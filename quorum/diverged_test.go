@@ -1,10 +1,12 @@
 package quorum
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testing/effort"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -86,13 +88,65 @@ func expectRefusal(t *testing.T, s *sim, n *simNode) {
 }
 
 func TestAVoterRefusesAnotherHistoryOfTheSameTerm(t *testing.T) {
-	for _, later := range []int{1, 2, 3, 6} {
+	for _, later := range []int{0, 2, 3, 6} {
 		for variant := range 4 {
 			h := forkedHistory{leaderWasDown: true, lost: 3, later: later, stopsCleanly: variant&1 != 0, electsAgain: variant&2 != 0}
 			t.Run(fmt.Sprintf("%+v", h), func(t *testing.T) {
 				s, survivor := h.run(t)
 				expectRefusal(t, s, survivor)
 			})
+		}
+	}
+}
+
+// The voter has crashed, so its commit index on disk is older than the decisions that it has applied.
+func TestAVoterRefusesALeaderWithoutItsLastDecisionsAfterACrash(t *testing.T) {
+	for _, h := range []forkedHistory{{lost: 1}, {lost: 3, later: 6}, {lost: 1, later: 2, electsAgain: true}} {
+		t.Run(fmt.Sprintf("%+v", h), func(t *testing.T) {
+			s, survivor := h.run(t)
+			expectRefusal(t, s, survivor)
+		})
+	}
+}
+
+// Voters that note their applied entries crash among all other faults, and none refuses a leader.
+func TestNoVoterRefusesALeaderWithoutARestore(t *testing.T) {
+	effort.Costly(t)
+	for seed := uint64(1); seed <= uint64(*simSeeds) && !t.Failed(); seed++ {
+		s := newSim(t, seed, 3+2*int(seed%2))
+		var register func()
+		register = func() {
+			for _, n := range s.nodes {
+				n.turn(func() { n.v.remembered = true })
+			}
+			s.after(100, register)
+		}
+		for _, n := range s.nodes {
+			n.start()
+		}
+		register()
+		s.faults = true
+		s.after(1000, s.fault)
+		s.after(100, func() { s.client(20) })
+		s.run(15_000)
+		s.heal()
+		s.run(5000)
+		s.settleDown()
+	}
+}
+
+// A ballot without a later applied entry has the bytes of earlier releases.
+func TestABallotWithAndWithoutAnAppliedEntry(t *testing.T) {
+	for _, origin := range []uint64{0, 9} {
+		b := ballot{term: 2, commit: 5, origin: origin, voters: []voterID{{id: 1}}}
+		old := b.append(nil, 1)
+		for _, row := range []struct{ stored, read entryID }{{}, {stored: entryID{2, 5}}, {entryID{2, 6}, entryID{2, 6}}} {
+			b.applied = row.stored
+			page := b.append(nil, 1)
+			_, back, ok := parseBallot(page)
+			if !ok || back.applied != row.read || back.origin != origin || bytes.Equal(page, old) != (row.read == entryID{}) {
+				t.Errorf("%+v comes back as %+v", b, back)
+			}
 		}
 	}
 }

@@ -296,13 +296,13 @@ func (v *voter) hasForgotten(m *raftpb.Message) bool {
 // contradictsApplied reports whether the leader has another entry than one that this voter has
 // applied. Raft would acknowledge such a message without a look at the entries.
 func (v *voter) contradictsApplied(m *raftpb.Message) bool {
-	at := entryID{m.GetLogTerm(), m.GetIndex()}
+	at, applied := entryID{m.GetLogTerm(), m.GetIndex()}, v.everApplied()
 	for _, e := range m.GetEntries() {
-		if e.GetIndex() <= v.applied {
+		if e.GetIndex() <= applied {
 			at = entryID{e.GetTerm(), e.GetIndex()}
 		}
 	}
-	if at.index > v.applied {
+	if at.index > applied {
 		return false
 	}
 	term, err := v.disk.Term(at.index)

@@ -62,6 +62,7 @@ type voter struct {
 	snapshotBytes int64                          // size of the last snapshot
 	snapshotting  bool                           // a snapshot is being written
 	startedAt     int64                          // time of the start, for firstCommitDelay
+	noted         struct{ image, at int64 }      // index of the image and time of the last noteApplied
 }
 
 // environment holds the functions that the driver of a voter provides.
@@ -146,6 +147,7 @@ func (v *voter) runDueWork() {
 			if v.now-v.startedAt >= firstCommitDelay {
 				v.noteFirstCommit()
 			}
+			v.noteApplied()
 			return
 		}
 	}

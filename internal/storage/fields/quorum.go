@@ -44,6 +44,10 @@ func (w *walker) ballot() {
 				w.read(hex64("origin"))
 				w.checksum("originCrc", origin, origin+8)
 			}
+			if applied := w.at; w.peek(applied, 8) != 0 {
+				w.read(u64("appliedIndex"), u64("appliedTerm"))
+				w.checksum("appliedCrc", applied, applied+16)
+			}
 			w.padding(w.end)
 		})
 	}
