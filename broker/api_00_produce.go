@@ -36,6 +36,11 @@ import (
 // take. No cluster has as many.
 const maxPartitions = 1 << 17
 
+// minDiskWait is the time in ms for which a batch may wait for the disk, whatever the client's
+// time-out is, if its partition has no follower in sync. Kafka's time-out covers only the followers,
+// so clients of a single broker get away with a time-out of 0.
+const minDiskWait = 5000
+
 // A produce is the state of one produce request. The event loop takes it from the pool. prepare
 // creates an item for each partition, check validates the batches, and append writes them in order.
 //
@@ -78,6 +83,7 @@ type produce struct {
 	waiting  atomic.Int32 // waiting batches and the handler
 	timer    work.Timer
 	timerSet bool
+	extended bool // the client's time-out has passed, and the timer runs until minDiskWait
 }
 
 // produceItem is one partition of the request.
@@ -437,17 +443,36 @@ func (s *produce) timers() *work.Timers { return s.n.produceTimers.Of(s.c.conn.L
 // expire is called by the timer. Batches that are not acknowledged yet get REQUEST_TIMED_OUT. Their
 // records stay in the log.
 func (s *produce) expire() {
+	rest := minDiskWait - max(int64(s.req.TimeoutMs), 0)
+	mayExtend, extends := rest > 0 && !s.extended, false
 	for i := range s.items {
-		it := &s.items[i]
-		if it.p != nil && it.p.Cancel(&it.AckWaiter) {
+		switch it := &s.items[i]; {
+		case it.p == nil:
+		case mayExtend && !s.hasFollowersInSync(it.p):
+			extends = true
+		case it.p.Cancel(&it.AckWaiter):
 			it.err = wire.RequestTimedOut
 			s.waiting.Add(-1)
 			s.refs.Add(-1) // this is never the last reference, because the timer still holds one
 		}
 	}
+	if extends {
+		s.extended = true
+		s.refs.Add(1)
+		s.timers().Add(&s.timer, rest)
+		// The last batch may have been acknowledged while there was no timer to cancel.
+		if s.waiting.Load() == 0 && s.timers().Cancel(&s.timer) {
+			s.refs.Add(-1)
+		}
+	}
 	if s.refs.Add(-1) == 0 {
 		s.respond()
 	}
+}
+
+func (s *produce) hasFollowersInSync(p *replica.Partition) bool {
+	t := s.n.image().TopicByID(p.Topic.ID)
+	return t != nil && t.Partition(p.Index) != nil && len(t.Partition(p.Index).ISR) > 1
 }
 
 func (s *produce) abort(err error) {
@@ -474,6 +499,7 @@ func (s *produce) free() {
 	s.named = false
 	s.needsRecompression = false
 	s.timerSet = false
+	s.extended = false
 	if s.txn.begun {
 		s.txn = produceTxn{asked: s.txn.asked[:0]}
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -422,6 +423,7 @@ func TestRepeatedBatchIsFlushed(t *testing.T) {
 }
 
 // A batch that is not acknowledged in time gets REQUEST_TIMED_OUT. Its records stay in the log.
+// Without followers the time is at least minDiskWait.
 func TestProduceTimeout(t *testing.T) {
 	effort.Costly(t)
 	t.Parallel()
@@ -437,13 +439,26 @@ func TestProduceTimeout(t *testing.T) {
 	begin := time.Now()
 	got := c.produce(req)
 	wantCode(t, got.ErrorCode, wire.RequestTimedOut)
-	if d := time.Since(begin); d < 50*time.Millisecond {
+	if d := time.Since(begin); d < minDiskWait*time.Millisecond {
 		t.Errorf("timed out after %v", d)
 	}
 	fs.gate.Store(nil)
 	close(gate)
 	fill(c, "t", 0, "next")
 	wantValues(t, c.fetch(fetchRequest(12, "t", id, 0, 0)), "first", "late", "next")
+}
+
+// One Kafka broker never lets a request time out, so some clients send a time-out of 0.
+func TestAShortProduceTimeoutDoesNotCoverTheDisk(t *testing.T) {
+	t.Parallel()
+	n := tryStart(t, Options{DataDir: t.TempDir()})
+	id := createTopic(t, n, "t", 1)
+	c := dial(t, n)
+	for i := range 150 {
+		req := produceRequest(9, -1, "t", id, 0, batchOf(t, record.None, "record"))
+		req.TimeoutMillis = []int32{0, 1, math.MinInt32}[i%3]
+		wantCode(t, c.produce(req).ErrorCode, wire.None)
+	}
 }
 
 // Group commit: all batches that are appended during a flush share the next one.
