@@ -330,3 +330,16 @@ func TestOnlyRepeatedPausesOfOneBrokerMoveLeaders(t *testing.T) {
 	}
 	c.expectSteps(0, 0, 2)
 }
+
+// No leader reports a frozen broker that has nothing to copy, so its demotion ends.
+func TestABrokerWithoutHeartbeatsIsSilentAtTheEndOfItsDemotion(t *testing.T) {
+	c := three(t, 2)
+	heartbeat := func(id int32) { c.judge.Heartbeat(c.im, &meta.Heartbeat{Broker: id, Epoch: EpochOf(c.im, id)}, c.now) }
+	heartbeat(3)
+	c.suspect(3, meta.DemotedFromISRs)
+	c.pass(delayEndsAfter)
+	heartbeat(2)
+	if c.im.Demotion(3).Active() || !c.judge.IsSilent(3, c.now) || c.judge.IsSilent(2, c.now+100) {
+		t.Errorf("%+v; silent: broker 3 %t, broker 2 %t", c.im.Demotion(3), c.judge.IsSilent(3, c.now), c.judge.IsSilent(2, c.now+100))
+	}
+}

@@ -71,6 +71,18 @@ func (j *Judge) Heartbeat(im *meta.Image, h *meta.Heartbeat, now int64) (s Suspi
 	return s, j.pauses.repeats(broker, needed, now)
 }
 
+// IsSilent reports whether the heartbeats of a broker have stopped. The leaders report no delay of a
+// broker that is fenced or has nothing to copy, so its demotion may end although it is not well.
+func (j *Judge) IsSilent(broker int32, now int64) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	last := j.began
+	if p := j.pulses[broker]; p != nil {
+		last = p.last
+	}
+	return now-last >= delayEndsAfter/2
+}
+
 // othersRanLocked reports whether the heartbeats of all other serving brokers were regular from a second
 // before a gap until now. Demoted brokers do not count, and one other broker at least must serve.
 func (j *Judge) othersRanLocked(im *meta.Image, broker int32, from, now int64) bool {

@@ -200,7 +200,12 @@ func (c *Controller) logDemotions(old, new *meta.Image) {
 		}
 	}
 	for _, was := range old.Demotions() {
-		if was.Active() && !new.Demotion(was.Node).Active() {
+		if !was.Active() || new.Demotion(was.Node).Active() {
+			continue
+		}
+		if b := new.Broker(was.Node); b != nil && (b.Fenced || (c.demotes() && c.judge.IsSilent(b.ID, c.o.Now()))) {
+			c.o.Log.Info("a demotion has ended, but its node is fenced or sends no heartbeats", "absent", was.Node)
+		} else {
 			c.o.Log.Info("a node is no longer demoted", "returned", was.Node)
 		}
 	}
