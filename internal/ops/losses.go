@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/txninfo"
 	"github.com/millrace/millrace/internal/node/lossapi"
 	"github.com/millrace/millrace/wire"
 )
@@ -21,6 +22,8 @@ type Losses struct {
 	Accepted   bool                `json:"accepted"`
 	Partitions []lossapi.Partition `json:"partitions"`
 	Unseen     []int32             `json:"unseen_brokers"` // brokers that do not run or respond
+	// Aborted has the hanging transactions that AbortHanging has ended, or has failed to end.
+	Aborted []txninfo.Transaction `json:"aborted_transactions,omitempty"`
 
 	nodes *Snapshot
 }
@@ -47,6 +50,7 @@ func FindLosses(ctx context.Context, cl *client.Cluster, chosen client.Selection
 		l.Partitions = append(l.Partitions, found.Partitions...)
 	}
 	l.Partitions = selectLosses(l.Partitions, chosen)
+	l.listHanging(ctx, cl)
 	return l, nil
 }
 

@@ -5,7 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -114,4 +116,54 @@ func TestARepairedCommitMarkerEndsItsTransaction(t *testing.T) {
 	commands(t, "-b", c.At.Clients[0]).Must(0, "cluster verify")
 	commands(t, "-b", c.At.Clients[0]).Must(0, "cluster move t --to 1")
 	wantCommitted(4)
+}
+
+// Node 2 leads t and u without the commit marker of a transaction. The operator accepts only the loss of
+// t, in which another transaction is still open.
+func TestAcceptingAnUncleanElectionAbortsTheTransactionThatLostItsMarker(t *testing.T) {
+	t.Parallel()
+	c := &bestCopy{three: prepareThree(t).withoutDemotion()}
+	c.tool = commands(t, "-b", c.At.Clients[2])
+	c.Set("transaction.state.log.num.partitions=1")
+	c.Start(0, 1, 2)
+	client := c.Client()
+	admin := kadm.NewClient(client)
+	for _, topic := range []string{"t", "u"} {
+		c.topic(client, topic, 1, 2)
+		c.tool.Until(0, "config set topic/"+topic+" min.insync.replicas=1")
+	}
+	begin := func(id string, topics ...string) *kgo.Client {
+		producer := c.Client(kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute))
+		noError(t, producer.BeginTransaction())
+		for _, topic := range topics {
+			brokertest.Produce(t, producer, &kgo.Record{Topic: topic, Value: []byte(id)})
+		}
+		return producer
+	}
+	lost, live := begin("lost", "t", "u"), begin("live", "t")
+	c.tool.Until(0, "cluster health")
+	c.Nodes[1].Stop()
+	noError(t, lost.EndTransaction(bounded(t), kgo.TryCommit))
+	wait.For(t, "the markers", func() bool {
+		described, err := admin.DescribeTransactions(bounded(t), "lost")
+		return err == nil && described["lost"].State == "CompleteCommit"
+	})
+	c.Nodes[0].Kill()
+	c.Start(1)
+	c.tool.Until(0, "cluster elect-unclean t u --yes", "elected a leader for 2 partitions")
+	c.Start(0)
+	c.tool.Until(3, "cluster health", "t-0 offsets", "u-0 offsets")
+
+	c.tool.Until(0, "cluster accept-loss t --dry-run", "from offset 0, which will be aborted")
+	c.tool.Until(0, "txn list --state hanging", "t:0 u:0")
+	output := c.tool.Must(0, "cluster accept-loss t --yes", "aborted the hanging transaction of producer", "in t:0\n")
+	if strings.Count(output, "aborted") != 2 {
+		t.Errorf("one transaction should be listed and aborted:\n%s", output)
+	}
+	noError(t, live.EndTransaction(bounded(t), kgo.TryCommit))
+	consumer := c.Client(kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if records := consumer.PollFetches(bounded(t)).Records(); len(records) != 1 || string(records[0].Value) != "live" {
+		t.Errorf("the consumer gets %v, want the record of the live transaction", records)
+	}
+	c.tool.Until(0, "txn list --state hanging", "u:0")
 }

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strings"
@@ -68,7 +69,11 @@ The command also lists records that a replica has and its leader lacks, for exam
 		if err != nil {
 			return err
 		}
-		return reportLosses(losses, *output, *force)
+		var hanging error
+		if given {
+			hanging = losses.AbortHanging(c.Context(), cl)
+		}
+		return cmp.Or(reportLosses(losses, *output, *force), hanging)
 	})
 	return c
 }
@@ -126,6 +131,11 @@ func reportLosses(losses *ops.Losses, output string, force bool) (err error) {
 		err = cli.PrintLine("accepted the loss of " + cli.Counted(len(names), "partition"))
 	case len(losses.Partitions) == 0 && len(losses.Unseen) == 0:
 		err = cli.PrintLine("there is no loss to accept")
+	}
+	for _, t := range losses.Aborted {
+		if err == nil && output == "text" && t.Error == "" {
+			err = cli.PrintLine("aborted " + t.Title() + " in " + cli.Printable(t.Where()))
+		}
 	}
 	if err != nil {
 		return err

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -180,7 +178,7 @@ func (p *txnAborts) apply(ctx context.Context, cl *client.Cluster) error {
 		if t.ID != "" {
 			err = fence(ctx, cl, t)
 		} else {
-			err = writeAborts(ctx, cl, t)
+			err = txninfo.AbortHanging(ctx, cl, t)
 		}
 		if err != nil {
 			t.Error = client.KafkaError(err, "")
@@ -211,41 +209,4 @@ func fence(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) erro
 			return errors.New("the coordinator has begun to abort it, and has not finished in time")
 		}
 	}
-}
-
-// writeAborts writes an abort marker into each partition of a hanging transaction. A partition
-// accepts it from the coordinator epoch of its last marker.
-func writeAborts(ctx context.Context, cl *client.Cluster, t *txninfo.Transaction) error {
-	set := kadm.TopicsSet{}
-	for _, of := range t.Partitions {
-		set.Add(of.Topic, of.Partitions...)
-	}
-	open, err := txninfo.OpenProducers(ctx, cl, set)
-	if err != nil {
-		return err
-	}
-	var failed []string
-	for p, d := range open {
-		if !slices.Contains(t.Starts, p) {
-			continue // it is another producer, or a transaction that has begun since the plan
-		}
-		one := kadm.TopicsSet{}
-		one.Add(p.Topic, p.Partition)
-		response, err := cl.WriteTxnMarkers(ctx,
-			kadm.TxnMarkers{ProducerID: p.ID, ProducerEpoch: d.ProducerEpoch, CoordinatorEpoch: max(d.CoordinatorEpoch, 0), Topics: one})
-		if err == nil {
-			err = errors.New("the response of the broker does not contain it")
-			if r, ok := response[p.ID].Topics[p.Topic].Partitions[p.Partition]; ok {
-				err = r.Err
-			}
-		}
-		if err != nil {
-			failed = append(failed, fmt.Sprintf("%s: %s", p.PartitionName, client.KafkaError(err, "")))
-		}
-	}
-	slices.Sort(failed)
-	if len(failed) > 0 {
-		return errors.New(strings.Join(failed, "; "))
-	}
-	return nil
 }

@@ -26,7 +26,7 @@ const maxTransactionTime = 15 * time.Minute
 // OpenProducer is a transaction that is open in a partition.
 type OpenProducer struct {
 	client.PartitionName
-	ID, first int64
+	ID, First int64 // the producer id, and the first offset of the transaction
 }
 
 // FindHanging returns the transactions that are open in partitions and that no coordinator
@@ -37,7 +37,11 @@ func FindHanging(ctx context.Context, cl *client.Cluster) ([]Transaction, error)
 	if err != nil {
 		return nil, err
 	}
-	set := topics.TopicsSet()
+	return FindHangingIn(ctx, cl, topics.TopicsSet())
+}
+
+// FindHangingIn is FindHanging for some partitions.
+func FindHangingIn(ctx context.Context, cl *client.Cluster, set kadm.TopicsSet) ([]Transaction, error) {
 	if len(set) == 0 {
 		return nil, nil // the client would ask for all partitions
 	}

@@ -1,4 +1,4 @@
-// Package txninfo queries a cluster for its transactions, and finds the hanging ones.
+// Package txninfo queries a cluster for its transactions, and finds and aborts the hanging ones.
 package txninfo
 
 import (
