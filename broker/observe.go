@@ -104,6 +104,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Truncations = n.losses.Truncations(observe.MaxTruncations)
 	node.Unconfirmed = n.losses.Unconfirmed(observe.MaxUnconfirmed)
 	node.Elections = n.losses.Elections(n.registration.ElectionWaits(), observe.MaxUnconfirmed)
+	node.ShortLogs = n.losses.ShortLogs(observe.MaxUnconfirmed)
 	node.Level = n.image().Level()
 	node.Links = v.ClusterLinks()
 	node.OldClients = n.oldClients.Report(time.Now())

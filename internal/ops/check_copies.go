@@ -119,11 +119,21 @@ func (s *Snapshot) absentReplicas(matches func(*client.PartitionState) bool) (id
 }
 
 // minISRRemedy names the brokers for which partitions with too few replicas in sync wait. It is empty
-// if all their brokers run.
+// if all their brokers run. A lower minimum is no advice for a partition whose wait ends by itself.
 func (s *Snapshot) minISRRemedy(names []client.PartitionName) string {
 	absent := s.absentReplicas(func(p *client.PartitionState) bool { return !p.Offline() && p.UnderMinISR(s.MinISR[p.Topic]) })
 	if absent == nil {
 		return ""
+	}
+	heldBack, recovers := s.heldBackReplicas(), map[client.PartitionName]bool{}
+	for _, p := range s.Partitions {
+		if ids := heldBack[p.PartitionName]; ids != nil {
+			recovers[p.PartitionName] = len(union(p.ISR, ids)) >= s.MinISR[p.Topic]
+		}
+	}
+	names = slices.DeleteFunc(slices.Clone(names), func(name client.PartitionName) bool { return recovers[name] })
+	if len(names) == 0 {
+		return witnessRemedy(absent)
 	}
 	return fmt.Sprintf("start broker %s; if that is impossible, %s lets producers continue with fewer copies",
 		text.JoinNumbers(absent), settingCommand(names, "min.insync.replicas=1"))

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -102,6 +103,8 @@ func (s *Snapshot) offlineRemedy(offline []client.PartitionName, waits []electio
 		}
 	}
 	switch absent := s.absentReplicas((*client.PartitionState).Offline); {
+	case limited == len(offline) && absent != nil && !s.mayLackRecords(offline):
+		remedy = witnessRemedy(absent)
 	case absent != nil:
 		remedy = fmt.Sprintf("start broker %s, which may have the records of the offline partitions; if that is impossible, %s",
 			text.JoinNumbers(absent), election)
@@ -122,4 +125,50 @@ func (s *Snapshot) offlineRemedy(offline []client.PartitionName, waits []electio
 		return remedy, doctorRemedy + "; if no replica is known to be complete, " + election
 	}
 	return remedy, remedy
+}
+
+// witnessRemedy is the advice for a limited wait for absent brokers.
+func witnessRemedy(absent []int32) string {
+	return fmt.Sprintf("wait: the running replicas go on by themselves within two minutes; "+
+		"start broker %s if you can, because it may have further records", text.JoinNumbers(absent))
+}
+
+// mayLackRecords reports whether a running replica of the offline partitions has lost records, or may have.
+// A wait without a limit can then follow the limited one.
+func (s *Snapshot) mayLackRecords(offline []client.PartitionName) bool {
+	return slices.ContainsFunc(s.Reported, func(n observe.Node) bool { return len(n.ShortLogs)+len(n.Unconfirmed) > 0 }) ||
+		slices.ContainsFunc(s.Nodes, func(n Node) bool { return slices.ContainsFunc(offline, n.HasLost) })
+}
+
+// heldBackReplicas returns the running replicas that a comparison of logs keeps out of the ISR for a
+// limited time.
+func (s *Snapshot) heldBackReplicas() map[client.PartitionName][]int32 {
+	heldBack := map[client.PartitionName][]int32{}
+	for _, n := range s.Reported {
+		for _, e := range n.Elections {
+			if name := (client.PartitionName{Topic: e.Topic, Partition: e.Partition}); e.IsLimited && s.IsUp(n.ID) {
+				heldBack[name] = append(heldBack[name], n.ID)
+			}
+		}
+	}
+	return heldBack
+}
+
+// ShortLogs returns the brokers that have lost records of each partition without a leader. It lacks
+// the brokers that do not run or respond.
+func ShortLogs(ctx context.Context, cl *client.Cluster) map[client.PartitionName][]int32 {
+	observer := cl.Observer()
+	defer observer.Close()
+	report, err := observer.Ask(ctx, observe.Query{Nodes: true})
+	if err != nil {
+		return nil
+	}
+	brokers := map[client.PartitionName][]int32{}
+	for _, n := range report.Nodes {
+		for _, r := range n.ShortLogs {
+			name := client.PartitionName{Topic: r.Topic, Partition: r.Partition}
+			brokers[name] = append(brokers[name], n.ID)
+		}
+	}
+	return brokers
 }

@@ -34,6 +34,7 @@ import (
 //	scrub BROKER [first=AGE] [checked=AGE]
 //	link BROKER [PROBLEM]...
 //	unconfirmed BROKER TOPIC               its replica waits for a second witness
+//	short BROKER TOPIC                     its replica has lost records
 //	election BROKER TOPIC REASON awaited=IDS [limited]
 //	gap PART [denied]
 //	show CHECK                             also prints that check if it has no finding
@@ -137,6 +138,8 @@ func (c *tracedCluster) apply(words []string) {
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
 	case "unconfirmed":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
+	case "short":
+		s.Reported = append(s.Reported, observe.Node{ID: id(), ShortLogs: []observe.Replica{{Topic: words[2]}}})
 	case "election":
 		wait := observe.Election{Topic: words[2], Reason: words[3], Awaited: list("awaited"), IsLimited: has("limited")}
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Elections: []observe.Election{wait}})

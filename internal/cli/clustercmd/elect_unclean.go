@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,8 +61,11 @@ The command changes no setting. Unlike unclean.leader.election.enable=true, it h
 func printOffline(partitions []moves.OfflinePartition) error {
 	for _, p := range partitions {
 		line := fmt.Sprintf("%s is offline; its replicas are on broker %s", cli.Printable(p.PartitionName.String()), text.JoinNumbers(p.Replicas))
-		if len(p.ELR) > 0 {
-			line += ", and broker " + text.JoinNumbers(p.ELR) + " had all its records"
+		if whole := slices.DeleteFunc(slices.Clone(p.ELR), func(id int32) bool { return slices.Contains(p.ShortLogs, id) }); len(whole) > 0 {
+			line += ", and broker " + text.JoinNumbers(whole) + " had all its records"
+		}
+		if len(p.ShortLogs) > 0 {
+			line += "; broker " + text.JoinNumbers(p.ShortLogs) + " has lost its records, or the last ones"
 		}
 		if err := cli.PrintLine(line); err != nil {
 			return err

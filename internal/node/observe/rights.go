@@ -62,6 +62,7 @@ func (r *Report) restrict(user Rights) {
 	for i := range r.Nodes {
 		n := &r.Nodes[i]
 		n.Unconfirmed = slices.DeleteFunc(n.Unconfirmed, func(p Replica) bool { return hidden(p.Topic) })
+		n.ShortLogs = slices.DeleteFunc(n.ShortLogs, func(p Replica) bool { return hidden(p.Topic) })
 		n.Elections = slices.DeleteFunc(n.Elections, func(e Election) bool { return hidden(e.Topic) })
 		hideTruncatedTopics(n.Truncations, hidden)
 		if n.Scrub != nil {

@@ -1,6 +1,6 @@
 package observe
 
-// MaxUnconfirmed limits Node.Unconfirmed and Node.Elections.
+// MaxUnconfirmed limits Node.Unconfirmed, Node.Elections and Node.ShortLogs.
 const MaxUnconfirmed = 1000
 
 // Replica names a replica of the reporting node.

@@ -24,7 +24,9 @@ type OfflinePartition struct {
 	client.PartitionName
 	Replicas []int32 `json:"replicas"`
 	ELR      []int32 `json:"elr"`
-	Error    string  `json:"error,omitempty"`
+	// ShortLogs has the running brokers that know that they have lost records of the partition.
+	ShortLogs []int32 `json:"short_logs"`
+	Error     string  `json:"error,omitempty"`
 }
 
 // PlanUncleanElection finds the chosen partitions that have no leader.
@@ -38,6 +40,12 @@ func PlanUncleanElection(ctx context.Context, cl *client.Cluster, topics client.
 	for i := range all {
 		if p := &all[i]; p.Offline() {
 			e.Partitions = append(e.Partitions, OfflinePartition{PartitionName: p.PartitionName, Replicas: p.Replicas, ELR: client.EmptyIfNil(p.ELR)})
+		}
+	}
+	if len(e.Partitions) > 0 {
+		short := ops.ShortLogs(ctx, cl)
+		for i := range e.Partitions {
+			e.Partitions[i].ShortLogs = client.EmptyIfNil(short[e.Partitions[i].PartitionName])
 		}
 	}
 	var hidden error
