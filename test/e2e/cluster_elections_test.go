@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/quorum"
 )
 
 // Node 3 lacks the last record, and node 1 has lost it with its directory.
@@ -46,7 +48,7 @@ func TestAnOutdatedReplicaDoesNotLeadForAShortOne(t *testing.T) {
 				return
 			}
 			c.tool.Expect(2, "cluster elect-unclean t:x --yes", "argument t:x")
-			c.tool.Expect(2, "cluster elect-unclean", "t/0 is offline", "--yes")
+			c.tool.Expect(2, "cluster elect-unclean", "t/0 is offline", "broker 2 had all its records; broker 1 has lost its records", "--yes")
 			c.tool.Must(0, "cluster elect-unclean t --yes", "elected a leader for 1 partition")
 			c.write("t", "new")
 			c.expect("t", append(c.values[:5:5], "new")...)
@@ -207,6 +209,59 @@ func TestACrashOfAMixedClusterLosesNothing(t *testing.T) {
 			if log := metadataLog(t, c.Nodes[3].Dir); regexp.MustCompile(`intact=\[\d`).MatchString(log) {
 				t.Errorf("release 0.8.0 cannot read this metadata:\n%s", log)
 			}
+		})
+	}
+}
+
+// Node 1 leads as a lone witness. Node 3 may follow it only when the wait for node 2 has ended.
+func TestHealthAdvisesToWaitForASecondWitness(t *testing.T) {
+	t.Parallel()
+	c := newBestCopy(t, 1, 2, 3)
+	c.Nodes[2].Stop()
+	c.Nodes[1].Kill()
+	c.Nodes[0].Kill()
+	c.Start(0, 2)
+	c.tool.Until(3, "cluster health", "under min ISR (t/0)", "wait: ", "start broker 2 if you can")
+}
+
+// Two nodes acknowledge records while the third one is down. One of the two returns from an older
+// snapshot of its disk, together with the third one. The other one has the only copy of the records.
+func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
+	t.Parallel()
+	for name, step := range map[string]int{"the controller was down": 0, "a follower was down": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newBestCopy(t, 1, 2, 3)
+			controller, _ := c.Controller(c.Client())
+			down, restored, last := (controller+step)%3, (controller+step+1)%3, (controller+step+2)%3
+			var snapshot string
+			wait.For(t, "a copy of a running node", func() bool { // a file may vanish during a copy
+				snapshot = filepath.Join(t.TempDir(), "copy")
+				return os.CopyFS(snapshot, os.DirFS(c.dirs[restored])) == nil
+			})
+			c.Nodes[down].Kill()
+			c.add(5, 0)
+			shared := max(quorum.ReadCopy(nil, snapshot).End, quorum.ReadCopy(nil, c.dirs[down]).End)
+			wait.For(t, "a later applied entry in the ballot", func() bool {
+				dump, _, _ := commands(t).Run("", "log", "dump", "--hex", filepath.Join(c.dirs[last], "millrace-quorum"))
+				return slices.ContainsFunc(regexp.MustCompile(`appliedIndex\D+(\d+)`).FindAllStringSubmatch(dump, -1), func(match []string) bool {
+					index, err := strconv.ParseInt(match[1], 10, 64)
+					return err == nil && index > shared
+				})
+			})
+			c.Nodes[last].Kill()
+			c.Nodes[restored].Kill()
+			restoreDir(t, snapshot, c.dirs[restored])
+			c.Nodes[restored].Set("millrace.quorum.trust.copy=true") // unlike a copy of files, a snapshot is not recognised
+			c.Start(down, restored)
+			c.Nodes[last].Start()
+			wait.For(t, "the refusal", func() bool { return strings.Contains(c.Nodes[last].Log(), "the voters were restored from older copies") })
+			<-c.Nodes[last].Exited
+			if !c.hasOnDisk(last, c.values[len(c.values)-1]) {
+				t.Error("the node has lost the last record")
+			}
+			commands(t).Must(0, "cluster recover --discard --yes "+c.dirs[last])
+			c.Start(last)
 		})
 	}
 }
