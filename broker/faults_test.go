@@ -461,6 +461,20 @@ func TestAShortProduceTimeoutDoesNotCoverTheDisk(t *testing.T) {
 	}
 }
 
+func TestAShortProduceTimeoutCoversTheFollowers(t *testing.T) {
+	t.Parallel()
+	cluster := newThree(t).withoutDemotion()
+	cluster.start(0, 1, 2)
+	mustCreateCopies(t, cluster.nodes[0], newTopicRequest("t", 1, 3))
+	topic := cluster.nodes[0].image().TopicByName("t")
+	c := dial(t, cluster.nodes[topic.Partitions[0].Leader-1])
+	wait.For(t, "a request that times out", func() bool {
+		req := produceRequest(9, -1, "t", topic.ID, 0, batchOf(t, record.None, "record"))
+		req.TimeoutMillis = 0
+		return wire.Code(c.produce(req).ErrorCode) == wire.RequestTimedOut
+	})
+}
+
 // Group commit: all batches that are appended during a flush share the next one.
 func TestGroupCommit(t *testing.T) {
 	effort.Costly(t)

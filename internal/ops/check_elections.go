@@ -146,7 +146,8 @@ func (s *Snapshot) heldBackReplicas() map[client.PartitionName][]int32 {
 	heldBack := map[client.PartitionName][]int32{}
 	for _, n := range s.Reported {
 		for _, e := range n.Elections {
-			if name := (client.PartitionName{Topic: e.Topic, Partition: e.Partition}); e.IsLimited && s.IsUp(n.ID) {
+			if e.IsLimited && s.IsUp(n.ID) {
+				name := client.PartitionName{Topic: e.Topic, Partition: e.Partition}
 				heldBack[name] = append(heldBack[name], n.ID)
 			}
 		}

@@ -233,7 +233,8 @@ func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
 			t.Parallel()
 			c := newBestCopy(t, 1, 2, 3)
 			controller, _ := c.Controller(c.Client())
-			down, restored, last := (controller+step)%3, (controller+step+1)%3, (controller+step+2)%3
+			down := (controller + step) % 3
+			restored, last := (down+1)%3, (down+2)%3
 			var snapshot string
 			wait.For(t, "a copy of a running node", func() bool { // a file may vanish during a copy
 				snapshot = filepath.Join(t.TempDir(), "copy")
