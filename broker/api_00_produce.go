@@ -37,8 +37,8 @@ import (
 const maxPartitions = 1 << 17
 
 // minDiskWait is the time in ms for which a batch may wait for the disk, whatever the client's
-// time-out is, if its partition has no follower in sync. Kafka's time-out covers only the followers,
-// so clients of a single broker get away with a time-out of 0.
+// time-out is, if its partition has no follower in sync. Kafka's time-out covers only the
+// followers, so clients of a single broker get away with a time-out of 0.
 const minDiskWait = 5000
 
 // A produce is the state of one produce request. The event loop takes it from the pool. prepare

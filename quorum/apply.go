@@ -152,9 +152,10 @@ func (v *voter) noteFirstCommit() {
 	}
 }
 
-// noteApplied stores the last applied entry after the image has changed, at most once per heartbeat.
-// After a crash the voter would otherwise take its latest decisions for uncommitted, and let a leader
-// of restored voters overwrite them. The write comes after the publication, so no response waits for it.
+// noteApplied stores the last applied entry after the image has changed, at most once per
+// heartbeat. After a crash the voter would otherwise take its latest decisions for uncommitted, and
+// let a leader of restored voters overwrite them. The write comes after the publication, so no
+// response waits for it.
 func (v *voter) noteApplied() {
 	if v.sole || !v.remembered || v.dead != nil || v.disk.backlog != nil || v.image.Index() == v.noted.image || v.now < v.noted.at+v.heartbeat {
 		return

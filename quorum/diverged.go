@@ -8,10 +8,11 @@ import (
 )
 
 // Raft takes two entries with the same index and term for equal, because a term has one leader. A
-// voter that returns from an unrecognised snapshot of its volume has forgotten its vote, and can help
-// to elect a second leader in that term. A member with entries of the first leader would then keep
-// them, and apply those of the second one on top. So a member compares the contents, too: of the
-// entries that it gets and already has, and of those before them, whose checksums the leader sends.
+// voter that returns from an unrecognised snapshot of its volume has forgotten its vote, and can
+// help to elect a second leader in that term. A member with entries of the first leader would then
+// keep them, and apply those of the second one on top. So a member compares the contents, too: of
+// the entries that it gets and already has, and of those before them, whose checksums the leader
+// sends.
 //
 // The checksums are the context of a MsgApp, which Raft and older releases ignore. Each has four
 // bytes. The first is that of the entry at the index of the message, and the others go backwards.
@@ -38,8 +39,8 @@ func checksumOf(e *raftpb.Entry) uint32 {
 	return record.CRC32C(e.GetData())
 }
 
-// entryAt returns an entry of the log. It returns nil if the log lacks it, or if a read of the files
-// might wait for a blocked write.
+// entryAt returns an entry of the log. It returns nil if the log lacks it, or if a read of the
+// files might wait for a blocked write.
 func (d *disk) entryAt(index uint64) *raftpb.Entry {
 	if index <= d.first || index > d.known || (d.inMemory(d.known) && !d.inMemory(index-1)) {
 		return nil
@@ -51,8 +52,8 @@ func (d *disk) entryAt(index uint64) *raftpb.Entry {
 	return entries[0]
 }
 
-// addChecksums adds the checksums to a MsgApp of the leader, until the receiver has got entries after
-// the first one that it has acknowledged. It has compared or received all later ones.
+// addChecksums adds the checksums to a MsgApp of the leader, until the receiver has got entries
+// after the first one that it has acknowledged. It has compared or received all later ones.
 func (v *voter) addChecksums(m *raftpb.Message) {
 	if c := v.contacts[m.GetTo()]; c != nil && c.end > 0 && m.GetIndex() > c.firstEnd {
 		return
@@ -73,8 +74,8 @@ func (v *voter) addChecksums(m *raftpb.Message) {
 	m.Context = v.checksums.list
 }
 
-// showsAnotherHistory reports whether a MsgApp proves that the leader's log has another content than
-// this one at the same index and term.
+// showsAnotherHistory reports whether a MsgApp proves that the leader's log has another content
+// than this one at the same index and term.
 func (v *voter) showsAnotherHistory(m *raftpb.Message) bool {
 	for _, e := range m.GetEntries() {
 		own := v.disk.entryAt(e.GetIndex())

@@ -99,7 +99,8 @@ func TestAVoterRefusesAnotherHistoryOfTheSameTerm(t *testing.T) {
 	}
 }
 
-// The voter has crashed, so its commit index on disk is older than the decisions that it has applied.
+// The voter has crashed, so its commit index on disk is older than the decisions that it has
+// applied.
 func TestAVoterRefusesALeaderWithoutItsLastDecisionsAfterACrash(t *testing.T) {
 	for _, h := range []forkedHistory{{lost: 1}, {lost: 3, later: 6}, {lost: 1, later: 2, electsAgain: true}} {
 		t.Run(fmt.Sprintf("%+v", h), func(t *testing.T) {

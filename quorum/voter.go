@@ -62,7 +62,7 @@ type voter struct {
 	snapshotBytes int64                          // size of the last snapshot
 	snapshotting  bool                           // a snapshot is being written
 	startedAt     int64                          // time of the start, for firstCommitDelay
-	noted         struct{ image, at int64 }      // index of the image and time of the last noteApplied
+	noted         struct{ image, at int64 }      // image index and time of noteApplied
 }
 
 // environment holds the functions that the driver of a voter provides.

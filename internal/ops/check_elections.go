@@ -133,15 +133,15 @@ func witnessRemedy(absent []int32) string {
 		"start broker %s if you can, because it may have further records", text.JoinNumbers(absent))
 }
 
-// mayLackRecords reports whether a running replica of the offline partitions has lost records, or may have.
-// A wait without a limit can then follow the limited one.
+// mayLackRecords reports whether a running replica of the offline partitions has lost records, or
+// may have. A wait without a limit can then follow the limited one.
 func (s *Snapshot) mayLackRecords(offline []client.PartitionName) bool {
 	return slices.ContainsFunc(s.Reported, func(n observe.Node) bool { return len(n.ShortLogs)+len(n.Unconfirmed) > 0 }) ||
 		slices.ContainsFunc(s.Nodes, func(n Node) bool { return slices.ContainsFunc(offline, n.HasLost) })
 }
 
-// heldBackReplicas returns the running replicas that a comparison of logs keeps out of the ISR for a
-// limited time.
+// heldBackReplicas returns the running replicas that a comparison of logs keeps out of the ISR for
+// a limited time.
 func (s *Snapshot) heldBackReplicas() map[client.PartitionName][]int32 {
 	heldBack := map[client.PartitionName][]int32{}
 	for _, n := range s.Reported {

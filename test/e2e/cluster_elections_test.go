@@ -225,7 +225,8 @@ func TestHealthAdvisesToWaitForASecondWitness(t *testing.T) {
 }
 
 // Two nodes acknowledge records while the third one is down. One of the two returns from an older
-// snapshot of its disk, together with the third one. The other one has the only copy of the records.
+// snapshot of its disk, together with the third one. The other one has the only copy of the
+// records.
 func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
 	t.Parallel()
 	for name, step := range map[string]int{"the controller was down": 0, "a follower was down": 1} {
@@ -256,7 +257,9 @@ func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
 			c.Nodes[restored].Set("millrace.quorum.trust.copy=true") // unlike a copy of files, a snapshot is not recognised
 			c.Start(down, restored)
 			c.Nodes[last].Start()
-			wait.For(t, "the refusal", func() bool { return strings.Contains(c.Nodes[last].Log(), "the voters were restored from older copies") })
+			wait.For(t, "the refusal", func() bool {
+				return strings.Contains(c.Nodes[last].Log(), "the voters were restored from older copies")
+			})
 			<-c.Nodes[last].Exited
 			if !c.hasOnDisk(last, c.values[len(c.values)-1]) {
 				t.Error("the node has lost the last record")

@@ -118,8 +118,8 @@ func TestARepairedCommitMarkerEndsItsTransaction(t *testing.T) {
 	wantCommitted(4)
 }
 
-// Node 2 leads t and u without the commit marker of a transaction. The operator accepts only the loss of
-// t, in which another transaction is still open.
+// Node 2 leads t and u without the commit marker of a transaction. The operator accepts only the
+// loss of t, in which another transaction is still open.
 func TestAcceptingAnUncleanElectionAbortsTheTransactionThatLostItsMarker(t *testing.T) {
 	t.Parallel()
 	c := &bestCopy{three: prepareThree(t).withoutDemotion()}

@@ -71,8 +71,8 @@ func (j *Judge) Heartbeat(im *meta.Image, h *meta.Heartbeat, now int64) (s Suspi
 	return s, j.pauses.repeats(broker, needed, now)
 }
 
-// IsSilent reports whether the heartbeats of a broker have stopped. The leaders report no delay of a
-// broker that is fenced or has nothing to copy, so its demotion may end although it is not well.
+// IsSilent reports whether the heartbeats of a broker have stopped. The leaders report no delay of
+// a broker that is fenced or has nothing to copy, so its demotion may end although it is not well.
 func (j *Judge) IsSilent(broker int32, now int64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

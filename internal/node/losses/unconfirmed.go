@@ -22,7 +22,8 @@ func (f *Finder) ShortLogs(limit int) []observe.Replica {
 	})
 }
 
-// replicasWhere returns up to limit replicas whose partitions and logs match. logMatches may be nil.
+// replicasWhere returns up to limit replicas whose partitions and logs match. logMatches may be
+// nil.
 func (f *Finder) replicasWhere(im *meta.Image, limit int, matches func(*meta.Partition) bool, logMatches func(*engine.Log) bool) (list []observe.Replica) {
 	im.EachTopic(func(t *meta.Topic) bool {
 		for i := range t.Partitions {

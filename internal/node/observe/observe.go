@@ -151,8 +151,8 @@ type Node struct {
 	// Elections says why partitions with a replica on this node have no leader, or why that replica
 	// does not follow its leader yet. Releases up to 0.8.0 leave it out.
 	Elections []Election `json:"elections,omitempty"`
-	// ShortLogs has the replicas of partitions without a leader that know that they have lost records.
-	// Releases up to 0.9.0 leave it out.
+	// ShortLogs has the replicas of partitions without a leader that know that they have lost
+	// records. Releases up to 0.9.0 leave it out.
 	ShortLogs []Replica `json:"short_logs,omitempty"`
 	// Level is the level of the cluster in the metadata of this node. Releases up to 0.7.0 leave it out.
 	Level int16 `json:"level,omitempty"`
