@@ -2,22 +2,30 @@ package client
 
 import (
 	"context"
+	"net"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/client/stall"
 )
 
 // Target says to which brokers a client connects, and how.
 type Target struct {
 	Brokers  []string
-	Timeout  time.Duration // the longest wait for a response
+	Timeout  time.Duration // the longest time without progress
 	Security *Security
+	Monitor  *stall.Monitor // watches the connections of the client; nil: one without failover
 }
 
 // Connect returns a client after a broker has responded, so that a wrong address is reported at
 // once. For a login without a mechanism, it may set one in t.Security.
 func (t Target) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
+	if t.Monitor == nil {
+		t.Monitor = stall.NewMonitor(t.Timeout, false)
+	}
 	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 	defer cancel()
 	if err := t.Security.AwaitProvider(ctx); err != nil {
@@ -32,16 +40,14 @@ func (t Target) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, e
 
 // open returns a client that has got a response.
 func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error) {
-	all := append([]kgo.Opt{
+	own := []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...),
 		kgo.WithDecompressor(newDecompressor()),
-		kgo.DialTimeout(t.Timeout),
+		kgo.Dialer(t.dial),
 		kgo.RetryTimeout(t.Timeout),
 		kgo.MetadataMinAge(250 * time.Millisecond), // by default a new leader is found only after 5 s
-		// Is added to the time limit of the request itself. The library accepts only this range.
-		kgo.RequestTimeoutOverhead(min(max(t.Timeout, 100*time.Millisecond), 15*time.Minute)),
-	}, t.Security.Options()...)
-	client, err := kgo.NewClient(append(all, options...)...)
+	}
+	client, err := kgo.NewClient(slices.Concat(t.Security.Options(), t.Monitor.Options(), own, options)...)
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +56,14 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 		return nil, err
 	}
 	return client, nil
+}
+
+func (t Target) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := t.Monitor.Dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return t.Security.Secure(ctx, conn, address)
 }
 
 // firstSeedPatience is the longest time for which a client waits only for its first broker.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/stall"
 	"github.com/millrace/millrace/internal/config"
 )
 
@@ -31,6 +32,9 @@ type Flags struct {
 	// Secured is the result of Security.Read. It is kept, because the user may have typed the
 	// password.
 	Secured *client.Security
+	// Failover is set by commands that only read or produce, for a long time. Their clients repeat
+	// the requests to a silent broker within the timeout.
+	Failover bool
 }
 
 // AddFlags adds the flags for brokers, TLS and SASL to a command. timeout is the default of
@@ -39,7 +43,7 @@ func AddFlags(c *cobra.Command, timeout time.Duration) *Flags {
 	f := &Flags{}
 	f.BrokersFlag = AddBrokers(c, &f.Brokers, []string{"127.0.0.1:9092"}, "bootstrap servers, HOST:PORT,HOST:PORT; also --bootstrap-server")
 	AddSecurityFlags(c, &f.Security)
-	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait for a response")
+	cli.AddDuration(c, &f.Timeout, "timeout", timeout, "longest wait without progress")
 	cli.CompleteNoFiles(c, "timeout")
 	return f
 }
@@ -73,13 +77,21 @@ func (f *Flags) ReadBrokers() error {
 // Connect returns a client after a broker has responded, so that a wrong address is reported at
 // once.
 func (f *Flags) Connect(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
+	return f.ConnectWith(ctx, f.NewMonitor(), options...)
+}
+
+// NewMonitor returns a monitor for one call of ConnectWith.
+func (f *Flags) NewMonitor() *stall.Monitor { return stall.NewMonitor(f.Timeout, f.Failover) }
+
+// ConnectWith is Connect for a command that asks the monitor about the progress of the brokers.
+func (f *Flags) ConnectWith(ctx context.Context, monitor *stall.Monitor, options ...kgo.Opt) (*kgo.Client, error) {
 	if err := f.check(); err != nil {
 		return nil, err
 	}
 	if err := f.readSecurity(); err != nil {
 		return nil, err
 	}
-	target := client.Target{Brokers: f.Brokers, Timeout: f.Timeout, Security: f.Secured}
+	target := client.Target{Brokers: f.Brokers, Timeout: f.Timeout, Security: f.Secured, Monitor: monitor}
 	raw, err := target.Connect(ctx, append([]kgo.Opt{kgo.ClientID("millrace-cli")}, options...)...)
 	if err == nil {
 		if err := f.checkNotControllers(ctx, raw); err != nil {

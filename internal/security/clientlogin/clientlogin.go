@@ -52,14 +52,25 @@ func (s *Security) Options() []kgo.Opt {
 
 // Dial connects, with TLS if that is configured. It does not log in.
 func (s *Security) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if s.TLS == nil {
-		return new(net.Dialer).DialContext(ctx, network, address)
-	}
-	host, _, err := net.SplitHostPort(address)
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	return (&tls.Dialer{Config: s.TLS.To(host)}).DialContext(ctx, network, address)
+	return s.Secure(ctx, conn, address)
+}
+
+// Secure starts TLS on a new connection to an address, if that is configured. After an error the
+// connection is closed.
+func (s *Security) Secure(ctx context.Context, conn net.Conn, address string) (net.Conn, error) {
+	if s.TLS == nil {
+		return conn, nil
+	}
+	secure := tls.Client(conn, s.TLS.To(hostOf(address)))
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = conn.Close() // the error of the handshake is reported
+		return nil, err
+	}
+	return secure, nil
 }
 
 // Connect opens a connection that is ready for requests.

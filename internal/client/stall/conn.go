@@ -1,0 +1,154 @@
+package stall
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// checkInterval is the longest time between two checks of a connection that waits.
+const checkInterval = 250 * time.Millisecond
+
+// Dial opens a TCP connection whose deadlines limit silence. TLS belongs on top of it, because a
+// TLS connection is unusable after a write has timed out. The connection already has a deadline,
+// which limits the TLS handshake.
+func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var tcp net.Conn
+	result := make(chan error, 1)
+	go func() {
+		var err error
+		tcp, err = new(net.Dialer).DialContext(ctx, network, address)
+		result <- err
+	}()
+	tick := time.NewTicker(checkInterval)
+	defer tick.Stop()
+	for began, stalled := time.Now(), false; ; {
+		select {
+		case <-tick.C:
+			if !stalled && m.isStalled(address, began, m.silence, false) {
+				stalled = true
+				cancel()
+			}
+		case err := <-result:
+			if err != nil && stalled { // the client repeats a request after a timeout, but not after a cancellation
+				return nil, &net.OpError{Op: "dial", Net: network, Addr: unresolved(address), Err: os.ErrDeadlineExceeded}
+			} else if err != nil {
+				return nil, err
+			}
+			c := &conn{Conn: tcp, monitor: m, address: address}
+			c.read.setDeadline, c.write.setDeadline = tcp.SetReadDeadline, tcp.SetWriteDeadline
+			_ = c.SetDeadline(time.Now().Add(m.silence)) // fails only for a closed connection
+			return c, nil
+		}
+	}
+}
+
+// unresolved is a net.Addr whose host may be a name.
+type unresolved string
+
+func (unresolved) Network() string  { return "tcp" }
+func (a unresolved) String() string { return string(a) }
+
+// conn is a connection whose deadlines move with each transferred byte. The deadlines of the socket
+// below only wake a waiting call for its next check.
+type conn struct {
+	net.Conn
+	monitor *Monitor
+	address string
+
+	mu           sync.Mutex
+	read, write  wait
+	established  bool      // the broker has sent something
+	patientUntil time.Time // set when the connection is established
+	advancedAt   time.Time // the last check that has found progress in any direction
+	unsent       int       // the bytes in the socket's send queue at the last check
+}
+
+// wait is the limit for one direction of a connection.
+type wait struct {
+	setDeadline func(time.Time) error
+	since       time.Time     // the time at which the limit was set; zero if there is none
+	allowed     time.Duration // not positive if the client has interrupted the wait
+	advanced    bool          // bytes were transferred since the last check
+}
+
+// scheduleCheck sets the deadline of the socket.
+func (w *wait) scheduleCheck() error {
+	if w.since.IsZero() {
+		return w.setDeadline(time.Time{})
+	}
+	return w.setDeadline(time.Now().Add(min(w.allowed, checkInterval)))
+}
+
+func (c *conn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
+func (c *conn) SetReadDeadline(t time.Time) error  { return c.limit(&c.read, t) }
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.limit(&c.write, t) }
+
+func (c *conn) limit(w *wait, deadline time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	*w = wait{setDeadline: w.setDeadline}
+	if !deadline.IsZero() {
+		w.since, w.allowed = time.Now(), time.Until(deadline)
+	}
+	return w.scheduleCheck()
+}
+
+func (c *conn) Read(p []byte) (int, error) {
+	for {
+		n, err := c.Conn.Read(p)
+		if !c.continues(&c.read, n, err) {
+			return n, err
+		}
+	}
+}
+
+func (c *conn) Write(p []byte) (written int, _ error) {
+	for {
+		n, err := c.Conn.Write(p[written:])
+		written += n
+		if !c.continues(&c.write, n, err) {
+			return written, err
+		}
+	}
+}
+
+// continues takes the result of a call on the socket, and reports whether to repeat the call.
+func (c *conn) continues(w *wait, n int, err error) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w.advanced = w.advanced || n > 0
+	if w == &c.read && n > 0 && !c.established {
+		c.established = true
+		c.patientUntil = c.monitor.noteEstablished(c.address)
+	}
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	if w.since.IsZero() { // the limit was removed after the socket's deadline had passed
+		return true
+	}
+	if w.allowed <= 0 {
+		return false
+	}
+	// A write returns when its last megabytes are in the send queue, so the wait for the response
+	// includes their transfer.
+	unsent := unsentBytes(c.Conn)
+	if w.advanced || unsent < c.unsent {
+		c.advancedAt = time.Now()
+		c.monitor.noteTransfer(c.address)
+	}
+	w.advanced, c.unsent = false, unsent
+	if c.monitor.isStalled(c.address, latest(w.since, c.advancedAt), w.allowed, time.Now().Before(c.patientUntil)) {
+		return false
+	}
+	return w.scheduleCheck() == nil
+}
