@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -99,6 +100,30 @@ func TestProduceTimesOutAfterRefusedConnections(t *testing.T) {
 			_, _ = io.WriteString(input, strings.Repeat("a line\n", 200_000)) // fails when the command ends
 			command.ends(t, cli.ExitTimeout)
 		})
+	}
+}
+
+// The client gives its first request up after half of the timeout. The second one gets all of it.
+func TestProduceWaitsForABrokerThatIsSlow(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 1)
+	k.Fail(kafkatest.Produce, "").Delay(5 * time.Second)
+	tool(t, "-b", k.Addr()).Succeed("a line\n", "produce", "t", "--timeout", "8s")
+	if stored := len(k.Records("t")); stored != 1 {
+		t.Errorf("%d records are stored", stored)
+	}
+}
+
+// The broker responds to each retry, but that is no progress for the partition.
+func TestProduceEndsWhenItsPartitionRefusesRecords(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 1)
+	k.Fail(kafkatest.Produce, "NOT_ENOUGH_REPLICAS")
+	_, said, exit := tool(t, "-b", k.Addr()).Run("a line\n", "produce", "t", "--timeout", "3s")
+	if exit != cli.ExitTimeout || !strings.Contains(said, "partition 0") {
+		t.Errorf("exit code %d\n%s", exit, said)
 	}
 }
 

@@ -52,9 +52,10 @@ func NewProduce() *cobra.Command {
 client fills a batch for one partition, and then goes on to another partition. With -Z an empty value is null. Such a tombstone
 deletes its key from a compacted topic. As in kcat, an empty key before the DELIMITER is then null, too.
 
-The command stops at the first record that fails, and names its line. The exit code is 5 if a record was not acknowledged within --timeout,
-and 1 after other failures. Each record that was sent and not acknowledged counts as failed, although it may be stored. Nothing is sent after
-a record that is too large. After a signal the command sends the lines that it has read, and waits for at most 10 seconds.
+The command stops at the first record that fails, and names its line. The exit code is 5 if a partition has made no progress for --timeout,
+and 1 after other failures. An acknowledgement is progress, and so are a transfer over a slow link and the wait that a quota demands. Each
+record that was sent and not acknowledged counts as failed, although it may be stored. Nothing is sent after a record that is too large.
+After a signal the command sends the lines that it has read, and waits for at most 10 seconds.
 
 ` + schemaHelp,
 		Example: `  echo hello | millrace produce greetings
@@ -70,6 +71,7 @@ a record that is too large. After a signal the command sends the lines that it h
 		},
 	}
 	flags := connect.AddFlags(c, 30*time.Second)
+	flags.Failover = true
 	f.encoder = addEncoder(c, flags)
 	output := cli.AddOutput(c, "text", "json")
 	c.Flags().StringVarP(&f.key, "key", "k", "", "key of every record")
@@ -96,8 +98,12 @@ a record that is too large. After a signal the command sends the lines that it h
 			return err
 		}
 		largest := int32(usualBatch)
-		kc, err := flags.Connect(c.Context(), append(options, kgo.DefaultProduceTopic(args[0]),
-			kgo.RecordDeliveryTimeout(max(flags.Timeout, time.Second)), // the client accepts no shorter one
+		monitor := flags.NewMonitor()
+		if f.acks == "0" || f.acks == "1" {
+			options = append(options, monitor.WithoutEarlyRetries())
+		}
+		progress := delivery.NewProgress(monitor)
+		kc, err := flags.ConnectWith(c.Context(), monitor, append(options, kgo.DefaultProduceTopic(args[0]), kgo.WithHooks(progress),
 			kgo.ProducerBatchMaxBytesFn(func(string) int32 { return largest }))...)
 		if err != nil {
 			return err
@@ -105,7 +111,7 @@ a record that is too large. After a signal the command sends the lines that it h
 		defer kc.Close()
 		// The client reads this limit when the first record is sent.
 		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: flags.Timeout}
-		limits := delivery.Options{Timeout: flags.Timeout, LargestBatch: largestBatch(c.Context(), cl, args[0])}
+		limits := delivery.Options{Topic: args[0], Progress: progress, Timeout: flags.Timeout, LargestBatch: largestBatch(c.Context(), cl, args[0])}
 		largest = int32(max(limits.LargestBatch, smallestBatchLimit))
 		before, _ := cl.ListTopicsWithInternal(c.Context(), args[0]) // the topic may not exist yet
 		if err := f.encoder.open(c.Context(), cl, args[0]); err != nil {

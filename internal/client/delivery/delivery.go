@@ -1,29 +1,30 @@
 // Package delivery sends numbered records to a topic, and keeps track of which of them the brokers
 // have acknowledged.
 //
-// The timeout of the Kafka client does not apply to a record that may have reached a broker, because
-// an idempotent producer cannot give it up and go on. A Sender does not go on after a failure, so it
-// ends each wait itself.
+// The timeout of the Kafka client does not suit a stream of records. It includes the time for which
+// a record waits behind others, and it does not apply to a record that may have reached a broker.
+// So the client must have none, and a Sender gives up when a partition makes no progress.
 package delivery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// grace is the time that a Sender adds to the timeout, because the client's own error names the
-// cause. It is also the time that the other records get after a failure.
-const grace = 3 * time.Second
+const (
+	grace         = 3 * time.Second        // the time that the other records get after one has failed
+	checkInterval = 100 * time.Millisecond // the time between two checks of the progress
+)
 
 // Options are the limits of a Sender.
 type Options struct {
-	Timeout      time.Duration // the longest wait for the acknowledgement of a record
+	Topic        string        // the client's default topic
+	Progress     *Progress     // a hook of the client
+	Timeout      time.Duration // the longest time without progress for a partition with records
 	LargestBatch int           // the size of the largest batch that the topic accepts, in bytes
 }
 
@@ -50,6 +51,7 @@ type Sender struct {
 
 	mu       sync.Mutex
 	inFlight []*flight // in the order of sending, from the oldest record without a response on
+	movedAt  time.Time // the time of the last result, or at which inFlight got its first record
 	sent     int64
 	result   Result
 }
@@ -57,7 +59,6 @@ type Sender struct {
 // flight is a record that was passed to the client.
 type flight struct {
 	number int
-	sentAt time.Time
 	done   bool
 }
 
@@ -69,22 +70,27 @@ func NewSender(ctx context.Context, client *kgo.Client, options Options) *Sender
 	s.failed, s.setFail = context.WithCancel(s.waiting)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.watchdog = time.AfterFunc(options.Timeout, s.checkOldest)
+	s.watchdog = time.AfterFunc(checkInterval, s.checkProgress)
 	return s
 }
 
-// checkOldest gives up if the oldest record is overdue, and otherwise runs again when it would be.
-func (s *Sender) checkOldest() {
+// checkProgress gives up if a partition has made no progress for the timeout, and otherwise runs
+// again.
+func (s *Sender) checkProgress() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left := s.options.Timeout
-	if len(s.inFlight) > 0 {
-		left -= time.Since(s.inFlight[0].sentAt) - grace
+	waits, err := s.options.Progress.check(s.client, s.options.Topic, s.options.Timeout)
+	// Records have no partition until the client has the metadata of the topic.
+	if !waits && len(s.inFlight) > 0 && time.Since(s.movedAt) >= s.options.Timeout {
+		err = kgo.ErrRecordTimeout
+		if _, _, refusal := s.client.PartitionLeader(s.options.Topic, 0); refusal != nil {
+			err = fmt.Errorf("%w, last err: %w", err, refusal)
+		}
 	}
-	if left <= 0 {
-		s.giveUp(kgo.ErrRecordTimeout)
+	if err != nil {
+		s.giveUp(err)
 	} else if s.waiting.Err() == nil {
-		s.watchdog.Reset(left)
+		s.watchdog.Reset(checkInterval)
 	}
 }
 
@@ -94,9 +100,12 @@ func (s *Sender) Failed() context.Context { return s.failed }
 // Send sends a record in the background. The numbers must be positive and ascend. If the record may
 // be too large, Send waits for the result, so that no later record is stored without it.
 func (s *Sender) Send(r *kgo.Record, number int) {
-	f := &flight{number: number, sentAt: time.Now()}
+	f := &flight{number: number}
 	large := sizeBound(r) > s.options.LargestBatch
 	s.mu.Lock()
+	if len(s.inFlight) == 0 {
+		s.movedAt = time.Now()
+	}
 	s.inFlight = append(s.inFlight, f)
 	s.sent++
 	s.result.Last = number
@@ -121,11 +130,13 @@ func sizeBound(r *kgo.Record) int {
 func (s *Sender) complete(f *flight, r *kgo.Record, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.movedAt = time.Now()
 	if err == nil {
+		s.options.Progress.noteAcknowledged(r.Partition, s.movedAt)
 		s.result.Records++
 		s.result.Bytes += int64(len(r.Key) + len(r.Value))
 	} else {
-		s.failLocked(f.number, s.markTimeout(r, err))
+		s.failLocked(f.number, err)
 	}
 	f.done = true
 	for len(s.inFlight) > 0 && s.inFlight[0].done {
@@ -137,15 +148,6 @@ func (s *Sender) complete(f *flight, r *kgo.Record, err error) {
 		default:
 		}
 	}
-}
-
-// markTimeout makes the error of an overdue record a kgo.ErrRecordTimeout, unless a broker has sent
-// it. The client may report only the last network error.
-func (s *Sender) markTimeout(r *kgo.Record, err error) error {
-	if _, fromBroker := errors.AsType[*kerr.Error](err); fromBroker || errors.Is(err, kgo.ErrRecordTimeout) || time.Since(r.Timestamp) < s.options.Timeout {
-		return err
-	}
-	return fmt.Errorf("%w: %w", kgo.ErrRecordTimeout, err)
 }
 
 func (s *Sender) failLocked(number int, err error) {
