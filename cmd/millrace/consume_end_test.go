@@ -85,6 +85,34 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 	}
 }
 
+// A member takes the records of a fetch in portions, and the client reports the damage with each.
+func TestAMemberPrintsAllRecordsBeforeDamage(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	address := startServer(t, dir, "millrace.read.validation=false").Kafka
+	before := strings.Repeat("a\n", 350)
+	for _, batch := range []string{before, "b\n"} {
+		tool(t).Succeed(batch, "produce", "t", "-b", address)
+	}
+	file := filepath.Join(dir, "data", "t-0", "00000000000000000000.log")
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if _, err := log.WriteAt([]byte("c"), int64(strings.LastIndex(string(data), "\x02b\x00")+1)); err != nil {
+		t.Fatal(err)
+	}
+	out, said, exit := millrace(t, "consume", "t", "-g", "g", "-e", "-b", address)
+	if exit != cli.ExitFailed || out != before || !strings.Contains(said, "cannot be read from offset 350 on") {
+		t.Errorf("exit code %d, %d lines\n%s", exit, strings.Count(out, "\n"), said)
+	}
+}
+
 // A leader responds without records while its bucket fails. That is not the end of the partition.
 func TestConsumeDoesNotEndBeforeRecordsInTheBucket(t *testing.T) {
 	t.Parallel()

@@ -60,6 +60,18 @@ func NoLeader(p kadm.PartitionDetail) error {
 	return fmt.Errorf("it has no leader, because none of its replicas (brokers %s) can become leader now", text.JoinNumbers(p.Replicas))
 }
 
+// SilentLeaderError is the error of a partition whose leader has not responded.
+type SilentLeaderError struct {
+	Leader int32
+	Err    error
+}
+
+func (e *SilentLeaderError) Error() string {
+	return fmt.Sprintf("no response from its leader, broker %d: %v", e.Leader, e.Err)
+}
+
+func (e *SilentLeaderError) Unwrap() error { return e.Err }
+
 // WithLeaders returns the metadata of topics. While a partition has no leader it repeats the
 // request, for at most ElectionTime.
 func (cl *Cluster) WithLeaders(ctx context.Context, topics ...string) (kadm.TopicDetails, error) {
@@ -189,7 +201,7 @@ func (cl *Cluster) offsets(ctx context.Context, at int64, all Partitions[Bounds]
 			if err != nil {
 				for topic, ofTopic := range asked {
 					for partition := range ofTopic {
-						found.Set(topic, partition, offsetOrError{-1, fmt.Errorf("no response from its leader, broker %d: %w", leader, err)})
+						found.Set(topic, partition, offsetOrError{-1, &SilentLeaderError{leader, err}})
 					}
 				}
 				return

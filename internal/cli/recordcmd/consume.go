@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"os/signal"
 	"slices"
@@ -24,7 +23,9 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/client/membership"
 	"github.com/millrace/millrace/internal/client/readrange"
+	"github.com/millrace/millrace/internal/client/stall"
 )
 
 type consumeFlags struct {
@@ -68,6 +69,9 @@ OFFSET is ` + cli.PositionHelp + `.
 With -e the command stops at the end that each partition had when the command began. Without -e and -p it also reads partitions that are
 added later, from their start. The exit code is 1 if the topic is deleted, or if records are deleted before they were read.
 
+A slow link or a quota does not end the command. It exits with 5 if no broker responds for --timeout, and it names a leader that it cannot
+reach. With -e it gives up the partitions of that leader after --timeout, reads the others, and exits with 1.
+
 With -g the command joins a consumer group. The members share the partitions, and each partition continues at the committed offset of the
 group. OFFSET applies only to partitions without one, and the group commits where it starts. Further offsets are committed after the records
 were printed, also after a signal. If unread records were deleted, the group warns and continues at the new start. With -e a member stops
@@ -95,6 +99,7 @@ are not UTF-8.
 		ValidArgsFunction: connect.Complete(connect.EveryTopic),
 	}
 	flags := connect.AddFlags(c, 15*time.Second)
+	flags.Failover = true
 	registry := connect.AddRegistryFlags(c, flags)
 	c.Flags().BoolVar(&f.decode, "decode", false, "print keys and values with a schema as JSON (default: on a terminal)")
 	c.Flags().StringVarP(&f.offset, "offset", "o", "start", "first position: start, end, N, -N, @TIME")
@@ -214,18 +219,21 @@ type reading struct {
 	brokers []string
 	cluster *client.Cluster  // for queries
 	client  *kgo.Client      // for fetches and the group
+	monitor *stall.Monitor   // watches the connections of client
 	ranges  *readrange.Table // nil for a share group
 	decoder *decoder
 	out     *bufio.Writer
-	pulse   pulse
+	pulse   stall.Pulse
 	printed int64
 	watched bool      // a user at a terminal reads the output
 	told    string    // the last result of waitsFor that the user has seen
 	checked time.Time // time of the last checkTopics
 
-	flushing   context.Context                    // ends when the time for output and commits after a signal is over
-	joined     atomic.Bool                        // the coordinator of the group has responded, so its address is right
-	toldLoss   sync.Once                          // see coordinatorLost
+	flushing   context.Context           // ends when the time for output and commits after a signal is over
+	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
+	toldLoss   sync.Once                 // see coordinatorLost
+	lostAt     atomic.Pointer[time.Time] // time since which the coordinator is lost, or nil
+	leaders    readrange.Leaders
 	wake       atomic.Pointer[context.CancelFunc] // ends the current poll
 	leaderless map[readrange.Partition]time.Time  // time since which each of these partitions has had no leader
 	unreadable time.Time                          // time since which a leader cannot read and no record has come; only with -e
@@ -264,7 +272,7 @@ func (r *reading) readOwnRanges(ctx context.Context, flags *connect.Flags, topic
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // the client must not go to another offset in silence
 	}
 	if r.flags.group != "" {
-		options = append(options, r.membership()...)
+		options = append(options, r.memberOptions()...)
 	}
 	disconnect, err := r.connect(ctx, flags, options)
 	if err != nil {
@@ -283,6 +291,10 @@ func (r *reading) readOwnRanges(ctx context.Context, flags *connect.Flags, topic
 	return cmp.Or(err, r.missing(r.ranges.Unread()))
 }
 
+// fetchBytes limits a response, because the client returns no record before its last byte. TCP
+// rarely has more in flight, so a larger one would not help on a fast link.
+const fetchBytes = 4 << 20
+
 // connect creates the client that fetches. disconnect leaves the group and closes the client. It
 // gives up on a broker that does not respond.
 func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []kgo.Opt) (disconnect func(), err error) {
@@ -290,7 +302,9 @@ func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []k
 	// The broker responds to each fetch within this time. So an idle topic does not look like a dead
 	// broker, and an idle partition does not delay the others.
 	maxWait := kgo.FetchMaxWait(min(500*time.Millisecond, r.timeout/2+time.Millisecond))
-	kc, err := flags.Connect(ctx, append(options, maxWait, kgo.WithHooks(&r.pulse), kgo.WithContext(lifetime))...)
+	r.monitor = flags.NewMonitor()
+	r.leaders = readrange.Leaders{Monitor: r.monitor, Ranges: r.ranges}
+	kc, err := flags.ConnectWith(ctx, r.monitor, append(options, maxWait, kgo.FetchMaxBytes(fetchBytes), kgo.WithHooks(&r.pulse), kgo.WithContext(lifetime))...)
 	if err != nil {
 		abort()
 		return nil, err
@@ -342,10 +356,7 @@ func (r *reading) read(ctx context.Context) error {
 		if fetches.NumRecords() > 0 {
 			r.unreadable = time.Time{}
 		}
-		if err := r.resumeAfterLoss(ctx, fetches); err != nil {
-			return err
-		}
-		if err := r.print(ctx, fetches); err != nil {
+		if err := r.printBuffered(ctx, fetches); err != nil {
 			return err
 		}
 		if err := r.flushAndCommit(); err != nil {
@@ -353,6 +364,38 @@ func (r *reading) read(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// commitInterval is the time after which a busy member commits, and allows a rebalance.
+const commitInterval = time.Second
+
+// printBuffered prints the records of a poll, and then those that the client has buffered, until a
+// commit is due. A commit for each poll would limit the throughput.
+func (r *reading) printBuffered(ctx context.Context, fetches kgo.Fetches) error {
+	var noWait context.Context // with nil a poll returns at once
+	for began := time.Now(); len(fetches) > 0; fetches = r.take(noWait) {
+		if err := r.resumeAfterLoss(ctx, fetches); err != nil {
+			return err
+		}
+		if err := r.print(ctx, fetches); err != nil {
+			return err
+		}
+		if err := r.out.Flush(); err != nil {
+			return err
+		}
+		if r.flags.group == "" || r.counted() || time.Since(began) >= commitInterval {
+			break
+		}
+	}
+	return nil
+}
+
+// take returns the next records of the client.
+func (r *reading) take(ctx context.Context) kgo.Fetches {
+	if r.flags.group == "" || r.flags.protocol == groupinfo.Share {
+		return r.client.PollFetches(ctx)
+	}
+	return membership.Poll(ctx, r.client)
 }
 
 // poll waits for records. idle is true if none came in time, although the brokers respond.
@@ -368,7 +411,7 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 	}
 	poll, cancel := context.WithTimeout(ctx, wait)
 	r.wake.Store(&cancel)
-	fetches = r.client.PollFetches(poll)
+	fetches = r.take(poll)
 	cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, false, err
@@ -386,9 +429,16 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 	return nil, true, nil
 }
 
-// checkPulse returns an error if no broker has responded within the timeout.
+// silence returns the time for which no broker has responded, sent a part of a response, or
+// throttled the client.
+func (r *reading) silence() time.Duration {
+	return min(r.pulse.Silence(), time.Since(r.monitor.BusyUntil()))
+}
+
+// checkPulse returns an error if no broker has responded within the timeout. The client itself
+// retries without a limit.
 func (r *reading) checkPulse() error {
-	if r.pulse.silence() < r.timeout {
+	if r.silence() < r.timeout {
 		return nil
 	}
 	return cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("no response from %s for %s", strings.Join(r.brokers, ","), r.timeout),
@@ -398,7 +448,7 @@ func (r *reading) checkPulse() error {
 // waitsFor returns a message for a user at a terminal that explains why there is no output.
 func (r *reading) waitsFor() string {
 	// The broker responds at least every 500 ms, even without records.
-	if r.pulse.silence() > 1500*time.Millisecond {
+	if r.silence() > 1500*time.Millisecond {
 		return "no response from " + strings.Join(r.brokers, ",") + "; waiting"
 	}
 	return "waiting for more records of " + cli.Printable(strings.Join(r.topics, ", ")) + "; stop with Ctrl-C"
@@ -439,24 +489,4 @@ func (r *reading) flushAndCommit() error {
 		return err
 	}
 	return r.commitPrinted(r.ranges.TakeUncommitted())
-}
-
-// pulse records the time of the last response from a broker. The client itself retries without a
-// limit.
-type pulse struct{ last atomic.Pointer[time.Time] }
-
-var _ kgo.HookBrokerE2E = (*pulse)(nil)
-
-// OnBrokerE2E implements kgo.HookBrokerE2E.
-func (p *pulse) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, e2e kgo.BrokerE2E) {
-	if e2e.Err() == nil {
-		p.last.Store(new(time.Now()))
-	}
-}
-
-func (p *pulse) silence() time.Duration {
-	if last := p.last.Load(); last != nil {
-		return time.Since(*last)
-	}
-	return math.MaxInt64
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -14,13 +12,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/client/membership"
 	"github.com/millrace/millrace/internal/client/readrange"
 )
 
-// longestGroupWait limits the wait for leaving the group.
+// longestGroupWait limits the waits for leaving the group and for a share acknowledgement.
 const longestGroupWait = 10 * time.Second
 
 // protocols are the values of --protocol.
@@ -73,10 +73,10 @@ func checkProtocol(ctx context.Context, cl *client.Cluster, protocol string) err
 		"upgrade all brokers, or turn the feature on with kafka-features; --protocol classic always works")
 }
 
-// membership returns the options of the client for a group member. The balancers are those of other
+// memberOptions returns the client options of a group member. The balancers are those of other
 // clients. A group uses the first one that all members support, so the cooperative one comes last.
 // The options name no topics, because the client would join at once, and the callbacks need r.client.
-func (r *reading) membership() []kgo.Opt {
+func (r *reading) memberOptions() []kgo.Opt {
 	protocol := []kgo.Opt{kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.CooperativeStickyBalancer())}
 	if r.flags.protocol == groupinfo.Consumer {
 		protocol = []kgo.Opt{kgo.ServerSideBalancer(), kgo.Balancers(kgo.StickyBalancer())} // the assignor uniform
@@ -88,6 +88,9 @@ func (r *reading) membership() []kgo.Opt {
 		kgo.MetadataMaxAge(topicCheckInterval), // the leader of a classic group assigns new partitions
 		kgo.OnPartitionsAssigned(func(_ context.Context, kc *kgo.Client, added map[string][]int32) {
 			r.joined.Store(true)
+			if len(added) == 0 { // otherwise continueAt needs the coordinator, too
+				r.lostAt.Store(nil)
+			}
 			kc.ResumeFetchPartitions(added)
 			r.ranges.Assign(added)
 			r.wakeIfDone()
@@ -108,7 +111,9 @@ func (r *reading) continueAt(ctx context.Context, fetched map[string]map[int32]k
 		}
 	}
 	offsets, err := r.ranges.Continue(ctx, readrange.Member{Commit: r.commit, Warn: warn}, committed)
-	if groupChanged(err) {
+	if err == nil {
+		r.lostAt.Store(nil)
+	} else if membership.GroupChanged(err) {
 		return nil, kerr.RebalanceInProgress // the client joins again
 	}
 	return offsets, err
@@ -167,7 +172,7 @@ func (r *reading) mustRejoin(ctx context.Context) (bool, error) {
 // records are printed twice at worst.
 func (r *reading) commitPrinted(offsets client.Partitions[kgo.EpochOffset]) error {
 	err := r.commit(offsets)
-	if groupChanged(err) {
+	if membership.GroupChanged(err) {
 		cli.Tell("note: the group changed before the last offsets were committed, so these records may be read again (%s)",
 			client.KafkaError(errors.Unwrap(err), ""))
 		return nil
@@ -175,20 +180,34 @@ func (r *reading) commitPrinted(offsets client.Partitions[kgo.EpochOffset]) erro
 	return err
 }
 
-func groupChanged(err error) bool {
-	causes := []error{kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.StaleMemberEpoch, kerr.FencedMemberEpoch}
-	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
-}
-
-// coordinatorLost reports whether a member has lost the connection to its coordinator, as in a
-// restart. The first time it prints a note.
+// coordinatorLost reports whether a member has lost its coordinator, as in a restart or a failover.
+// The first time it prints a note.
 func (r *reading) coordinatorLost(err error) bool {
-	_, fromNetwork := errors.AsType[*net.OpError](err)
-	if !(fromNetwork || errors.Is(err, io.EOF)) || !r.joined.Load() {
+	if !membership.CoordinatorLost(err) || !r.joined.Load() {
 		return false
 	}
 	r.toldLoss.Do(func() { cli.Tell("note: the coordinator of the group cannot be reached; waiting for it") })
 	return true
+}
+
+// handleGroupError returns the failure for an error of a poll that belongs to no partition. It
+// returns nil if the client joins the group again, and the timeout has not passed.
+func (r *reading) handleGroupError(err error) error {
+	if membership.GroupChanged(err) {
+		return nil
+	}
+	if !r.coordinatorLost(err) {
+		return err
+	}
+	if silent := r.checkPulse(); silent != nil {
+		return silent
+	}
+	r.lostAt.CompareAndSwap(nil, new(time.Now()))
+	if lostAt := r.lostAt.Load(); lostAt == nil || time.Since(*lostAt) < r.timeout {
+		return nil
+	}
+	return cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("group %q has had no coordinator for %s: %v", r.flags.group, r.timeout, err),
+		"millrace cluster health shows the brokers that are down")
 }
 
 // commit commits offsets, and waits for a coordinator that restarts. It also works after the user
@@ -196,32 +215,15 @@ func (r *reading) coordinatorLost(err error) bool {
 func (r *reading) commit(offsets client.Partitions[kgo.EpochOffset]) error {
 	ctx, cancel := context.WithTimeout(r.flushing, r.timeout)
 	defer cancel()
-	err := r.commitOnce(ctx, offsets)
+	err := membership.Commit(ctx, r.client, offsets)
 	for r.coordinatorLost(err) {
-		time.Sleep(250 * time.Millisecond)
-		if err = ctx.Err(); err == nil {
-			err = r.commitOnce(ctx, offsets)
+		if err = clock.Sleep(ctx, 250*time.Millisecond); err != nil {
+			break
 		}
+		err = membership.Commit(ctx, r.client, offsets)
 	}
 	if err != nil {
 		return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
 	}
 	return nil
-}
-
-func (r *reading) commitOnce(ctx context.Context, offsets client.Partitions[kgo.EpochOffset]) (err error) {
-	r.client.CommitOffsetsSync(ctx, offsets,
-		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failed error) {
-			if err = failed; err != nil {
-				return
-			}
-			for _, t := range response.Topics {
-				for _, p := range t.Partitions {
-					if code := kerr.ErrorForCode(p.ErrorCode); code != nil {
-						err = code
-					}
-				}
-			}
-		})
-	return err
 }

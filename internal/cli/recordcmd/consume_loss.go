@@ -35,10 +35,8 @@ func (r *reading) resumeAfterLoss(ctx context.Context, fetches kgo.Fetches) erro
 
 // handleFetchError returns the failure for an error of a poll, or nil if the command can go on.
 func (r *reading) handleFetchError(ctx context.Context, e kgo.FetchError) error {
-	if e.Topic == "" && r.coordinatorLost(e.Err) {
-		return r.checkPulse() // the client joins again
-	} else if e.Topic == "" {
-		return e.Err // an error of the client, for example if it cannot join its group
+	if e.Topic == "" {
+		return r.handleGroupError(e.Err)
 	}
 	p := partitionOf(e.Topic, e.Partition)
 	rest, open := r.ranges.Rest(p)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/client/membership"
 )
 
 // sharedBatch is the number of records that a member of a share group asks for at once.
@@ -83,6 +84,7 @@ func (r *reading) consumeShare(ctx context.Context, flags *connect.Flags) error 
 		return err
 	}
 	defer disconnect() // leaves the group, and releases the records that were not acknowledged
+	member := membership.Share{Client: r.client, Monitor: r.monitor, Group: r.flags.group, Timeout: min(r.timeout, longestGroupWait)}
 	var ends client.Partitions[client.Bounds]
 	if r.flags.exit {
 		if ends, err = r.cluster.Bounds(ctx, r.topics...); err != nil {
@@ -103,48 +105,43 @@ func (r *reading) consumeShare(ctx context.Context, flags *connect.Flags) error 
 		if idle {
 			continue
 		}
-		records := fetches.Records()
+		records := slices.DeleteFunc(fetches.Records(), membership.ComesAgain)
+		if len(records) > 0 {
+			r.joined.Store(true)
+			r.lostAt.Store(nil)
+		}
 		if r.flags.count > 0 {
 			records = records[:min(int64(len(records)), r.flags.count-r.printed)]
 		}
-		if err := r.printAndAccept(ctx, records); err != nil {
+		if err := member.Handle(ctx, records, r.printShared); err != nil {
 			return err
 		}
 		for _, one := range records {
 			nearEnd = nearEnd || one.Offset >= ends[one.Topic][one.Partition].End-1
 		}
-		if err := shareFetchError(fetches); err != nil {
+		if err := r.shareFetchError(fetches); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// printAndAccept acknowledges records after they have reached the output. It releases the other
-// records of the last poll.
-func (r *reading) printAndAccept(ctx context.Context, records []*kgo.Record) (err error) {
-	for i, one := range records {
+// printShared returns the number of records that have reached the output.
+func (r *reading) printShared(ctx context.Context, records []*kgo.Record) (n int, err error) {
+	for _, one := range records {
 		if err = ctx.Err(); err == nil {
 			err = r.decoder.print(ctx, r.cluster, one)
 		}
 		if err != nil {
-			records = records[:i]
 			break
 		}
+		n++
 	}
 	if failed := r.out.Flush(); failed != nil { // the writer keeps the error of an earlier write
-		err = failed
-	} else if len(records) > 0 {
-		r.printed += int64(len(records))
-		r.client.MarkAcks(kgo.AckAccept, records...)
+		return 0, failed
 	}
-	r.client.MarkAcks(kgo.AckRelease)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(r.timeout, 10*time.Second))
-	defer cancel()
-	if failed := r.client.FlushAcks(ctx); failed != nil && err == nil {
-		err = fmt.Errorf("acknowledgement in group %q: %w", r.flags.group, failed)
-	}
-	return err
+	r.printed += int64(n)
+	return n, err
 }
 
 func noteLostAcks(_ *kgo.Client, results kgo.ShareAckResults) {
@@ -154,12 +151,14 @@ func noteLostAcks(_ *kgo.Client, results kgo.ShareAckResults) {
 }
 
 // shareFetchError returns the first error of a poll that the client does not get over by itself.
-func shareFetchError(fetches kgo.Fetches) error {
+func (r *reading) shareFetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		switch {
 		case errors.Is(e.Err, context.DeadlineExceeded), kerr.IsRetriable(e.Err):
 		case e.Topic == "":
-			return e.Err
+			if err := r.handleGroupError(e.Err); err != nil {
+				return err
+			}
 		default:
 			return fmt.Errorf("%s: %w", partitionOf(e.Topic, e.Partition), e.Err)
 		}

@@ -30,6 +30,7 @@ func (r *reading) checkTopics(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, min(r.timeout, 2*time.Second))
 	defer cancel()
 	topics, _ := r.cluster.ListTopicsWithInternal(ctx, r.topics...) // the next check asks again
+	r.watchLeaders(topics)
 	for _, t := range topics.Sorted() {
 		if t.Err != nil || t.ID != r.ids[t.Topic] {
 			if err := checkSameTopic(ctx, r.cluster, t.Topic, r.ids[t.Topic]); err != nil {
@@ -78,5 +79,12 @@ func (r *reading) noteLeader(d kadm.PartitionDetail) {
 	} else if r.leaderless[p].IsZero() {
 		r.leaderless[p] = time.Now()
 		cli.Tell("note: %s cannot be read now: %v", p, client.NoLeader(d))
+	}
+}
+
+// watchLeaders prints a note for each leader that has become unreachable.
+func (r *reading) watchLeaders(topics kadm.TopicDetails) {
+	for _, failure := range r.leaders.Update(topics) {
+		cli.Tell("note: %s", cli.Printable(failure.Error()))
 	}
 }

@@ -8,12 +8,15 @@ package readrange
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -68,6 +71,9 @@ type Table struct {
 // stop at the current end of each partition, and otherwise never.
 func Resolve(ctx context.Context, cl *client.Cluster, topics []string, from client.Position, toEnd bool) (*Table, error) {
 	all, err := cl.Bounds(ctx, topics...)
+	if err == nil && awaitFailover(ctx, cl, topics, all) {
+		all, err = cl.Bounds(ctx, topics...)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -94,6 +100,35 @@ func Resolve(ctx context.Context, cl *client.Cluster, topics []string, from clie
 		}
 	}
 	return t, nil
+}
+
+// awaitFailover reports whether a leader that has not responded is replaced soon. The cluster needs
+// a moment to notice its failure, and another one for the election.
+func awaitFailover(ctx context.Context, cl *client.Cluster, topics []string, all client.Partitions[client.Bounds]) bool {
+	silent := map[Partition]int32{}
+	for topic, ofTopic := range all {
+		for number, b := range ofTopic {
+			if failure, ok := errors.AsType[*client.SilentLeaderError](b.Err); ok {
+				silent[Partition{topic, number}] = failure.Leader
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(2*client.ElectionTime, cl.Timeout))
+	defer cancel()
+	for len(silent) > 0 && clock.Sleep(ctx, 100*time.Millisecond) == nil {
+		details, err := cl.ListTopicsWithInternal(ctx, topics...)
+		if err != nil {
+			continue
+		}
+		for p, leader := range silent {
+			if d := details[p.Topic].Partitions[p.Number]; len(d.Replicas) < 2 {
+				delete(silent, p)
+			} else if d.Leader >= 0 && d.Leader != leader {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // entryLocked returns the entry of a partition. All records of a partition that was added later are
