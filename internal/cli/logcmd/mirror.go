@@ -46,6 +46,7 @@ old cluster any more.`,
 		Args: cli.Needs(),
 	}
 	flags := connect.AddFlags(c, 30*time.Second)
+	flags.Failover = true
 	dir := c.Flags().String("data-dir", "", "directory of the copy: a new one, or the one of an earlier call")
 	exit := c.Flags().BoolP("exit", "e", false, "stop after everything was copied that existed at the start")
 	chosen := c.Flags().StringArrayP("topic", "t", nil, "only this topic; repeatable (default: all topics and the offsets of groups)")

@@ -34,7 +34,7 @@ const mirrorNode = 1
 // MirrorOptions say which cluster to copy, and to which directory.
 type MirrorOptions struct {
 	Source  *kgo.Client
-	Timeout time.Duration // longest wait for partitions without a leader, if Run is to end
+	Timeout time.Duration // longest wait for a leader that is missing or does not respond, if Run is to end
 	Dir     string        // a new directory, or one of an earlier mirror
 	Topics  []string      // nil: all topics and the offsets of groups
 	Log     *slog.Logger  // warnings about the files
@@ -91,6 +91,8 @@ type copied struct {
 	compared  bool // the copy was compared with the source since it last had all records
 	// fedAt is the last time at which its leader has sent any records, or the copy has lacked none.
 	fedAt time.Time
+
+	unanswered error // the error of the last fetch from the present leader, if it got no response
 
 	pace fetch.Pace
 	// restUntil keeps a partition whose reads are slow out of the requests, while others have a backlog.
@@ -185,7 +187,9 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 				return err
 			}
 			if err = m.leaderless(); exit && err == nil {
-				err = m.readLogEnds(ctx)
+				if err = m.unanswered(); err == nil {
+					err = m.readLogEnds(ctx)
+				}
 			}
 			if exit && m.reached() {
 				return nil
@@ -193,7 +197,6 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 		}
 		switch {
 		case err == nil:
-			well = time.Now()
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case len(m.copies) == 0 || (exit && time.Since(well) > m.options.Timeout):
@@ -212,6 +215,9 @@ func (m *Mirror) Run(ctx context.Context, exit bool) error {
 				return err
 			}
 		}
+		if err == nil { // on a slow link a round takes longer than the timeout
+			well = time.Now()
+		}
 	}
 }
 
@@ -220,6 +226,17 @@ func (m *Mirror) leaderless() error {
 	for _, p := range m.copies {
 		if p.leader < 0 {
 			return &Error{"no_leader", p.String() + " has no leader", "millrace cluster health shows the cause"}
+		}
+	}
+	return nil
+}
+
+// unanswered returns an error for an incomplete partition whose leader does not respond.
+func (m *Mirror) unanswered() error {
+	for _, p := range m.copies {
+		if p.unanswered != nil && !p.done() {
+			return &Error{"unreachable", fmt.Sprintf("broker %d, the leader of %s, does not respond: %v", p.leader, p, p.unanswered),
+				"check the connection to that broker and call the command again; it continues at the end of the copy"}
 		}
 	}
 	return nil
@@ -417,6 +434,7 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 		}
 		if p.leader != detail.Leader || p.sourceEpoch != detail.LeaderEpoch {
 			p.verified = false
+			p.unanswered = nil
 			p.lossesCompared, p.omitsEpoch = false, false
 		}
 		p.sourceID = wire.UUID(t.ID)

@@ -129,6 +129,9 @@ func (m *Mirror) fetch(ctx context.Context, leader int32, list []*copied) error 
 	if ctx.Err() != nil {
 		return nil
 	}
+	for _, p := range list {
+		p.unanswered = err
+	}
 	if err != nil {
 		m.noteOnce("broker %d does not respond: %v", leader, err)
 		for _, p := range list { // the broker may come back with other files
