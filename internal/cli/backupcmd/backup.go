@@ -58,6 +58,7 @@ damaged, and then removes no files.`,
 		Args: cli.Needs("DIR|URL"),
 	}
 	flags := connect.AddFlags(c, 30*time.Second)
+	flags.Failover = true
 	authority := addAuthority(c, "`FILE` with the key of the certificate authority of server --secure, which the backup keeps from then on")
 	place := &place{flags: bucketflags.Add(c), timeout: &flags.Timeout}
 	acceptLoss := c.Flags().Bool("accept-loss", false, "drop the records and topics that the cluster has lost, and copy its present state")
