@@ -171,9 +171,9 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 			c.proxied.Must(0, command+" "+c.T.TempDir(), "copied")
 		})
 	}
-	// A quota allows a burst of 10 s, so the quick sizes cause one throttle of about 6 s.
+	// A quota allows a burst of 10 s, so the quick sizes cause a throttle of about 10 s.
 	run("quotas", "PLAINTEXT", func(c *proxiedCluster) {
-		quota, lines := effort.Pick(100_000, 1_000_000), effort.Pick(1600, 60_000)
+		quota, lines := effort.Pick(100_000, 1_000_000), effort.Pick(2000, 60_000)
 		c.direct.Must(0, fmt.Sprintf("quota set --client-id millrace-cli producer_byte_rate=%d consumer_byte_rate=%d", quota, quota))
 		producer := c.startPiped("produce t -K : " + strings.Join(timeout, " "))
 		_, _ = io.WriteString(producer.input, kilobyteLines(0, lines)) // the exit code tells the result
@@ -182,7 +182,7 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 			ends, _ := admin.ListEndOffsets(c.T.Context(), "t")
 			sum := 0
 			ends.Each(func(o kadm.ListedOffset) { sum += int(o.Offset) })
-			return sum >= 1600
+			return sum >= 2000
 		})
 		_, _ = io.WriteString(producer.input, kilobyteLines(lines, lines+10))
 		producer.input.Close()
