@@ -1,6 +1,7 @@
 package ownname
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,21 +77,22 @@ func fullNames(text, host, name string) (names []string) {
 	return append(names, name)
 }
 
-// lookupFirst returns the addresses of the first name that has some. A search list often has domains
-// whose servers are out of reach, so it returns an error only if no name got an answer, or if the
-// context has ended before all names were tried.
-func lookupFirst(ctx context.Context, servers, names []string) (found []netip.Addr, err error) {
-	answered := false
-	for _, name := range names {
-		if found, err = lookupAt(ctx, servers, name); len(found) > 0 {
+// lookupFirst returns the addresses of the first name that has some. If none has, the result for the
+// first name decides whether that is an error. A search list often has further domains whose
+// servers are out of reach, or whose servers deny the name during an outage of the first domain.
+// A search that the context has ended is always an error.
+func lookupFirst(ctx context.Context, servers, names []string) ([]netip.Addr, error) {
+	var firstErr error
+	for i, name := range names {
+		found, err := lookupAt(ctx, servers, name)
+		if len(found) > 0 {
 			return found, nil
 		}
-		answered = answered || err == nil
+		if i == 0 {
+			firstErr = err
+		}
 	}
-	if answered && ctx.Err() == nil {
-		return nil, nil
-	}
-	return nil, err
+	return nil, cmp.Or(firstErr, ctx.Err())
 }
 
 // nameServers returns host:port of the servers in the text of resolv.conf.
@@ -108,8 +110,9 @@ func lookupAt(ctx context.Context, servers []string, name string) ([]netip.Addr,
 	err := errors.New("/etc/resolv.conf has no name server")
 	for _, server := range servers {
 		v4, err4 := query(ctx, server, name, dnsmessage.TypeA)
-		v6, err6 := query(ctx, server, name, dnsmessage.TypeAAAA)
-		if err4 == nil || err6 == nil { // some servers ignore one of the two types
+		v6, _ := query(ctx, server, name, dnsmessage.TypeAAAA)
+		// Some servers ignore the query for IPv6, and an empty answer to it says nothing about IPv4.
+		if err4 == nil || len(v6) > 0 {
 			return append(v4, v6...), nil
 		}
 		err = err4

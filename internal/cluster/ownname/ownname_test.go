@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -236,5 +237,40 @@ func TestLookupUsesTheSearchList(t *testing.T) {
 	}
 	if found, err := lookupFirst(t.Context(), servers, []string{"other.outside"}); err == nil {
 		t.Errorf("no answer: %v", found)
+	}
+}
+
+// A node with its old address waits if its name is unknown, but not during an outage of DNS.
+func TestTheFirstNameDecidesIfNothingIsFound(t *testing.T) {
+	servers := []string{serveZone(t, func(name string) (dnsmessage.RCode, []netip.Addr) {
+		if strings.HasSuffix(name, ".down.") {
+			return dnsmessage.RCodeServerFailure, nil
+		}
+		return dnsmessage.RCodeNameError, nil
+	})}
+	for names, isUnknown := range map[string]bool{
+		"pod.down pod.up":          false,
+		"pod.down pod.up pod.down": false,
+		"pod.up pod.down":          true,
+		"pod.up pod.down pod.up":   true,
+	} {
+		if found, err := lookupFirst(t.Context(), servers, strings.Fields(names)); found != nil || (err == nil) != isUnknown {
+			t.Errorf("%s: %v, %v", names, found, err)
+		}
+	}
+}
+
+func TestAnEmptyAnswerForIPv6DoesNotProveANameUnknown(t *testing.T) {
+	for _, addresses := range [][]netip.Addr{nil, {netip.MustParseAddr("fd00::2")}} {
+		var queries atomic.Int32
+		server := serveZone(t, func(string) (dnsmessage.RCode, []netip.Addr) {
+			if queries.Add(1) == 1 { // the query for IPv4
+				return dnsmessage.RCodeServerFailure, nil
+			}
+			return dnsmessage.RCodeSuccess, addresses
+		})
+		if found, err := lookupAt(t.Context(), []string{server}, "pod"); !slices.Equal(found, addresses) || (err == nil) != (addresses != nil) {
+			t.Errorf("with %v: %v, %v", addresses, found, err)
+		}
 	}
 }
