@@ -7,8 +7,11 @@ import (
 	"strings"
 )
 
-// readableClasses are the storage classes whose objects can always be read at once.
-var readableClasses = []string{"", "STANDARD", "STANDARD_IA", "ONEZONE_IA", "REDUCED_REDUNDANCY", "GLACIER_IR", "EXPRESS_ONEZONE", "OUTPOSTS"}
+// readableClasses are the storage classes whose objects can always be read at once. Google's
+// NEARLINE and COLDLINE must not be probed, because Autoclass moves an object that is read back to
+// STANDARD. Google's ARCHIVE is readable, too, but Tencent's class of that name is not.
+var readableClasses = []string{"", "STANDARD", "STANDARD_IA", "ONEZONE_IA", "REDUCED_REDUNDANCY", "GLACIER_IR", "EXPRESS_ONEZONE", "OUTPOSTS",
+	"NEARLINE", "COLDLINE"}
 
 // SurelyReadable reports whether the storage class of the object is known to archive nothing.
 func (o Object) SurelyReadable() bool {

@@ -350,6 +350,9 @@ func TestIsArchivedLeavesAnObjectInItsTier(t *testing.T) {
 		{"any", "GLACIER", "true"},
 		{"any", "INTELLIGENT_TIERING", "false HEAD"},
 		{"tier", "INTELLIGENT_TIERING", "true HEAD"},
+		{"any", "NEARLINE", "false"},
+		{"any", "Coldline", "false"},
+		{"any", "ARCHIVE", "false GET bytes=0-0"},
 		{"any", "COLD", "false GET bytes=0-0"},
 		{"frozen", "Archive", "true GET bytes=0-0"},
 	} {
