@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -91,8 +92,9 @@ func open(fsys engine.FS, dir string, o Options) (_ *Log, err error) {
 		config.SegmentMs = max(engine.TickMs, config.RetentionMs/4) // a segment that keeps growing never expires
 	}
 	l.log = l.dir.Log("log", id, 0, config)
-	err = cmp.Or(l.run(shared, l.log.Ready), l.Sync(), l.dir.MarkLossReported(), engine.ForgetLossesBelow(l.log, l.log.LogEnd()))
-	if lost := engine.Losses(l.log); len(lost) > 0 { // the alarms below the end, which outlast a repair, are forgotten now
+	err = l.load()
+	// Any other error has left the alarms of earlier losses, whose files may be back.
+	if lost := engine.Losses(l.log); len(lost) > 0 && (err == nil || errors.As(err, new(*segment.CorruptError))) {
 		err = fmt.Errorf("records are missing at offset %d: restore their files, or run millrace log repair; to continue an older copy, "+
 			"delete millrace-losses; if no file is left, use a new directory", lost[0].From)
 	}
@@ -102,6 +104,21 @@ func open(fsys engine.FS, dir string, o Options) (_ *Log, err error) {
 	}
 	l.tick()
 	return l, nil
+}
+
+// load opens the files and makes their records durable. Only then does it forget the alarms below
+// the end of the log, which outlast a repair.
+func (l *Log) load() error {
+	if err := l.run(shared, l.log.Ready); err != nil {
+		return err
+	}
+	if err := l.Sync(); err != nil {
+		return err
+	}
+	if err := l.dir.MarkLossReported(); err != nil {
+		return err
+	}
+	return engine.ForgetLossesBelow(l.log, l.log.LogEnd())
 }
 
 // Append adds records to the end, and returns the offset of the first one when they are durable.
@@ -211,7 +228,10 @@ func (l *Log) iterate(ctx context.Context, from, to int64, yield func(Record, er
 		return err
 	}
 	for {
-		err := cmp.Or(ctx.Err(), l.run(shared, read))
+		err := ctx.Err()
+		if err == nil {
+			err = l.run(shared, read)
+		}
 		if isAtEnd := err == nil && len(batches) == 0; isAtEnd && to < math.MaxInt64 {
 			return
 		} else if isAtEnd {

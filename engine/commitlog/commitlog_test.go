@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -379,6 +380,37 @@ func TestAnOlderCopyIsAnError(t *testing.T) {
 	l = mustOpen(t, nil, dir, Options{})
 	add(t, l, "B")
 	wantRecords(t, l, "0=a 1=B")
+}
+
+// Only an Open that has recovered the log knows that the records of an earlier loss are back.
+func TestAFailedOpenForgetsNoLoss(t *testing.T) {
+	const losses, alarm = "/log/millrace-losses", "version: 0\nlost: \"log-0\" bWlsbHJhY2UtY29tbWl0cw 0 1\n"
+	running := vfs.NewMem()
+	l := mustOpen(t, running, "/log", Options{})
+	add(t, l, "a")
+	must(t, l.Close())
+	l = mustOpen(t, running, "/log", Options{})
+	add(t, l, "b")
+	disk := running.CrashClone(rand.New(rand.NewPCG(1, 1)), 100)
+	must(t, l.Close())
+	f, err := disk.OpenFile(losses, os.O_CREATE|os.O_RDWR, 0o644)
+	must(t, err)
+	_, err = f.WriteAt([]byte(alarm), 0)
+	must(t, errors.Join(err, f.Close()))
+	disk.SetHook(func(_, name string) error {
+		if strings.HasSuffix(name, ".log") {
+			return syscall.EACCES
+		}
+		return nil
+	})
+	if _, err := open(disk, "/log", Options{}); !strings.Contains(fmt.Sprint(err), "permission denied") {
+		t.Errorf("Open returns %v", err)
+	}
+	disk.SetHook(nil)
+	if text, err := vfs.ReadFile(disk, losses, 1<<20); string(text) != alarm {
+		t.Errorf("after the failed Open the losses are %q: %v", text, err)
+	}
+	wantRecords(t, mustOpen(t, disk, "/log", Options{}), "0=a 1=b")
 }
 
 // millrace log verify and log repair report what RemovedFolders returns.

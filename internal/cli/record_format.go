@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -58,7 +57,10 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record, Decoding) error,
 	case f.JSON:
 		return func(r *kgo.Record, d Decoding) error {
 			var document bytes.Buffer
-			return cmp.Or(writeEnvelope(&document, r, d), flush(document.Bytes()))
+			if err := writeEnvelope(&document, r, d); err != nil {
+				return err
+			}
+			return flush(document.Bytes())
 		}, nil
 	case f.Format != "":
 		appendRecord, err := parseFormat(f.Format)

@@ -16,15 +16,21 @@ import (
 // has chosen.
 func (l *Listener) Pause() error {
 	return l.control("pause", func(fd int) error {
-		return cmp.Or(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0), unix.Shutdown(fd, unix.SHUT_RD))
+		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0); err != nil {
+			return err
+		}
+		return unix.Shutdown(fd, unix.SHUT_RD)
 	})
 }
 
 // Resume ends a pause. It has no effect on a listener that is not paused.
 func (l *Listener) Resume() error {
 	return l.control("listen", func(fd int) error {
+		if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
+			return err
+		}
 		// The kernel lowers the length of the queue to net.core.somaxconn, which package net uses, too.
-		return cmp.Or(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1), unix.Listen(fd, math.MaxInt32))
+		return unix.Listen(fd, math.MaxInt32)
 	})
 }
 
