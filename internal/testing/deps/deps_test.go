@@ -120,7 +120,7 @@ var packages = []rule{
 	{4, "internal/storage/inspect", "engine segment index internal/storage/batchcheck internal/storage/filler internal/storage/logstate " +
 		"internal/storage/manifest internal/storage/staging"},
 	{4, "internal/security/identity", "engine internal/security/join"},
-	{4, "engine/commitlog", "engine"},
+	{4, "engine/commitlog", "engine segment"},
 	{3, "engine", "segment index internal/storage/batchcheck internal/storage/journal internal/storage/logstate " +
 		"internal/storage/logtable internal/storage/manifest internal/storage/damagelist internal/storage/lossfile internal/storage/filler internal/storage/staging"},
 	{3, "internal/schemas", "internal/schemas/format internal/security/acl meta"},
