@@ -23,9 +23,18 @@ func Inherit(path string) error { return inherit(path, false) }
 // partition, so that its mode does not matter.
 func InheritAlways(path string) error { return inherit(path, true) }
 
-// IsShared reports whether users other than the owner may write to a directory.
+// imageUser runs the container images, and owns their volumes together with group 0.
+const imageUser = 65532
+
+// IsShared reports whether a directory is meant for other users, too, because they may write to it.
+// Root's group does not count. Neither do the modes of the images' volumes, which are writable only
+// so that a container can be started as another user.
 func IsShared(dir fs.FileInfo) bool {
-	return dir.Mode()&0o002 != 0 || (dir.Mode()&0o020 != 0 && !hasPrivateGroup(dir.Sys().(*syscall.Stat_t)))
+	stat := dir.Sys().(*syscall.Stat_t)
+	if stat.Uid == imageUser && stat.Gid == 0 {
+		return dir.Mode()&fs.ModeSticky != 0 // as /tmp is
+	}
+	return dir.Mode()&0o002 != 0 || (dir.Mode()&0o020 != 0 && stat.Gid != 0 && !hasPrivateGroup(stat))
 }
 
 // hasPrivateGroup reports whether the group of a file has the number or the name of its owner. By

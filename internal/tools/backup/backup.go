@@ -175,7 +175,11 @@ func (s *saver) summarize(ctx context.Context, m *manifest) *Summary {
 	}
 	summary.Damaged = append(summary.Damaged, s.history.damaged...)
 	if s.segments != nil {
-		summary.warnOf(cmp.Or(s.dir.anyArchivedFile(), s.segments.archivedSegment()))
+		archived := s.dir.anyArchivedFile()
+		if archived.class == "" {
+			archived = s.segments.archivedSegment() // this may read an object
+		}
+		summary.warnOf(archived)
 	}
 	s.checkDeleteDelay(ctx, m)
 	summary.Refused = s.dir.refused

@@ -36,7 +36,7 @@ type directory struct {
 }
 
 // createDirectory opens a directory for Save. It creates the directory, or takes an empty one.
-func createDirectory(path string) (*directory, error) {
+func createDirectory(path string, note func(string)) (*directory, error) {
 	f := &directory{path: filepath.Clean(path)}
 	if err := f.checkNotFile(); err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func createDirectory(path string) (*directory, error) {
 	if f.files, err = createTree(f.path); err != nil {
 		return nil, err
 	}
-	if err := f.prepare(); err != nil {
+	if err := f.prepare(note); err != nil {
 		f.close()
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func createDirectory(path string) (*directory, error) {
 }
 
 // prepare makes the directory private and locks it, unless it has other files than those of a backup.
-func (f *directory) prepare() error {
+func (f *directory) prepare(note func(string)) error {
 	entries, err := readDirIn(f.files, ".")
 	if err != nil {
 		return err
@@ -69,7 +69,7 @@ func (f *directory) prepare() error {
 		return problem("not_empty", "use a new or empty directory, or the directory of an earlier backup",
 			"%s is not a backup and not empty: it contains %s", f.path, name)
 	}
-	if err := restrict(f.files, isNew); err != nil {
+	if err := restrict(f.files, f.path, isNew, note); err != nil {
 		return fmt.Errorf("a backup has credentials, so only its owner may read it: %w", err)
 	}
 	return f.acquire(os.O_RDWR|os.O_CREATE, unix.LOCK_EX)

@@ -75,7 +75,7 @@ func createFolder(ctx context.Context, o Options, cluster string) (*folder, erro
 	if o.Bucket != nil {
 		return createObjects(ctx, o.Bucket, cluster)
 	}
-	d, err := createDirectory(o.Dir)
+	d, err := createDirectory(o.Dir, o.Note)
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"fmt"
 	"os"
 	"strings"
+	"syscall"
 
 	"github.com/millrace/millrace/internal/base/fileowner"
 	"github.com/millrace/millrace/internal/storage/objstore"
@@ -25,15 +27,20 @@ func keepOwnerOfTree(top string) {
 }
 
 // restrict lets only the owner of a directory use it. If root is about to put the first files into a
-// shared directory, it takes the directory, whose owner would otherwise get these files.
-func restrict(t tree, isNew bool) error {
+// shared directory, it takes the directory, whose owner would otherwise get these files. It passes
+// a sentence about that to announce, because a node or a scheduled backup may now be locked out.
+func restrict(t tree, path string, isNew bool, announce func(string)) error {
 	dir, err := t.OpenFile(".", os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
 	if info, err := dir.Stat(); err == nil && isNew && os.Geteuid() == 0 && fileowner.IsShared(info) {
-		_ = dir.Chown(0, 0) // a root that may not take the directory cannot give files away either
+		// A root that may not take the directory cannot give files away either.
+		if was := info.Sys().(*syscall.Stat_t); dir.Chown(0, 0) == nil {
+			announce(fmt.Sprintf("root has taken %s, because several users could write to it (owner %d:%d, mode %o); "+
+				"if another user runs the node or the backups, give it to that user with chown -R", path, was.Uid, was.Gid, was.Mode&0o7777))
+		}
 	}
 	return dir.Chmod(0o700)
 }

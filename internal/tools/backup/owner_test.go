@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -82,7 +83,7 @@ func TestNoOwnerIsInheritedFromASharedFolder(t *testing.T) {
 		below, restoredBelow := filepath.Join(parent, "backups"), filepath.Join(parent, "data")
 		for range 2 {
 			n.mustSave(filepath.Join(below, "prod"))
-			n.mustSave(itself)
+			n.saveWith(itself, nil) // it has a note about the takeover
 		}
 		must(t, restoreTo(t, itself, restored))
 		must(t, restoreTo(t, itself, restoredBelow))
@@ -186,5 +187,46 @@ func TestRootFollowsNoLinkThatAppearsDuringACommand(t *testing.T) {
 	})
 	if after := filesIn(t, outside); err == nil || after != before {
 		t.Errorf("the backup ends with %v, and has written\n%s", err, after)
+	}
+}
+
+func TestTheOwnerKeepsAVolumeOfTheImage(t *testing.T) {
+	t.Parallel()
+	n, source := serve(t, t.TempDir()), t.TempDir()
+	n.create("t", 1)
+	n.write("t", 0, "a=1")
+	n.mustSave(source)
+	for _, test := range []struct {
+		user, group int
+		mode        fs.FileMode
+		isTaken     bool
+	}{
+		{65532, 0, 0o775, false}, // /var/lib/millrace
+		{65532, 0, 0o777, false}, // /var/lib/kafka/data
+		{1001, 0, 0o770, false},
+		{65532, 0, 0o777 | fs.ModeSticky, true}, // /tmp
+		{1234, 0, 0o777, true},
+		{1234, 50, 0o770, true},
+		{0, 65532, 0o775 | fs.ModeSetgid, true},
+	} {
+		saved, restored := dirOfUser(t, test.group, test.mode), dirOfUser(t, test.group, test.mode)
+		must(t, errors.Join(os.Chown(saved, test.user, test.group), os.Chown(restored, test.user, test.group)))
+		_, notes := n.saveWith(saved, nil)
+		var log strings.Builder
+		_, err := Restore(t.Context(), RestoreOptions{Backup: source, DataDir: restored, Node: Alone, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: noProgress})
+		must(t, err)
+		owner := fmt.Sprintln("user", test.user)
+		if test.isTaken {
+			owner = "user 0\n"
+		}
+		for dir, said := range map[string]string{saved: notes, restored: log.String()} {
+			files := filesIn(t, dir)
+			if strings.Count(files, owner) != strings.Count(files, "\n") || !strings.Contains(strings.SplitN(files, "\n", 2)[0], "rwx------") {
+				t.Errorf("%+v: the files are\n%s", test, files)
+			}
+			if isAnnounced := strings.Contains(said, "root has taken") && strings.Contains(said, dir); isAnnounced != test.isTaken {
+				t.Errorf("%+v: the command says %q", test, said)
+			}
+		}
 	}
 }

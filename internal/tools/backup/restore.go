@@ -187,7 +187,8 @@ func restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 			own, result.Bytes = append(own, p), result.Bytes+p.bytes()
 		}
 	}
-	t, err := openTarget(result.DataDir, strings.TrimPrefix(f.path, "file://"))
+	announce := func(sentence string) { o.Log.Warn("only root can use the data directory now", "reason", sentence) }
+	t, err := openTarget(result.DataDir, strings.TrimPrefix(f.path, "file://"), announce)
 	if err != nil {
 		return nil, err
 	}

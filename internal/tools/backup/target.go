@@ -37,7 +37,7 @@ type target struct {
 }
 
 // openTarget locks a new or empty directory. It removes the files of an interrupted restore.
-func openTarget(path, backup string) (t *target, err error) {
+func openTarget(path, backup string, note func(string)) (t *target, err error) {
 	if inside(path, backup) {
 		return nil, problem("inside_backup", "use a directory outside of it", "%s is inside of the backup %s", path, backup)
 	}
@@ -50,7 +50,7 @@ func openTarget(path, backup string) (t *target, err error) {
 		return nil, err
 	}
 	if t.lock, err = t.files.OpenFile(".", os.O_RDONLY, 0); err == nil {
-		err = t.prepare()
+		err = t.prepare(note)
 	}
 	if err != nil {
 		t.release()
@@ -59,7 +59,7 @@ func openTarget(path, backup string) (t *target, err error) {
 	return t, nil
 }
 
-func (t *target) prepare() error {
+func (t *target) prepare(note func(string)) error {
 	// Some network file systems cannot lock a directory. The engine still locks the stage there.
 	if err := unix.Flock(int(t.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
 		return problem("in_use", "wait until that command has ended", "another restore is writing %s", t.path)
@@ -76,7 +76,7 @@ func (t *target) prepare() error {
 		return err
 	}
 	// The mount point of a volume may belong to another user, who has chosen its mode.
-	if err := restrict(t.files, true); err != nil && !errors.Is(err, fs.ErrPermission) {
+	if err := restrict(t.files, t.path, true, note); err != nil && !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	if err := t.files.Mkdir(stageName, 0o700); err != nil || !fileowner.IsForeign(t.path) {
