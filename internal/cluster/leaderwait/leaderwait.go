@@ -8,6 +8,9 @@
 // So a response waits for such a probe of each leader that it names. If the connection is lost
 // instead, it waits for the election. Both waits are limited, and a broker that stays silent or away
 // delays no later response.
+//
+// Closing the sockets can take much longer than a round trip, so a leader that usually responds at
+// once gets that time. A distant leader does not, because each response would wait for its probe.
 package leaderwait
 
 import (
@@ -17,14 +20,20 @@ import (
 )
 
 const (
-	// ProbeLimit is the longest wait of a call for the result of a probe. It covers the time in which
-	// the kernel closes the sockets of a process, and is all that a distant leader can cost.
+	// ProbeLimit is the longest wait of a call for the probe of a distant leader, or of one whose round
+	// trip is not known yet. A leader is near if one of its last responses was faster than that.
 	ProbeLimit = 8 * time.Millisecond
+	// NearProbeLimit replaces ProbeLimit for a near leader. It covers the time in which the kernel
+	// closes the sockets of a process. Linux needs 10 to 70 ms for 1,000 of them.
+	NearProbeLimit = 100 * time.Millisecond
 	// ElectionLimit is the longest wait for an election. It leaves time to elect a new controller
 	// first. Without a majority of the voters no election comes.
 	ElectionLimit = 500 * time.Millisecond
 
 	electionPoll = 2 * time.Millisecond
+	// lastResponses is the number of slow responses in a row after which a leader is distant. A busy
+	// or frozen leader causes single ones.
+	lastResponses = 5
 )
 
 // Leader has the calls that wait for one other broker. They share their probes, because all clients
@@ -33,7 +42,7 @@ type Leader struct {
 	ID int32
 	// Probe sends a request to the broker. It calls done once, when the response has arrived, or
 	// when there is no connection any more.
-	Probe func(done func())
+	Probe func(done func(responded bool))
 	// ElectionPending reports whether the connection to the broker has just been lost, and its
 	// partitions have no new leaders yet.
 	ElectionPending func() bool
@@ -43,7 +52,9 @@ type Leader struct {
 		waiting []func()  // calls that need the next probe
 		since   time.Time // arrival of the first waiting call
 		running bool      // the goroutine of run exists
-		silent  bool      // a probe that has exceeded ProbeLimit is still outstanding
+		silent  bool      // a probe that has exceeded its limit is still outstanding
+		// nearFor is the number of slow responses that would make the broker distant. 0: it is.
+		nearFor int
 	}
 }
 
@@ -62,6 +73,17 @@ func After(leaders []*Leader, then func(last int32)) {
 		if !l.add(done) {
 			done()
 		}
+	}
+}
+
+// Measure sends a probe unless the last response was fast. The owner calls it regularly, because the
+// first call for a leader may come only after its end. Measure never blocks.
+func (l *Leader) Measure() {
+	l.mu.Lock()
+	isNeeded := l.mu.nearFor < lastResponses && !l.mu.running
+	l.mu.Unlock()
+	if isNeeded {
+		l.add(func() {})
 	}
 }
 
@@ -93,16 +115,21 @@ func (l *Leader) add(then func()) bool {
 // run sends one probe at a time, until no call waits.
 func (l *Leader) run() {
 	for {
-		calls, since := l.take(false)
+		calls, limit := l.take(false)
 		if len(calls) == 0 {
 			return
 		}
-		probed := make(chan struct{})
-		l.Probe(func() { close(probed) })
+		sent, probed := time.Now(), make(chan struct{})
+		l.Probe(func(responded bool) {
+			if responded {
+				l.noteRoundTrip(time.Since(sent))
+			}
+			close(probed)
+		})
 		isSilent := false
 		select {
 		case <-probed:
-		case <-time.After(ProbeLimit - time.Since(since)):
+		case <-time.After(time.Until(limit)):
 			isSilent = true
 		}
 		AwaitElection(l.ElectionPending)
@@ -117,13 +144,26 @@ func (l *Leader) run() {
 	}
 }
 
-// take removes the waiting calls, and notes whether the broker is silent. If it is not and no call
-// waits, run must return.
-func (l *Leader) take(silent bool) (calls []func(), since time.Time) {
+func (l *Leader) noteRoundTrip(roundTrip time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if roundTrip < ProbeLimit {
+		l.mu.nearFor = lastResponses
+	} else {
+		l.mu.nearFor = max(l.mu.nearFor-1, 0)
+	}
+}
+
+// take removes the waiting calls, and returns the time until which they wait for a probe. It notes
+// whether the broker is silent. If it is not and no call waits, run must return.
+func (l *Leader) take(silent bool) (calls []func(), limit time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	calls, l.mu.waiting = l.mu.waiting, nil
 	l.mu.silent = silent
 	l.mu.running = silent || len(calls) > 0
-	return calls, l.mu.since
+	if l.mu.nearFor > 0 {
+		return calls, l.mu.since.Add(NearProbeLimit)
+	}
+	return calls, l.mu.since.Add(ProbeLimit)
 }

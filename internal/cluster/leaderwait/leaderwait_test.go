@@ -19,9 +19,9 @@ func waitOf(leaders ...*Leader) time.Duration {
 // running returns a leader that responds to each probe after a delay, and the count of the probes.
 func running(delay time.Duration) (*Leader, *atomic.Int64) {
 	probes := new(atomic.Int64)
-	probe := func(done func()) {
+	probe := func(done func(bool)) {
 		probes.Add(1)
-		time.AfterFunc(delay, done)
+		time.AfterFunc(delay, func() { done(true) })
 	}
 	return &Leader{Probe: probe, ElectionPending: func() bool { return false }}, probes
 }
@@ -31,7 +31,7 @@ func running(delay time.Duration) (*Leader, *atomic.Int64) {
 func dead(lost, elected time.Duration) *Leader {
 	began := time.Now()
 	return &Leader{
-		Probe:           func(done func()) { time.AfterFunc(lost-time.Since(began), done) },
+		Probe:           func(done func(bool)) { time.AfterFunc(lost-time.Since(began), func() { done(false) }) },
 		ElectionPending: func() bool { return time.Since(began) >= lost && time.Since(began) < elected },
 	}
 }
@@ -91,7 +91,7 @@ func TestASilentBrokerDelaysNoLaterCall(t *testing.T) {
 }
 
 func TestADistantLeaderCostsACallAtMostTenMilliseconds(t *testing.T) {
-	for _, distance := range []time.Duration{7 * ms, 20 * ms, 80 * ms} {
+	for _, distance := range []time.Duration{ProbeLimit, 9 * ms, 20 * ms, 80 * ms} {
 		synctest.Test(t, func(t *testing.T) {
 			l, _ := running(distance)
 			for range 200 {
@@ -106,4 +106,81 @@ func TestADistantLeaderCostsACallAtMostTenMilliseconds(t *testing.T) {
 			time.Sleep(time.Hour)
 		})
 	}
+}
+
+// measured returns a leader that Measure has probed, and that then behaves like another one.
+func measured(distance time.Duration, afterwards func() *Leader) *Leader {
+	l, _ := running(distance)
+	l.Measure()
+	time.Sleep(time.Second)
+	synctest.Wait()
+	other := afterwards()
+	l.Probe, l.ElectionPending = other.Probe, other.ElectionPending
+	return l
+}
+
+func TestOnlyANearLeaderGetsTimeToCloseItsSockets(t *testing.T) {
+	for distance, want := range map[time.Duration]time.Duration{0: 120 * ms, 7 * ms: 120 * ms, 9 * ms: ProbeLimit} {
+		synctest.Test(t, func(t *testing.T) {
+			if got := waitOf(measured(distance, func() *Leader { return dead(90*ms, 120*ms) })); got != want {
+				t.Errorf("the call waited %v for a leader that was %v away, want %v", got, distance, want)
+			}
+			time.Sleep(time.Hour)
+		})
+	}
+}
+
+func TestAFrozenLeaderCostsItsLimitOnceAndStaysNear(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := measured(ms, func() *Leader { l, _ := running(time.Minute); return l })
+		for range 2 {
+			if first, second := waitOf(l), waitOf(l); first != NearProbeLimit || second != 0 {
+				t.Errorf("the calls waited %v and %v", first, second)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
+func TestMeasureFindsOutThatALeaderHasBecomeDistant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := measured(ms, func() *Leader { l, _ := running(80 * ms); return l })
+		waitOf(l)
+		for range lastResponses {
+			time.Sleep(time.Second)
+			l.Measure()
+		}
+		time.Sleep(time.Second)
+		if got := waitOf(l); got != ProbeLimit {
+			t.Errorf("the call waited %v", got)
+		}
+		time.Sleep(time.Hour)
+	})
+}
+
+func TestAProbeWithoutAConnectionIsNoRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := measured(80*ms, func() *Leader { return dead(0, 0) })
+		waitOf(l)
+		synctest.Wait()
+		returned, _ := running(80 * ms)
+		l.Probe = returned.Probe
+		if got := waitOf(l); got != ProbeLimit {
+			t.Errorf("the call waited %v", got)
+		}
+		time.Sleep(time.Hour)
+	})
+}
+
+func TestMeasureLeavesANearLeaderAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, probes := running(ms)
+		for range 10 {
+			l.Measure()
+			time.Sleep(time.Second)
+		}
+		if got := probes.Load(); got != 1 {
+			t.Errorf("%d probes were sent", got)
+		}
+	})
 }

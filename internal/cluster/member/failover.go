@@ -14,13 +14,27 @@ const failoverWithin = leaderwait.ElectionLimit
 func (ls *Links) watchLeader(id int32, l *nodeLinks) {
 	question := briefQuestion()
 	l.leader.ID = id
-	l.leader.Probe = func(done func()) { l.raft.Call(nodecall.Controller, question, func([]byte, error) { done() }) }
+	l.leader.Probe = func(done func(responded bool)) {
+		l.raft.Call(nodecall.Controller, question, func(_ []byte, err error) { done(err == nil) })
+	}
 	l.leader.ElectionPending = func() bool {
 		if !l.raft.LostWithin(failoverWithin) || ls.stopped() {
 			return false
 		}
 		b := ls.image().Broker(id)
 		return b != nil && !b.Fenced
+	}
+}
+
+// measureEvery is the number of heartbeat intervals between two calls of measureLeaders.
+const measureEvery = 5
+
+// measureLeaders keeps the round trips to the other nodes known; see leaderwait.Leader.Measure.
+func (ls *Links) measureLeaders() {
+	for _, l := range *ls.all.Load() {
+		if l.raft.Connected() {
+			l.leader.Measure()
+		}
 	}
 }
 

@@ -328,6 +328,9 @@ func (m *Member) run() {
 		} else if count < contactEvery {
 			m.locator.search.ask() // finds out at which configured address this node responds
 		}
+		if count%measureEvery == 0 {
+			m.Links.measureLeaders()
+		}
 		if leader == m.id {
 			m.Controller.tick()
 		}
