@@ -19,9 +19,9 @@ import (
 //     reader of segmentio's kafka-go would even wait for ever for a change. Internal topics are
 //     never created this way.
 //   - The response waits until the other brokers that it names as leaders have answered a probe, for
-//     a few milliseconds at most. If one has just ended, it waits for the election (package
-//     leaderwait). A client asks at that moment, and franz-go would use the old leader for five
-//     more seconds.
+//     at most 100 ms, or 8 ms if they are distant. If one has just ended, it waits for the election
+//     (package leaderwait). A client asks at that moment, and franz-go would use the old leader for
+//     five more seconds.
 //   - A broker that has heard of its fence only from other nodes leaves itself out (isolation.go).
 //   - A broker without an advertised address has the address that the client has used to reach it.
 //   - Every broker accepts every admin request, so the controller in the response is the broker
