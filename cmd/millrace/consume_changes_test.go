@@ -307,3 +307,40 @@ func TestMaxLagFailsBeforeTheFirstCommit(t *testing.T) {
 	commands.Must(0, "group lag g --max-lag 14 --topic t:1")
 	commands.Must(0, "group lag g")
 }
+
+// librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
+func TestMaxLagPassesForAMemberThatCommitsElsewhere(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 3)
+	k.CreateTopic("other", 1)
+	for partition := range 3 {
+		appendOffsets(t, k, partition, 0, 20)
+	}
+	member := clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+	commands := tool(t, "-b", k.Addr())
+	commands.Until(0, "group describe g", "Stable", " t:0")
+	if err := member.CommitRecords(t.Context(), &kgo.Record{Topic: "t", Offset: 14, LeaderEpoch: -1}); err != nil {
+		t.Fatal(err)
+	}
+	const note = `note: --max-lag has not judged t:1-2 of group "g"`
+	commands.Must(0, "group lag g --max-lag 5", note)
+	commands.Must(0, "group lag --max-lag 5 -o json", note)
+	commands.Must(0, "group lag g --max-lag 5 --watch --count 1", note)
+	commands.Must(0, "group lag g --max-lag 5 --watch --count 1 -o json", note)
+	commands.Must(0, "group lag g --max-lag 5 --topic t:2", "has not judged t:2 of")
+	commands.Must(3, "group lag g --max-lag 4")
+	for _, line := range []string{"group lag g --max-lag 20", "group lag g"} {
+		if out := commands.Must(0, line); strings.Contains(out, "judged") {
+			t.Errorf("%s prints %s", line, out)
+		}
+	}
+
+	// The commits of one member say nothing about another.
+	if err := member.ProduceSync(t.Context(), &kgo.Record{Topic: "other"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("other"), kgo.DisableAutoCommit())
+	commands.Until(0, "group describe g", "Stable", " other:0", " t:0")
+	commands.Must(1, "group lag g --max-lag 0 --topic other", `no committed offset in other/0`)
+}

@@ -84,6 +84,10 @@ type lagRow struct {
 	groupinfo.Progress
 	Partitions []groupinfo.PartitionLag `json:"partitions"`
 	Error      string                   `json:"error,omitempty"` // the reason why the lag is unknown
+
+	// ofCommitters has the partitions of the members that have a committed offset in any of theirs,
+	// also in one that --topic leaves out.
+	ofCommitters client.Partitions[bool]
 }
 
 type lagDocument struct {
@@ -110,8 +114,9 @@ Without GROUP the command prints one line for each group, else one line for each
 lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.
 
 --max-lag passes only if each lag is known. The exit code is 1 if a partition or a coordinator is offline, or if an assigned partition
-without a committed offset has more than N records. It is 6 if ACLs may hide a group, or a topic of a group without members; name the groups
-and use --topic then.`,
+without a committed offset has more than N records. If its member has an offset in another partition, a note names the partition instead,
+because some clients commit only where they have read. The exit code is 6 if ACLs may hide a group, or a topic of a group without members;
+name the groups and use --topic then.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
@@ -157,6 +162,9 @@ and use --topic then.`,
 		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
+		if note := document.unjudged(*limit); note != "" {
+			cli.Tell("%s", note)
+		}
 		if err := cmp.Or(document.exceeds(*limit), gaps); err != nil {
 			return err
 		}
@@ -172,13 +180,16 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 	if err != nil {
 		return d, nil, err
 	}
+	ofCommitters := make([]client.Partitions[bool], len(groups))
 	for i := range groups {
+		ofCommitters[i] = partitionsOfCommitters(groups[i])
 		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
 	}
 	noTimes(q.timer.Add(ctx, groups))
 	d = lagDocument{Schema: "millrace.group.lag/v1", Groups: []lagRow{}}
-	for _, g := range groups {
-		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error}
+	for i, g := range groups {
+		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error,
+			ofCommitters: ofCommitters[i]}
 		row.Lag, row.MaxLag = groupinfo.SumLag(g.Partitions)
 		d.Groups = append(d.Groups, row)
 	}
@@ -187,7 +198,7 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 
 // watch goes on after errors, except after one at its start, such as a wrong name.
 func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chosen client.Selection, limit int64) error {
-	begun := false
+	begun, lastNote := false, ""
 	return w.Run(ctx, output == "table", func(ctx context.Context, _ int) (f cli.Frame, _ error) {
 		var noTimes error
 		d, gaps, err := q.ask(ctx, func(err error) { noTimes = err })
@@ -200,13 +211,20 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 		begun = true
 		d.At = time.Now()
 		f.Problem = cmp.Or(err, gaps, noTimes)
-		switch {
+		switch note := d.unjudged(limit); {
 		case err != nil:
 		case output == "json":
 			f.Document = d
+			if note != "" && note != lastNote {
+				cli.Tell("%s", note)
+			}
+			lastNote = note
 		default:
 			var b strings.Builder
 			_ = d.print(&b, output, len(q.names) > 0) // a builder returns no error
+			if note != "" {
+				fmt.Fprintln(&b, note)
+			}
 			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String()
 		}
 		return f, d.exceeds(limit)
