@@ -128,6 +128,7 @@ func (w *world) do(p *partition, op, argument byte) error {
 	case 'R':
 		return w.retain(p, argument)
 	case 'c':
+		p.inexactBelow = max(p.inexactBelow, p.highWatermark)
 		return w.compact(p, argument)
 	case 'm':
 		return w.move(p, argument)
@@ -309,7 +310,8 @@ func (w *world) tryAppend(p *partition, b record.Batch, gap int64, awaitsFlush b
 }
 
 func (w *world) endTransaction(p *partition, producer int64, commits bool) error {
-	_, b := record.AppendControl(nil, record.Marker{Commit: commits, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Timestamp: w.now})
+	_, b := record.AppendControl(nil, record.Marker{Commit: commits, ProducerID: producer, ProducerEpoch: p.producerEpochs[producer], Timestamp: w.now,
+		CoordinatorEpoch: p.leaderEpoch})
 	return w.append(p, b, 0, true)
 }
 
@@ -321,7 +323,7 @@ func (w *world) endBothTransactions(p *partition, argument byte) error {
 		before, count := p.end, len(p.batches)
 		var markers []engine.Marker
 		for id := int64(1); id <= 2; id++ {
-			m := record.Marker{Commit: int64(argument)&id != 0, ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now}
+			m := record.Marker{Commit: int64(argument)&id != 0, ProducerID: id, ProducerEpoch: p.producerEpochs[id], CoordinatorEpoch: p.leaderEpoch, Timestamp: w.now}
 			_, b := record.AppendControl(nil, m)
 			b.Stamp(p.end, p.leaderEpoch)
 			w.noteAppend(p, b)
@@ -346,6 +348,7 @@ func (w *world) noteAppend(p *partition, b record.Batch) {
 	w.must(err)
 	p.batches = append(p.batches, batch{bytes: b, records: records, appendedAt: w.now, size: len(b), horizon: record.NoHorizon})
 	p.end = b.NextOffset()
+	w.hasProducers = w.hasProducers || b.ProducerID() >= 0
 }
 
 // commit makes logs durable as the flusher of a broker does: with the journal, and else one by one.

@@ -40,7 +40,10 @@ type partition struct {
 
 	cleaning  *cleaning // the compaction that runs, or that a crash has interrupted
 	cleanedTo int64
-	removedTo int64 // the end of the last tombstone or marker that has expired
+	// inexactBelow is the offset below which a compaction or an interrupted reset may have made the
+	// engine forget batches of producers.
+	inexactBelow int64
+	removedTo    int64 // the end of the last tombstone or marker that has expired
 	// forgotten is the offset below which the engine may take a marker for replicated, whatever the
 	// high watermark is. Producer files do not hold finished transactions.
 	forgotten    int64
@@ -90,7 +93,7 @@ func (p *partition) endAt(end int64) {
 	p.written = end
 	p.forgotten = end
 	p.isChanging = false
-	for _, offset := range []*int64{&p.durable, &p.highWatermark, &p.start, &p.deleted, &p.resetTo, &p.cleanedTo, &p.removedTo} {
+	for _, offset := range []*int64{&p.durable, &p.highWatermark, &p.start, &p.deleted, &p.resetTo, &p.cleanedTo, &p.inexactBelow, &p.removedTo} {
 		*offset = min(*offset, end)
 	}
 }

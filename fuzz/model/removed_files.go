@@ -121,6 +121,7 @@ func (w *world) checkFilled(p *partition, l *engine.Log, start int64, mayHaveLos
 	}
 	found, err := w.readAll(p, l)
 	w.must(err)
+	w.must(checkFilesAfterLoss(readStateFiles(w.disk, path.Join(l.Dir().Path(), p.String())), l, found))
 	var losses []engine.AcceptedLoss
 	w.must(w.retry(func() (err error) { losses, err = engine.AcceptedLosses(l); return err }))
 	for _, b := range p.batches {

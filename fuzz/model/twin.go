@@ -52,7 +52,11 @@ type twins struct {
 	kept          []batchcheck.Range  // the truncated offsets of which the subject has copies
 	settledTo     int64               // the end of the log when its files last had all batches
 	acceptedTo    int64               // the end of the log at the last acceptance of a loss
+	adoptedTo     int64               // the end of the log when the model last gave up its lost batches
 	sequences     map[int64]int32     // the next sequences of the producers when the model lost batches
+	// hasDamagedState means that a producer file or a transaction index was damaged. The engine
+	// replaces such a file only when it needs it.
+	hasDamagedState bool
 }
 
 // node is a process of the engine with one log.
@@ -98,6 +102,7 @@ func runTwins(t T, script []byte, reached map[string]int) {
 	for i, in := range append(list, instruction{'V', 0}, instruction{'W', 0}, instruction{'k', 0}, instruction{'V', 1}) {
 		w.operation = fmt.Sprintf("%c%d (operation %d)", in.op, in.argument, i+1)
 		w.do(in.op, in.argument)
+		w.checkStateFiles()
 	}
 }
 
@@ -376,6 +381,7 @@ func (w *twins) compact(argument byte) {
 	}
 	w.rememberFiles()
 	p.highWatermark, p.cleanedTo = p.end, p.end
+	p.inexactBelow = p.end
 	clean := func(l *engine.Log) error {
 		_, err := l.Flush()
 		if err == nil {

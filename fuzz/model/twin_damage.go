@@ -197,6 +197,7 @@ func (w *twins) damageFile(name string, way int, r *rand.Rand) {
 	}
 	w.faults.story = append(w.faults.story, fmt.Sprintf("%s: %s %s", w.operation, path.Base(name), how))
 	w.reach("damage of " + kindOf(name))
+	w.hasDamagedState = w.hasDamagedState || slices.Contains([]string{".producers", ".snapshot", ".txnindex"}, kindOf(name))
 	disk := w.subject.disk
 	w.must(disk.Remove(name))
 	if after != nil {

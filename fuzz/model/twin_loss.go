@@ -85,6 +85,7 @@ func (w *twins) adoptSubject() {
 	}
 	served := w.read(w.subject, false, 1<<20).batches
 	p.batches = nil
+	w.adoptedTo = p.end
 	for _, base := range slices.Sorted(maps.Keys(served)) {
 		records, err := served[base].Records()
 		w.must(err)

@@ -44,6 +44,8 @@ type history struct {
 	repetitions     int
 	hasJointMarkers bool // one write has appended two markers
 	hasGaps         bool // an append has left out offsets
+	hasProducers    bool // a batch has had a producer ID
+	hasFailed       bool // a file operation has failed
 	serial          int  // the number of records so far, which makes each value unique
 	reached         map[string]int
 }
@@ -69,6 +71,7 @@ type world struct {
 	// the engine has to rebuild.
 	mayHaveStaleCaches bool
 	isAfterCleanStop   bool
+	hasCrashed         bool   // an earlier process has ended without a clean stop
 	complaint          string // the first message of the engine about a file that must be right
 
 	dirs       engine.Dirs
@@ -217,6 +220,11 @@ func (w *world) step(op, argument byte) *world {
 		w = done.crashed
 		w.must(w.start(false))
 	}
+	for _, p := range w.partitions {
+		if p.log != nil && !p.isChanging && p.end > 0 {
+			w.checkStateFiles(p, p.log)
+		}
+	}
 	w.probeNewPromises()
 	if !w.isSeed && w.has(probesAlways) && w.sampler.IntN(4) == 0 { // a seed places such probes itself
 		w.probe(ending(w.sampler.IntN(int(endings))))
@@ -262,7 +270,9 @@ func (w *world) runPlanned(op, argument byte) (*world, error) {
 		wasStale := w.mayHaveStaleCaches || (!w.isAfterCleanStop && slices.ContainsFunc(w.partitions, func(p *partition) bool {
 			return p.log == nil && (p.end > 0 || p.revision > 0)
 		}))
+		hadCrashed := w.hasCrashed
 		w = w.replaceBy([2]ending{killed, nothingUnsynced}[argument>>2&1])
+		w.hasCrashed = hadCrashed
 		w.mayHaveStaleCaches, w.isAfterCleanStop = wasStale, true
 		return w, w.restart(argument)
 	}
@@ -298,6 +308,7 @@ func (w *world) arm(planned plan, mayAppend bool) {
 			w.reach("a failed " + op + " of the journal")
 		}
 		w.plan.hasFailed, w.mayHaveStaleCaches = true, true
+		w.hasFailed = true
 		return planned.failure
 	})
 }
@@ -468,6 +479,7 @@ func (w *world) fork(how ending) *world {
 	next := &world{history: w.history, disk: disk, current: w.current, valueSize: w.valueSize, now: w.now, boot: w.boot, lossIsUnreported: w.lossIsUnreported}
 	next.lives = w.lives + 1
 	next.load = w.load
+	next.hasCrashed = true
 	w.noteOverload(how)
 	next.past = ", after " + endingNames[how]
 	next.mayHaveStaleCaches = w.mayHaveStaleCaches || how != killed || w.plan.changes > 0
@@ -547,6 +559,7 @@ func (w *world) writeAndCrash() {
 	}
 	w.reach("an append after a probe")
 	w.must(w.check(p, p.log))
+	w.checkStateFiles(p, p.log)
 	for _, how := range [2]ending{killed, nothingUnsynced} {
 		next := w.fork(how)
 		next.past = w.past + next.past
@@ -689,6 +702,7 @@ func (w *world) open(p *partition) error {
 		for _, d := range w.dirs {
 			_ = w.disk.SyncDir(d.Path())
 		}
+		p.inexactBelow = math.MaxInt64
 		// The log may or may not remember their sequences, so the producers begin new epochs.
 		for id := 1; id < len(p.producerEpochs); id++ {
 			p.raiseProducerEpoch(int64(id))
@@ -710,6 +724,7 @@ func (w *world) open(p *partition) error {
 	if opened := summaryOf(l, p.highWatermark); w.isAfterCleanStop && !w.mayHaveStaleCaches && opened != closed {
 		w.failf("the table of logs has %+v for %v, and its files have %+v", closed, p, opened)
 	}
+	w.checkStateFiles(p, l)
 	p.log = l
 	p.isChanging = false
 	p.cleaning = nil

@@ -166,7 +166,7 @@ func TestFuzzingFindsPlantedBugs(t *testing.T) {
 	must(t, err)
 	var planted, found, silent, ofWriter int
 	for _, b := range slices.Concat(bugs, writerBugs, storageBugs, damageBugs, reviewBugs, sampleBugs, secondSampleBugs,
-		thirdSampleBugs, fourthSampleBugs, fifthSampleBugs, sixthSampleBugs) {
+		thirdSampleBugs, fourthSampleBugs, fifthSampleBugs, sixthSampleBugs, stateFileBugs) {
 		b.overlay(t, intact.Root)
 		b.targets(t, all)
 		if *plant == "" || !selected.MatchString(b.name) {
