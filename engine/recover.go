@@ -136,12 +136,7 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	}
 	end := o.list.active().NextOffset()
 	rc.reportLostEnd(written, end)
-	rc.slot.mu.Lock()
-	dropped, err := o.producerFiles.dropOutside(0, end)
-	rc.slot.mu.Unlock()
-	if err == nil && dropped { // the files must not return when the log has grown again
-		err = rc.files.syncDir()
-	}
+	dropped, err := rc.dropProducerFilesAbove(o, end)
 	if err != nil {
 		return nil, err
 	}
@@ -168,6 +163,18 @@ func (rc *recovery) recoverAbove(trustCache bool) (_ *opened, err error) {
 	}
 	rc.files.log(level, "log recovered", "from", mark, "logEnd", end, "replayedFrom", from, "scannedBytes", rec.Scanned, "cutBytes", rec.Cut)
 	return o, nil
+}
+
+// dropProducerFilesAbove durably deletes the producer files of records that a crash has lost, and
+// reports whether there were any. They would count again when the log has grown.
+func (rc *recovery) dropProducerFilesAbove(o *opened, end int64) (bool, error) {
+	rc.slot.mu.Lock()
+	dropped, err := o.producerFiles.dropOutside(0, end)
+	rc.slot.mu.Unlock()
+	if err == nil && dropped { // the files must not return when the log has grown again
+		err = rc.files.syncDir()
+	}
+	return dropped, err
 }
 
 // syncRecovered makes the recovered records durable before a reader can take them for acknowledged.
@@ -408,6 +415,10 @@ func (rc *recovery) openClean(exact bool) (*opened, error) {
 	}
 	if err == nil {
 		err = o.checkState(rc.offsets.logStart.Load(), from, true)
+	}
+	if err == nil {
+		// A power cut may have lost all that followed the clean stop, except the files of a roll.
+		_, err = rc.dropProducerFilesAbove(o, end)
 	}
 	if err != nil {
 		o.abandon()

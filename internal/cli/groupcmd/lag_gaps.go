@@ -4,14 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
-	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -26,8 +21,7 @@ func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Sele
 
 // unknownLags returns a gap if a partition of a group has not told its end. It also returns one for
 // an assigned partition without a committed offset that has more records than the limit: its member
-// may have started at the end, or may be stuck at the start. A member with a committed offset in
-// another partition is taken to have started at the end.
+// may have started at the end, or may be stuck at the start.
 func (d lagDocument) unknownLags(limit int64) error {
 	for _, g := range d.Groups {
 		for _, p := range g.Partitions {
@@ -37,7 +31,7 @@ func (d lagDocument) unknownLags(limit int64) error {
 			case p.End == nil:
 				return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("%s: %s", name, p.Note),
 					"millrace cluster health shows the problems of brokers and partitions")
-			case *p.End-*p.Start > limit && !g.ofCommitters[p.Topic][p.Partition]:
+			case *p.End-*p.Start > limit:
 				return cli.NewFailure(cli.ExitFailed, "incomplete",
 					fmt.Sprintf("group %q has no committed offset in %s, which has %s", g.Name, name, cli.Counted(int(*p.End-*p.Start), "record")),
 					"its member may be stuck before its first commit; millrace group describe shows the member")
@@ -45,54 +39,6 @@ func (d lagDocument) unknownLags(limit int64) error {
 		}
 	}
 	return nil
-}
-
-// partitionsOfCommitters returns all partitions of the members that have a committed offset in one
-// of theirs.
-func partitionsOfCommitters(g groupinfo.Description) client.Partitions[bool] {
-	committed, found := client.Partitions[bool]{}, client.Partitions[bool]{}
-	for _, p := range g.Partitions {
-		committed.Set(p.Topic, p.Partition, p.Committed != nil)
-	}
-	hasCommit := func(t client.TopicPartitions) bool {
-		return slices.ContainsFunc(t.Partitions, func(partition int32) bool { return committed[t.Topic][partition] })
-	}
-	for _, m := range g.Members {
-		if !slices.ContainsFunc(m.Assignment, hasCommit) {
-			continue
-		}
-		for _, t := range m.Assignment {
-			for _, partition := range t.Partitions {
-				found.Set(t.Topic, partition, true)
-			}
-		}
-	}
-	return found
-}
-
-// unjudged returns a note with the partitions that unknownLags lets pass only because their members
-// commit elsewhere, or "".
-func (d lagDocument) unjudged(limit int64) string {
-	var groups []string
-	for _, g := range d.Groups {
-		var set kadm.TopicsSet
-		for _, p := range g.Partitions {
-			if limit >= 0 && p.Lag == nil && p.End != nil && *p.End-*p.Start > limit && g.ofCommitters[p.Topic][p.Partition] {
-				set.Add(p.Topic, p.Partition)
-			}
-		}
-		var topics []string
-		for _, t := range client.PartitionsByTopic(set) {
-			topics = append(topics, cli.Printable(t.Topic)+":"+text.Ranges(t.Partitions))
-		}
-		if len(topics) > 0 {
-			groups = append(groups, fmt.Sprintf("%s of group %q", strings.Join(topics, " "), g.Name))
-		}
-	}
-	if len(groups) == 0 {
-		return ""
-	}
-	return "note: --max-lag has not judged " + strings.Join(groups, ", ") + ": their members have committed offsets only in other partitions"
 }
 
 // hiddenOffsets returns a gap if ACLs may hide a group, or a topic of a group. The members of a
