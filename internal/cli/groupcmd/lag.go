@@ -84,10 +84,6 @@ type lagRow struct {
 	groupinfo.Progress
 	Partitions []groupinfo.PartitionLag `json:"partitions"`
 	Error      string                   `json:"error,omitempty"` // the reason why the lag is unknown
-
-	// ofCommitters has the partitions of the members that have a committed offset in any of theirs,
-	// also in one that --topic leaves out.
-	ofCommitters client.Partitions[bool]
 }
 
 type lagDocument struct {
@@ -162,9 +158,7 @@ name the groups and use --topic then.`,
 		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
-		if note := document.unjudged(*limit); note != "" {
-			cli.Tell("%s", note)
-		}
+		fmt.Fprint(os.Stderr, document.unjudged(*limit))
 		if err := cmp.Or(document.exceeds(*limit), gaps); err != nil {
 			return err
 		}
@@ -180,16 +174,13 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 	if err != nil {
 		return d, nil, err
 	}
-	ofCommitters := make([]client.Partitions[bool], len(groups))
 	for i := range groups {
-		ofCommitters[i] = partitionsOfCommitters(groups[i])
 		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
 	}
 	noTimes(q.timer.Add(ctx, groups))
 	d = lagDocument{Schema: "millrace.group.lag/v1", Groups: []lagRow{}}
-	for i, g := range groups {
-		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error,
-			ofCommitters: ofCommitters[i]}
+	for _, g := range groups {
+		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error}
 		row.Lag, row.MaxLag = groupinfo.SumLag(g.Partitions)
 		d.Groups = append(d.Groups, row)
 	}
@@ -198,7 +189,7 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 
 // watch goes on after errors, except after one at its start, such as a wrong name.
 func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chosen client.Selection, limit int64) error {
-	begun, lastNote := false, ""
+	begun := false
 	return w.Run(ctx, output == "table", func(ctx context.Context, _ int) (f cli.Frame, _ error) {
 		var noTimes error
 		d, gaps, err := q.ask(ctx, func(err error) { noTimes = err })
@@ -211,21 +202,15 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 		begun = true
 		d.At = time.Now()
 		f.Problem = cmp.Or(err, gaps, noTimes)
-		switch note := d.unjudged(limit); {
+		switch {
 		case err != nil:
 		case output == "json":
 			f.Document = d
-			if note != "" && note != lastNote {
-				cli.Tell("%s", note)
-			}
-			lastNote = note
+			fmt.Fprint(os.Stderr, d.unjudged(limit))
 		default:
 			var b strings.Builder
 			_ = d.print(&b, output, len(q.names) > 0) // a builder returns no error
-			if note != "" {
-				fmt.Fprintln(&b, note)
-			}
-			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String()
+			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String() + d.unjudged(limit)
 		}
 		return f, d.exceeds(limit)
 	})

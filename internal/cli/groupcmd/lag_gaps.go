@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -21,7 +22,7 @@ func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Sele
 
 // unknownLags returns a gap if a partition of a group has not told its end. It also returns one for
 // an assigned partition without a committed offset that has more records than the limit: its member
-// may have started at the end, or may be stuck at the start.
+// may have started at the end, or may be stuck at the start, unless it commits elsewhere.
 func (d lagDocument) unknownLags(limit int64) error {
 	for _, g := range d.Groups {
 		for _, p := range g.Partitions {
@@ -31,7 +32,7 @@ func (d lagDocument) unknownLags(limit int64) error {
 			case p.End == nil:
 				return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("%s: %s", name, p.Note),
 					"millrace cluster health shows the problems of brokers and partitions")
-			case *p.End-*p.Start > limit:
+			case *p.End-*p.Start > limit && !p.MemberHasCommit:
 				return cli.NewFailure(cli.ExitFailed, "incomplete",
 					fmt.Sprintf("group %q has no committed offset in %s, which has %s", g.Name, name, cli.Counted(int(*p.End-*p.Start), "record")),
 					"its member may be stuck before its first commit; millrace group describe shows the member")
@@ -39,6 +40,14 @@ func (d lagDocument) unknownLags(limit int64) error {
 		}
 	}
 	return nil
+}
+
+// unjudged returns a line for each group that unknownLags lets pass because of commits elsewhere.
+func (d lagDocument) unjudged(limit int64) (notes string) {
+	for _, g := range d.Groups {
+		notes += groupinfo.UnjudgedNote(g.Name, g.Partitions, limit)
+	}
+	return notes
 }
 
 // hiddenOffsets returns a gap if ACLs may hide a group, or a topic of a group. The members of a
