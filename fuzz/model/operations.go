@@ -323,7 +323,8 @@ func (w *world) endBothTransactions(p *partition, argument byte) error {
 		before, count := p.end, len(p.batches)
 		var markers []engine.Marker
 		for id := int64(1); id <= 2; id++ {
-			m := record.Marker{Commit: int64(argument)&id != 0, ProducerID: id, ProducerEpoch: p.producerEpochs[id], CoordinatorEpoch: p.leaderEpoch, Timestamp: w.now}
+			m := record.Marker{Commit: int64(argument)&id != 0, ProducerID: id, ProducerEpoch: p.producerEpochs[id], Timestamp: w.now,
+				CoordinatorEpoch: p.leaderEpoch}
 			_, b := record.AppendControl(nil, m)
 			b.Stamp(p.end, p.leaderEpoch)
 			w.noteAppend(p, b)

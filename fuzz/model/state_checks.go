@@ -45,7 +45,8 @@ func (w *world) checkStateFiles(p *partition, l *engine.Log) {
 }
 
 // checkFilesAtBases checks that each segment begins with its producer files. Only the file of the
-// first segment has the producers of deleted ones, so it is needed even if a roll may be incomplete.
+// first segment has the producers of deleted ones, so it is needed even if a roll may be
+// incomplete.
 func (c *stateCheck) checkFilesAtBases(mayBeIncomplete bool) error {
 	for i, base := range c.bases {
 		_, hasOwn := c.producers[base]

@@ -151,10 +151,12 @@ func (r hashedRange) matches(entries []abortEntry) bool {
 type stateCheck struct {
 	stateFiles
 	p *partition
-	// exactFrom is the offset from which the engine must know all batches. It may have derived a file
-	// after compaction, a deletion or a loss had removed earlier ones. 0: nothing is forgotten.
+	// exactFrom is the offset from which the engine must know all batches. It may have derived a
+	// file after compaction, a deletion or a loss had removed earlier ones. 0: nothing is
+	// forgotten.
 	exactFrom int64
-	// removalsBelow is the offset below which compaction may have removed records that the model has.
+	// removalsBelow is the offset below which compaction may have removed records that the model
+	// has.
 	removalsBelow int64
 	// hasLostBatches means that the files may know batches below exactFrom which the model lacks.
 	hasLostBatches bool
@@ -324,7 +326,8 @@ func abortsOf(batches []batch) (list []abortEntry) {
 }
 
 // checkTxnIndexes checks the entries of the transaction indexes. The engine writes them late, so
-// an entry may be missing unless its marker is below completeTo, or in a range with a matching hash.
+// an entry may be missing unless its marker is below completeTo, or in a range with a matching
+// hash.
 func (c *stateCheck) checkTxnIndexes(completeTo int64) error {
 	var got []abortEntry
 	hashes := decodeAbortHashes(c.abortHashes)
@@ -377,8 +380,8 @@ func (c *stateCheck) checkTxnIndexes(completeTo int64) error {
 // served ones give.
 func (c *stateCheck) checkAbortEntry(got abortEntry, most, least []abortEntry) error {
 	isSame := func(e abortEntry) bool { return e.marker == got.marker && e.producer == got.producer }
-	// A reader stops at an entry whose last stable offset is behind its range, and would miss a later
-	// entry.
+	// A reader stops at an entry whose last stable offset is behind its range, and would miss a
+	// later entry.
 	for _, later := range least {
 		if later.marker > got.marker && later.first < got.lastStable {
 			return fmt.Errorf("it hides %+v", later)

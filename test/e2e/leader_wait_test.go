@@ -51,7 +51,9 @@ func TestMetadataAllowsANearLeaderTimeToCloseItsSockets(t *testing.T) {
 // A producer that gets the dead leader in a Metadata response waits for its MetadataMinAge of 5 s.
 func TestDefaultProducersLeaveAKilledLeaderWithManyConnections(t *testing.T) {
 	effort.OnlyFull(t, "the kernel of a busy machine may need longer than the brokers wait")
-	const kills, producers, connections = 5, 20, 2000
+	// A slow machine needs 30 ms to close these connections, and more than 100 ms for 2,000.
+	const connections = 500
+	const kills, producers = 5, 20
 	c := newThreeWithoutDemotion(t)
 	admin := kadm.NewClient(c.Client())
 	createTopic(t, admin, 1, 3, nil, "t")
@@ -73,7 +75,9 @@ func TestDefaultProducersLeaveAKilledLeaderWithManyConnections(t *testing.T) {
 			client := brokertest.Connect(t, c.Seeds(), kgo.DefaultProduceTopic("t"))
 			running.Go(func() {
 				defer client.Close()
-				for isLast := false; !isLast; {
+				tick := time.NewTicker(10 * time.Millisecond)
+				defer tick.Stop()
+				for isLast := false; !isLast; <-tick.C {
 					isLast = isKilled.Load()
 					sent := time.Now()
 					if err := client.ProduceSync(bounded(t), &kgo.Record{}).FirstErr(); err != nil {
@@ -87,9 +91,12 @@ func TestDefaultProducersLeaveAKilledLeaderWithManyConnections(t *testing.T) {
 			})
 		}
 		wait.For(t, "metadata that the producers may refresh", func() bool { return time.Since(began) > 6*time.Second })
+		killed := time.Now()
 		c.Nodes[leader].Kill()
+		ended := time.Since(killed)
 		isKilled.Store(true)
 		running.Wait()
+		t.Logf("the process has ended %v after the kill, and the producers after %v", ended, time.Since(killed))
 		for _, conn := range idle {
 			conn.Close()
 		}

@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	// ProbeLimit is the longest wait of a call for the probe of a distant leader, or of one whose round
-	// trip is not known yet. A leader is near if one of its last responses was faster than that.
+	// ProbeLimit is the longest wait of a call for the probe of a distant leader, or of one whose
+	// round trip is not known yet. A leader is near if one of its last responses was faster than
+	// that.
 	ProbeLimit = 8 * time.Millisecond
 	// NearProbeLimit replaces ProbeLimit for a near leader. It covers the time in which the kernel
 	// closes the sockets of a process. Linux needs 10 to 70 ms for 1,000 of them.
@@ -31,8 +32,8 @@ const (
 	ElectionLimit = 500 * time.Millisecond
 
 	electionPoll = 2 * time.Millisecond
-	// lastResponses is the number of slow responses in a row after which a leader is distant. A busy
-	// or frozen leader causes single ones.
+	// lastResponses is the number of slow responses in a row after which a leader is distant. A
+	// busy or frozen leader causes single ones.
 	lastResponses = 5
 )
 
@@ -76,8 +77,8 @@ func After(leaders []*Leader, then func(last int32)) {
 	}
 }
 
-// Measure sends a probe unless the last response was fast. The owner calls it regularly, because the
-// first call for a leader may come only after its end. Measure never blocks.
+// Measure sends a probe unless the last response was fast. The owner calls it regularly, because
+// the first call for a leader may come only after its end. Measure never blocks.
 func (l *Leader) Measure() {
 	l.mu.Lock()
 	isNeeded := l.mu.nearFor < lastResponses && !l.mu.running

@@ -77,10 +77,10 @@ func fullNames(text, host, name string) (names []string) {
 	return append(names, name)
 }
 
-// lookupFirst returns the addresses of the first name that has some. If none has, the result for the
-// first name decides whether that is an error. A search list often has further domains whose
-// servers are out of reach, or whose servers deny the name during an outage of the first domain.
-// A search that the context has ended is always an error.
+// lookupFirst returns the addresses of the first name that has some. If none has, the result for
+// the first name decides whether that is an error. A search list often has further domains whose
+// servers are out of reach, or whose servers deny the name during an outage of the first domain. A
+// search that the context has ended is always an error.
 func lookupFirst(ctx context.Context, servers, names []string) ([]netip.Addr, error) {
 	var firstErr error
 	for i, name := range names {
@@ -111,7 +111,8 @@ func lookupAt(ctx context.Context, servers []string, name string) ([]netip.Addr,
 	for _, server := range servers {
 		v4, err4 := query(ctx, server, name, dnsmessage.TypeA)
 		v6, _ := query(ctx, server, name, dnsmessage.TypeAAAA)
-		// Some servers ignore the query for IPv6, and an empty answer to it says nothing about IPv4.
+		// Some servers ignore the query for IPv6, and an empty answer to it says nothing about
+		// IPv4.
 		if err4 == nil || len(v6) > 0 {
 			return append(v4, v6...), nil
 		}

@@ -36,8 +36,9 @@ func restrict(t tree, path string, isNew bool, announce func(string)) error {
 	}
 	defer dir.Close()
 	if info, err := dir.Stat(); err == nil && isNew && os.Geteuid() == 0 && fileowner.IsShared(info) {
+		was := info.Sys().(*syscall.Stat_t)
 		// A root that may not take the directory cannot give files away either.
-		if was := info.Sys().(*syscall.Stat_t); dir.Chown(0, 0) == nil {
+		if dir.Chown(0, 0) == nil {
 			announce(fmt.Sprintf("root has taken %s, because several users could write to it (owner %d:%d, mode %o); "+
 				"if another user runs the node or the backups, give it to that user with chown -R", path, was.Uid, was.Gid, was.Mode&0o7777))
 		}

@@ -213,7 +213,8 @@ func TestTheOwnerKeepsAVolumeOfTheImage(t *testing.T) {
 		must(t, errors.Join(os.Chown(saved, test.user, test.group), os.Chown(restored, test.user, test.group)))
 		_, notes := n.saveWith(saved, nil)
 		var log strings.Builder
-		_, err := Restore(t.Context(), RestoreOptions{Backup: source, DataDir: restored, Node: Alone, Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: noProgress})
+		_, err := Restore(t.Context(), RestoreOptions{Backup: source, DataDir: restored, Node: Alone,
+			Log: slog.New(slog.NewTextHandler(&log, nil)), Progress: noProgress})
 		must(t, err)
 		owner := fmt.Sprintln("user", test.user)
 		if test.isTaken {
