@@ -110,8 +110,9 @@ Without GROUP the command prints one line for each group, else one line for each
 lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.
 
 --max-lag passes only if each lag is known. The exit code is 1 if a partition or a coordinator is offline, or if an assigned partition
-without a committed offset has more than N records. It is 6 if ACLs may hide a group, or a topic of a group without members; name the groups
-and use --topic then.`,
+without a committed offset has more than N records. If its member has an offset in another partition, a note names the partition instead,
+because some clients commit only where they have read. The exit code is 6 if ACLs may hide a group, or a topic of a group without members;
+name the groups and use --topic then.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
@@ -157,6 +158,7 @@ and use --topic then.`,
 		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
+		fmt.Fprint(os.Stderr, document.unjudged(*limit))
 		if err := cmp.Or(document.exceeds(*limit), gaps); err != nil {
 			return err
 		}
@@ -204,10 +206,11 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 		case err != nil:
 		case output == "json":
 			f.Document = d
+			fmt.Fprint(os.Stderr, d.unjudged(limit))
 		default:
 			var b strings.Builder
 			_ = d.print(&b, output, len(q.names) > 0) // a builder returns no error
-			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String()
+			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String() + d.unjudged(limit)
 		}
 		return f, d.exceeds(limit)
 	})
