@@ -90,9 +90,16 @@ func takeOver(o *Options, env environment) error {
 		}
 	}
 	ids, _ := json.Marshal(others) // Numbers can always be encoded.
-	err = errors.Join(d.flush(), file.save(file.ballot), file.close(),
-		quorumfile.Write(o.FS, o.Path, quorumfile.Voters, ids), quorumfile.Remove(o.FS, o.Path, quorumfile.Refetch))
-	if err != nil {
+	if err = d.flush(); err == nil { // the ballot calls these entries committed
+		err = file.save(file.ballot)
+	}
+	if err := errors.Join(err, file.close()); err != nil {
+		return err
+	}
+	if err := quorumfile.Write(o.FS, o.Path, quorumfile.Voters, ids); err != nil {
+		return err
+	}
+	if err := quorumfile.Remove(o.FS, o.Path, quorumfile.Refetch); err != nil {
 		return err
 	}
 	o.Log.Warn("this node takes over as the only voter; the others get their votes back when they have caught up", "others", others, "offset", s.next)
