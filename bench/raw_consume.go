@@ -249,7 +249,7 @@ func (k *readLink) verify(c fetchedPartition, now time.Duration) {
 			continue
 		}
 		t.startBatch(b)
-		k.it.Reset(b, record.Limits{})
+		k.it.Reset(b, record.LimitsFor(0))
 		for k.it.Next() {
 			r := k.it.Record()
 			if r.Offset < c.from {

@@ -69,8 +69,8 @@ type produce struct {
 	throttle int32
 	named    bool // the response contains a topic name that is a view of the frame
 
-	needsRecompression bool // at least one batch has to be recompressed
-	recompressing      bool // the request counts in brokerHalf.recompressions
+	needsRecompression bool          // at least one batch has to be recompressed
+	recompressing      *work.Limiter // the limiter of recompressions in which the request counts, or nil
 
 	txn produceTxn
 

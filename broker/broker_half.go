@@ -65,18 +65,19 @@ type brokerHalf struct {
 
 	clientListeners *listen.Service
 
-	server         *netio.Server
-	clients        member.Clients // set by prepare
-	advertiser     advertiser
-	serving        atomic.Bool // server accepts connections
-	sessions       *fetchsession.Cache
-	recompressions work.Limiter // produce requests that recompress batches
-	parkedParts    atomic.Int64 // partitions on which parked fetches wait
-	producerIDs    producerIDs  // IDs that the controller has granted to this start
-	limits         limits
-	reporter       *reporter.Reporter
-	lags           *groupLags
-	losses         *losses.Finder
+	server             *netio.Server
+	clients            member.Clients // set by prepare
+	advertiser         advertiser
+	serving            atomic.Bool // server accepts connections
+	sessions           *fetchsession.Cache
+	recompressions     work.Limiter // produce requests that recompress batches
+	hugeRecompressions work.Limiter // the same for the checks in the pool Huge
+	parkedParts        atomic.Int64 // partitions on which parked fetches wait
+	producerIDs        producerIDs  // IDs that the controller has granted to this start
+	limits             limits
+	reporter           *reporter.Reporter
+	lags               *groupLags
+	losses             *losses.Finder
 
 	background struct {
 		stop chan struct{}
@@ -115,6 +116,7 @@ func newBrokerHalf(n *common) *brokerHalf {
 		h.solo = solo.New(solo.Options{Begin: h.visitor.Begin, End: h.visitor.End, Log: h.log})
 	}
 	h.recompressions.Max = maxRecompressions
+	h.hugeRecompressions.Max = maxHugeRecompressions
 	h.limits.fetchMaxBytes = int32(h.config.Int("fetch.max.bytes"))
 	h.limits.rackAware = h.config.String("replica.selector.class") != ""
 	h.limits.txnPatience = h.config.Duration("add.partitions.to.txn.retry.backoff.ms")

@@ -74,6 +74,7 @@ const (
 	adminIO          // the job may wait for a disk or another node
 	clientLarge      // a producer or consumer waits for the job, so administration must not delay it
 	clientSmall
+	clientHuge // the check of a batch that expands to far more than its size
 	numLanes
 )
 
@@ -90,6 +91,8 @@ func (l lane) queue(w *work.Pools, job func()) {
 		w.Large.Go(job)
 	case clientSmall:
 		w.Check.Go(job)
+	case clientHuge:
+		w.Huge.Go(job)
 	}
 }
 

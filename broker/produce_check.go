@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"errors"
+	"time"
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/wire"
@@ -17,6 +17,7 @@ const (
 	onLoop   checkPlace = iota // the limits are those of record.CheckOptions.Quick
 	smallJob                   // a worker, which decompresses up to smallJobRaw of a batch
 	largeJob                   // a worker for large jobs, which no small job waits for
+	hugeJob                    // the one worker for batches beyond largeJobRaw or largeJobRatio
 )
 
 // The cost of a check is counted in bytes of uncompressed batches with large records.
@@ -30,6 +31,11 @@ const (
 	// recompresses them.
 	smallJobRaw     = 4 << 20
 	smallRewriteRaw = 64 << 10
+
+	// A large job decompresses a batch to at most largeJobRaw bytes. It also gives up as soon as the batch
+	// expands by more than largeJobRatio, so that such a batch costs it no more than an ordinary one.
+	largeJobRaw   = 64 << 20
+	largeJobRatio = 64
 )
 
 // checkCost estimates the cost of checking the batch.
@@ -39,7 +45,7 @@ func (it *produceItem) checkCost() int {
 	if it.foreign() {
 		cost += max(compressCost, 128*size)
 	}
-	if it.config.HeaderOnly {
+	if it.config.HeaderOnly && !it.batch.LacksMaxTimestamp() {
 		return cost
 	}
 	switch it.batch.Codec() {
@@ -66,9 +72,12 @@ func (s *produce) firstPlace() checkPlace {
 
 // checkLater checks batches on a worker. Then it calls ready, on any goroutine.
 func (s *produce) checkLater(ready func()) {
-	l := clientLarge
-	if s.place == smallJob {
+	l, limiter := clientLarge, &s.n.recompressions
+	switch s.place {
+	case smallJob:
 		l = clientSmall
+	case hugeJob:
+		l, limiter = clientHuge, &s.n.hugeRecompressions
 	}
 	job := s.c.tracedJob(l, func() {
 		s.check()
@@ -78,35 +87,37 @@ func (s *produce) checkLater(ready func()) {
 		l.queue(s.n.workers, job)
 		return
 	}
-	s.n.recompressions.Acquire(func() {
-		s.recompressing = true
+	limiter.Acquire(func() {
+		s.recompressing = limiter
 		l.queue(s.n.workers, job)
 	})
 }
 
-// rawLimit returns the size to which a batch may decompress at the current place.
-func (s *produce) rawLimit(c *config.TopicConfig, rewritten bool) int64 {
-	switch {
-	case s.place != smallJob:
-		return maxRaw(c)
-	case rewritten:
-		return smallRewriteRaw
+// setLimits sets how far a batch may decompress at the current place.
+func (s *produce) setLimits(o *record.CheckOptions, topic record.Limits) {
+	o.MaxRaw, o.MaxHeld = topic.MaxRaw, topic.MaxHeld
+	switch s.place {
+	case onLoop:
+		o.Quick = true
+	case smallJob:
+		o.MaxRaw = smallJobRaw
+		if o.Rewritten {
+			o.MaxRaw = smallRewriteRaw
+		}
+	case largeJob:
+		o.MaxRaw, o.MaxRatio = largeJobRaw, largeJobRatio
 	}
-	return smallJobRaw
+}
+
+// expandsTooFar reports whether the check has refused the batch for the size of its decompressed records.
+func (it *produceItem) expandsTooFar() bool {
+	return it.err != nil && record.IsTooLarge(it.err) && len(it.batch) <= maxBatch(it.config)
 }
 
 // needsNextPlace reports whether the check of a batch may have failed only for the limit of its place.
-func (s *produce) needsNextPlace(err error) bool {
-	if s.place != smallJob || err == nil {
-		return err == record.ErrSlow
-	}
-	refusal, ok := errors.AsType[*record.CheckError](err)
-	return ok && wire.Code(refusal.Code) == wire.MessageTooLarge
+func (s *produce) needsNextPlace(it *produceItem) bool {
+	return it.err == record.ErrSlow || ((s.place == smallJob || s.place == largeJob) && it.expandsTooFar())
 }
-
-// rawAtLeast is the size to which every batch may decompress, in bytes. A topic that allows larger
-// messages raises the limit. It bounds the work and the memory of a worker.
-const rawAtLeast = 64 << 20
 
 // foreign reports whether the compression of the batch differs from the topic's compression.type.
 func (it *produceItem) foreign() bool {
@@ -121,11 +132,26 @@ const recompressAtOnce = 4 << 20
 // at most recompressAtOnce bytes and one more batch.
 const maxRecompressions = 16
 
+// maxHugeRecompressions is the same limit for huge jobs. They are counted apart, because they may wait
+// for a long time.
+const maxHugeRecompressions = 2
+
+// checkTurn is the time after which a worker stops between two batches of a request, so that the jobs of
+// other clients come next. The size of a request does not tell how far its batches expand.
+const checkTurn = 10 * time.Millisecond
+
 // check validates the batches and recompresses some of them. It runs on the event loop, or on a
 // worker while the connection is held. It stops at the first batch that needs the next place.
 func (s *produce) check() {
 	recompressed := 0
-	for ; s.checked < len(s.items) && recompressed < recompressAtOnce; s.checked++ {
+	var began time.Time
+	if s.place != onLoop {
+		began = time.Now()
+	}
+	for first := s.checked; s.checked < len(s.items) && recompressed < recompressAtOnce; s.checked++ {
+		if s.place != onLoop && s.checked > first && time.Since(began) > checkTurn {
+			return
+		}
 		it := &s.items[s.checked]
 		if it.err != nil {
 			continue
@@ -133,9 +159,10 @@ func (s *produce) check() {
 		c := it.config
 		foreign := it.foreign()
 		oneTime := it.batch.LogAppendTime()
-		time := it.batch.MaxTimestamp()
+		timestamp := it.batch.MaxTimestamp()
 		rewritten := foreign || it.needsRecount
-		it.err = it.batch.Check(&record.CheckOptions{
+		limits := record.LimitsFor(c.MaxMessageBytes)
+		options := record.CheckOptions{
 			Now:                s.wall,
 			TimestampBeforeMax: c.TimestampBeforeMaxMs,
 			TimestampAfterMax:  c.TimestampAfterMaxMs,
@@ -145,25 +172,28 @@ func (s *produce) check() {
 			ZstdAllowed:        s.c.header.Version >= 7,
 			MaxBytes:           maxBatch(c),
 			MaxRecord:          maxRecord(c),
-			MaxRaw:             s.rawLimit(c, rewritten),
 			FromClient:         true,
 			Rewritten:          rewritten,
-			Quick:              s.place == onLoop,
-		})
-		if s.needsNextPlace(it.err) {
+		}
+		s.setLimits(&options, limits)
+		it.err = it.batch.Check(&options)
+		if s.needsNextPlace(it) {
 			it.err = nil
 			s.place++
 			return
+		}
+		if it.expandsTooFar() {
+			it.err = &refusal{wire.MessageTooLarge, it.err.Error() + "; send smaller batches and records, or raise max.message.bytes to at least half of their size"}
 		}
 		if it.err == record.ErrOffsetDeltas {
 			it.err = nil
 			it.needsRecount = true
 			s.needsRecompression = true
-			s.place = largeJob // the estimate has not counted this
+			s.place = max(s.place, largeJob) // the estimate has not counted this
 			return
 		}
 		if it.err == nil && rewritten {
-			o := record.RecompressOptions{MaxRaw: maxRaw(c), OneTime: oneTime, Time: time}
+			o := record.RecompressOptions{MaxRaw: limits.MaxRaw, MaxHeld: limits.MaxHeld, OneTime: oneTime, Time: timestamp}
 			if foreign { // otherwise the batch stays uncompressed and may grow by a few bytes
 				o.Codec = record.Codec(c.Codec)
 				o.Level = codecLevel(c)
@@ -201,8 +231,6 @@ func maxRecord(c *config.TopicConfig) int64 {
 	return int64(c.MaxDecompressedBytes)
 }
 
-func maxRaw(c *config.TopicConfig) int64 { return max(rawAtLeast, 2*int64(c.MaxMessageBytes)) }
-
 func codecLevel(c *config.TopicConfig) int {
 	switch record.Codec(c.Codec) {
 	case record.Gzip:
@@ -218,14 +246,15 @@ func codecLevel(c *config.TopicConfig) int {
 // endRecompression frees the recompressed batches, which are in the log now, and lets the next
 // request recompress.
 func (s *produce) endRecompression() {
-	if !s.recompressing {
+	limiter := s.recompressing
+	if limiter == nil {
 		return
 	}
-	s.recompressing = false
+	s.recompressing = nil
 	for i := range s.items[:s.checked] {
 		if it := &s.items[i]; it.recompressed {
 			it.batch = nil
 		}
 	}
-	s.n.recompressions.Release()
+	limiter.Release()
 }

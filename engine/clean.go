@@ -38,6 +38,9 @@ type CleanerOptions struct {
 // If the table gets full, the cleaning ends there. Then it reads the log again, from its start up
 // to that point, and writes the remaining records into new segments. Each new segment replaces one
 // or several old ones.
+//
+// The records of a compressed batch pass through as a stream. A batch beyond record.LimitsFor of
+// Config.MaxMessageBytes is copied unchanged, and all tombstones behind it stay.
 type Cleaner struct {
 	o     CleanerOptions
 	keys  keyTable
@@ -106,6 +109,9 @@ func (c *Cleaner) CleanKeeping(l *Log, now, highWatermark, keepFrom int64) (done
 	}
 	defer l.files.endRewrite()
 	p.keepFrom = keepFrom
+	if earlier := p.dirt.skipped; earlier != nil {
+		p.keepFrom = min(keepFrom, earlier.offset)
+	}
 	if err := p.learn(); err != nil {
 		return p.done, l.cleanFailed(err)
 	}
@@ -139,6 +145,7 @@ func (c *Cleaner) release() {
 	if cap(c.out) > threshold.Count(keptOut) {
 		c.out = nil
 	}
+	c.sieve = record.Retainer{}
 }
 
 // pass is one cleaning of one log.
@@ -162,6 +169,7 @@ type pass struct {
 	txns          *cleanedTxns
 	entries       []index.Aborted // aborted transactions in the segment that is being written
 	at            int64           // end offset of the last batch that was read
+	skipped       *skippedBatch   // nil unless this cleaning has skipped a batch
 	done          Cleaned
 }
 
@@ -388,11 +396,11 @@ func (p *pass) learnBatch(s *segment.Segment, b record.Batch, position int64, tx
 	keys := &p.c.keys
 	if !txns.read(b) && !b.Control() {
 		full := false
-		iterate := b.Iterate
+		iterate := b.Skim
 		if b.Magic() < 2 {
 			iterate = p.c.scan.Legacy().Iterate
 		}
-		err := iterate(record.Limits{}, func(r record.Record) error {
+		err := iterate(p.dirt.limits, func(r record.Record) error {
 			offset := offsetIn(b, r.Offset)
 			if r.Key == nil || offset < p.dirt.first || keys.put(r.Key, offset) {
 				return nil
@@ -403,7 +411,7 @@ func (p *pass) learnBatch(s *segment.Segment, b record.Batch, position int64, tx
 		if full {
 			return errKeysFull
 		}
-		if err != nil {
+		if err != nil && !record.IsTooLarge(err) { // the sink skips a batch that is too large
 			return p.corrupt(s, position, err)
 		}
 	}
@@ -482,15 +490,19 @@ func (p *pass) end() error {
 		return errChanged
 	}
 	state := l.compaction.current()
-	state.CompactedTo = max(state.CompactedTo, p.done.To)
+	completeTo, skipped := p.progress()
+	state.CompactedTo = max(state.CompactedTo, completeTo)
 	// A swap may have raised CompactedTo only in memory, so the file is always written.
 	if err := l.compaction.write(&l.files, state.CompactionMarks); err != nil {
 		return err
 	}
 	l.compaction.publish(state)
-	if err := l.files.dir.setCleaned(l.files.dirName, p.done.To); err != nil {
-		return l.cleanFailed(err)
+	if p.dirt.skipped == nil {
+		if err := l.files.dir.setCleaned(l.files.dirName, max(completeTo, p.dirt.first)); err != nil {
+			return l.cleanFailed(err)
+		}
 	}
+	l.files.dir.setSkipped(l.files.dirName, skipped)
 	l.measured.Store(nil)
 	d := &p.done
 	l.files.logInfo("log compacted", "fromOffset", d.From, "toOffset", d.To, "segments", d.Segments,

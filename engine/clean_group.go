@@ -120,6 +120,10 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	if b.MarksLoss() { // only retention removes the record of a loss
 		return k.write(b)
 	}
+	// A repair expects the transaction indexes to list every abort above the cleaner's checkpoint.
+	if discardable && !b.Control() && (p.skipped != nil || (p.dirt.skipped != nil && b.BaseOffset() >= p.dirt.skipped.offset)) {
+		return k.copyUnchanged(b, b)
+	}
 	horizon := b.DeleteHorizonMs()
 	discard := discardable && (!b.Control() || p.hasExpired(b.LastOffset(), horizon))
 	keepEmpty := last || b.NextOffset() == p.highWatermark || k.lastOfProducer(b)
@@ -128,12 +132,18 @@ func (k *sink) batch(b record.Batch, last bool) error {
 	switch {
 	case !discard:
 		o := record.RetainOptions{Horizon: deadline.After(p.wall, p.retention), Marker: discardable, KeepEmpty: keepEmpty}
+		o.MaxRaw, o.MaxHeld = p.dirt.limits.MaxRaw, p.dirt.limits.MaxHeld
 		if p.clockDoubted {
 			o.Horizon = record.NoHorizon
 		}
+		removedTo, noKey := p.removedTo, p.done.NoKey
 		c.out, n, err = c.sieve.Retain(c.out[:0], b, o, func(offset int64, key []byte, hasValue bool) bool {
 			return b.Control() || p.stays(offsetIn(b, offset), key, hasValue, horizon)
 		})
+		if record.IsTooLarge(err) {
+			p.removedTo, p.done.NoKey = removedTo, noKey
+			return k.skip(b, b, err)
+		}
 		if err != nil {
 			return err
 		}
@@ -157,9 +167,14 @@ func (k *sink) batch(b record.Batch, last bool) error {
 func (k *sink) legacy(b record.Batch, last bool) (err error) {
 	p, c := k.p, k.p.c
 	var n record.Retained
-	c.out, n, err = c.older.Retain(c.out[:0], c.scan.Legacy(), record.Limits{}, func(offset int64, key []byte, hasValue bool) bool {
+	noKey := p.done.NoKey
+	c.out, n, err = c.older.Retain(c.out[:0], c.scan.Legacy(), p.dirt.limits, func(offset int64, key []byte, hasValue bool) bool {
 		return p.stays(offset, key, hasValue, record.NoHorizon)
 	})
+	if record.IsTooLarge(err) {
+		p.done.NoKey = noKey
+		return k.skip(b, c.scan.Legacy(), err)
+	}
 	if err != nil {
 		return err
 	}
@@ -177,11 +192,16 @@ func (k *sink) write(b record.Batch) error {
 	if len(b) == 0 {
 		return nil
 	}
-	if err := k.to.Append(b); err != nil {
+	return k.writeStored(b, b)
+}
+
+// writeStored appends raw, which is the batch b, or the entry of format 0 or 1 with that header.
+func (k *sink) writeStored(b record.Batch, raw []byte) error {
+	if err := k.to.AppendStored(b, raw); err != nil {
 		return err
 	}
 	k.end = b.NextOffset()
-	return k.p.pace(len(b))
+	return k.p.pace(len(raw))
 }
 
 // lastOfProducer reports whether a restart needs this batch to recognise an active producer.

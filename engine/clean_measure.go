@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // Dirt tells how much of a compacted log can be cleaned, and whether it is time to clean it.
@@ -20,6 +21,8 @@ type Dirt struct {
 	// first is the offset of the first dirty record, and bound that of the first segment that
 	// cannot be cleaned.
 	first, bound int64
+	limits       record.Limits
+	skipped      *skippedBatch // nil unless an earlier cleaning has skipped a batch
 }
 
 // Ratio returns the share of dirty bytes in all bytes that can be cleaned.
@@ -111,6 +114,10 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 	d.first = k.logStart
 	if cleaned && cleanedTo >= d.first && cleanedTo <= l.offsets.logEnd.Load() {
 		d.first = cleanedTo
+	}
+	d.limits = record.LimitsFor(c.MaxMessageBytes)
+	if d.skipped = l.files.dir.skippedIn(l.files.dirName, d.limits); d.skipped != nil {
+		d.first = max(d.first, d.skipped.cleanedTo)
 	}
 	d.bound = k.active
 	if stable := min(l.LastStable(highWatermark), l.offsets.flushedTo.Load()); stable < d.bound {

@@ -20,6 +20,7 @@ type cleanOffsets struct {
 	loaded     bool
 	offsets    logstate.OffsetCheckpoint // offsets by directory name
 	gone       map[string]bool           // removed directories that may still have a line in the file
+	skipped    map[string]*skippedBatch  // by directory name
 }
 
 // load reads the file when it is first needed. The caller holds the mutex.
@@ -41,6 +42,7 @@ func (c *cleanOffsets) load(d *Dir) error {
 	if c.offsets == nil {
 		c.offsets = logstate.OffsetCheckpoint{}
 	}
+	c.skipped = map[string]*skippedBatch{}
 	c.loaded = true
 	return nil
 }
@@ -127,6 +129,9 @@ func (d *Dir) lowerCleaned(dirName string, offset int64) error {
 	if err := c.load(d); err != nil {
 		return err
 	}
+	if s := c.skipped[dirName]; s != nil && s.cleanedTo > offset {
+		delete(c.skipped, dirName)
+	}
 	if was, ok := c.offsets[dirName]; !ok || was <= offset {
 		return nil
 	}
@@ -142,6 +147,7 @@ func (d *Dir) forgetCleaned(dirName string) error {
 	if err := c.load(d); err != nil {
 		return err
 	}
+	delete(c.skipped, dirName)
 	if _, ok := c.offsets[dirName]; ok {
 		delete(c.offsets, dirName)
 		if c.gone == nil {

@@ -158,7 +158,7 @@ func (l *Log) OffsetForTime(ts int64, block bool) (offset, timestamp int64, lead
 		if s.NextOffset() <= start {
 			continue
 		}
-		f, ok, err := s.OffsetForTimeChecked(ts, start, block, l.epochsForReads())
+		f, ok, err := s.OffsetForTimeWithin(ts, start, block, l.epochsForReads(), l.Limits())
 		if err != nil {
 			return -1, -1, -1, l.readError(v, s, err)
 		}
@@ -214,7 +214,7 @@ func (l *Log) MaxTimestamp(block bool) (offset, timestamp int64, leaderEpoch int
 	}
 	slices.SortStableFunc(list, func(a, b stamped) int { return cmp.Compare(b.timestamp, a.timestamp) })
 	for _, x := range list {
-		f, ok, err := x.s.OffsetForTimeChecked(x.timestamp, start, block, l.epochsForReads())
+		f, ok, err := x.s.OffsetForTimeWithin(x.timestamp, start, block, l.epochsForReads(), l.Limits())
 		if err != nil {
 			return -1, -1, -1, l.readError(v, x.s, err)
 		}
@@ -238,7 +238,7 @@ func (l *Log) maxTimestampFrom(s *segment.Segment, start int64, block bool) (int
 	if err != nil || start <= s.Base() {
 		return ofAll, err
 	}
-	if _, remains, err := s.OffsetForTimeChecked(ofAll, start, block, l.epochsForReads()); remains || err != nil {
+	if _, remains, err := s.OffsetForTimeWithin(ofAll, start, block, l.epochsForReads(), l.Limits()); remains || err != nil {
 		return ofAll, err
 	}
 	if !block {
@@ -255,11 +255,11 @@ func (l *Log) maxTimestampFrom(s *segment.Segment, start int64, block bool) (int
 			return nil
 		}
 		isFirst = false // only the first batch may have records below start
-		iterate := b.Iterate
+		iterate := b.Skim
 		if b.Magic() < 2 {
 			iterate = scanner.Legacy().Iterate
 		}
-		if err := iterate(record.Limits{}, func(r record.Record) error {
+		if err := iterate(l.Limits(), func(r record.Record) error {
 			if r.Offset >= start {
 				largest = max(largest, r.Timestamp)
 			}
@@ -271,6 +271,10 @@ func (l *Log) maxTimestampFrom(s *segment.Segment, start int64, block bool) (int
 	})
 	return min(largest, ofAll), err // the index leaves out damaged batches, and the scan does not
 }
+
+// Limits returns the limits within which the records of this log are decompressed. A search by time that
+// needs a larger batch fails with an error for which record.IsTooLarge is true.
+func (l *Log) Limits() record.Limits { return record.LimitsFor(l.files.config.Load().MaxMessageBytes) }
 
 // checkFound returns the result of a search by time, unless its batch is damaged.
 func (l *Log) checkFound(v *view, s *segment.Segment, f segment.Found, block bool) (offset, timestamp int64, leaderEpoch int32, err error) {
@@ -299,6 +303,11 @@ func (l *Log) readError(v *view, s *segment.Segment, err error) error {
 	case errors.Is(err, segment.ErrWait):
 		return l.wait(s)
 	case errors.Is(err, segment.ErrCold):
+		return err
+	case record.IsTooLarge(err) && !isCorrupt(err):
+		if !l.files.searchRefused.Swap(true) {
+			l.files.logWarn("a batch is too large for a search by time; raise max.message.bytes of the topic", "err", err)
+		}
 		return err
 	case l.view.Load() != v:
 		// The list of segments has changed. No job is running, so WhenReady calls back at once.

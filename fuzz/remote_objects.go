@@ -44,8 +44,10 @@ func mustBeDamage(t T, err error) {
 // valid part must have a batch for each offset below its end. A search by time must end.
 func RemotePart(t T, data []byte, end, offset, timestamp int64) {
 	defer budget(t, len(data), 64<<20)()
-	found, ok, err := remote.FindTime(data, timestamp, offset)
-	mustBeDamage(t, err)
+	found, ok, err := remote.FindTime(data, timestamp, offset, record.Limits{})
+	if !record.IsTooLarge(err) {
+		mustBeDamage(t, err)
+	}
 	if ok && (found.Offset < offset || found.Timestamp < timestamp) {
 		t.Fatalf("the search for the time %d from offset %d finds %+v", timestamp, offset, found)
 	}

@@ -5,6 +5,7 @@ package kafkatest
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -266,7 +267,7 @@ func appendRecords(leader *node, topic string, partition int32, offset int64, is
 	if isolation == readCommitted {
 		end = p.LastStableOffset
 	}
-	batches, err := fetch.WithOutcomes(&p, record.Limits{})
+	batches, err := fetch.WithOutcomes(&p, record.LimitsFor(math.MaxInt32))
 	if err != nil {
 		return all, offset, 0, err
 	}
@@ -275,7 +276,7 @@ func appendRecords(leader *node, topic string, partition int32, offset int64, is
 		if b.Control() || b.Aborted {
 			continue
 		}
-		if err := b.Iterate(record.Limits{}, func(r record.Record) error {
+		if err := b.Iterate(record.LimitsFor(math.MaxInt32), func(r record.Record) error {
 			if r.Offset >= offset {
 				all = append(all, decode(r, int(partition)))
 			}

@@ -118,7 +118,7 @@ func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches [
 			log.Changed(entry.LastOffset(), err)
 			return nil, 0, 0, err
 		}
-		out, b, err := u.Append(batches, entry, record.Limits{})
+		out, b, err := u.Append(batches, entry, log.Limits())
 		if err != nil {
 			return nil, 0, 0, err
 		}

@@ -571,6 +571,7 @@ func engineConfig(c *config.TopicConfig) engine.Config {
 		FileDeleteDelayMs: c.FileDeleteDelayMs,
 		KeepAll:           !c.CleanupDelete,
 		Compacted:         c.CleanupCompact,
+		MaxMessageBytes:   c.MaxMessageBytes,
 		Durable:           c.Durability == config.Fsync,
 		GroupCommit:       c.Durability == config.Replicated,
 		FlushMs:           c.FlushMs,

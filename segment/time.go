@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -27,6 +28,13 @@ func (s *Segment) OffsetForTime(timestamp, from int64, block bool) (found Found,
 // OffsetForTimeChecked is OffsetForTime, but it verifies the checksum of each batch that it passes
 // over, because damage to a timestamp may hide the first match. With nil epochs nothing is verified.
 func (s *Segment) OffsetForTimeChecked(timestamp, from int64, block bool, epochs batchcheck.Epochs) (found Found, ok bool, err error) {
+	return s.OffsetForTimeWithin(timestamp, from, block, epochs, record.LimitsFor(0))
+}
+
+// OffsetForTimeWithin is OffsetForTimeChecked for a topic with other limits than the default ones. If a
+// batch beyond the limits may have the record, record.IsTooLarge is true for the error, which is not a
+// *CorruptError.
+func (s *Segment) OffsetForTimeWithin(timestamp, from int64, block bool, epochs batchcheck.Epochs, limits record.Limits) (found Found, ok bool, err error) {
 	if s.Sealed() && !s.Opened() { // a search may pass over thousands of segments
 		largest, _, unknown := s.MaxTimestamp(false)
 		switch {
@@ -56,11 +64,11 @@ func (s *Segment) OffsetForTimeChecked(timestamp, from int64, block bool, epochs
 	}
 	c := newChecker(s, f, size, block, epochs)
 	defer c.done()
-	found, ok, err = c.searchTime(timestamp, from)
+	found, ok, err = c.searchTime(timestamp, from, limits)
 	return found, ok, s.damage(err)
 }
 
-func (c *checker) searchTime(timestamp, from int64) (found Found, ok bool, err error) {
+func (c *checker) searchTime(timestamp, from int64, limits record.Limits) (found Found, ok bool, err error) {
 	defer catchFault(debug.SetPanicOnFault(true), &err)
 	position, expected, err := c.lookupTime(timestamp, from)
 	if err != nil {
@@ -77,7 +85,7 @@ func (c *checker) searchTime(timestamp, from int64) (found Found, ok bool, err e
 		next = b.NextOffset()
 		size, isWanted := int64(b.Size()), b.LastOffset() >= from
 		if isWanted && b.MaxTimestamp() >= timestamp {
-			found, ok, err = c.searchBatch(b, position, timestamp, from)
+			found, ok, err = c.searchBatch(b, position, timestamp, from, limits)
 			if ok && c.epochs != nil {
 				_, _, err = c.first(found.Offset, position)
 			}
@@ -97,7 +105,7 @@ func (c *checker) searchTime(timestamp, from int64) (found Found, ok bool, err e
 
 var errFound = errors.New("found")
 
-func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (found Found, ok bool, err error) {
+func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64, limits record.Limits) (found Found, ok bool, err error) {
 	size, legacy := b.Size(), b.Magic() < 2
 	if !legacy && b.LogAppendTime() && b.BaseOffset() >= from && int64(b.Count()) == int64(b.LastOffsetDelta())+1 {
 		// Every record has the timestamp of the batch.
@@ -106,13 +114,14 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 	if !r.block && b.Codec() != record.None {
 		return Found{}, false, ErrCold
 	}
-	epoch := b.LeaderEpoch()
+	epoch, base := b.LeaderEpoch(), b.BaseOffset()
+	var tooLarge error
 	err = r.withBatch(position, position+int64(size), func(raw []byte) error {
-		iterate := record.Batch(raw).Iterate
+		iterate := record.Batch(raw).Skim
 		if legacy {
 			iterate = record.LegacyBatch(raw).Iterate
 		}
-		err := iterate(record.Limits{}, func(rec record.Record) error {
+		err := iterate(limits, func(rec record.Record) error {
 			if rec.Timestamp < timestamp || rec.Offset < from {
 				return nil
 			}
@@ -122,9 +131,13 @@ func (r *reader) searchBatch(b record.Batch, position, timestamp, from int64) (f
 		if errors.Is(err, errFound) {
 			return nil
 		}
+		if record.IsTooLarge(err) {
+			tooLarge = fmt.Errorf("the batch at offset %d: %w", base, err)
+			return batchcheck.Sum(raw) // corruption can make a batch expand, too
+		}
 		return err
 	})
-	return found, ok, err
+	return found, ok, cmp.Or(err, tooLarge)
 }
 
 // lookupTime returns the position start, before which no record at or above from reaches the

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -13,16 +14,22 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
+// AnyBatch has the limits for the batches of another cluster, whose settings are not known. They allow a
+// batch to expand as far as any topic does, and hold as much of it as a consumer of franz-go.
+var AnyBatch = record.Limits{MaxRaw: record.LimitsFor(math.MaxInt32).MaxRaw, MaxHeld: 1 << 30}
+
 // EachBatch calls each for the whole batches in the response to a fetch from an offset. It verifies
 // their checksums, and converts the message formats 0 and 1.
 func EachBatch(batches []byte, from int64, each func(record.Batch) error) error {
 	var old record.Upgrader
 	for len(batches) > 0 {
-		b, rest, err := old.Next(batches, record.Limits{})
+		b, rest, err := old.Next(batches, AnyBatch)
 		if err == nil {
 			err = b.CheckHeader()
 		} else if errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil // the last batch is incomplete
+		} else if record.IsTooLarge(err) {
+			return fmt.Errorf("the entry of format 0 or 1 after offset %d is too large to be converted: %w", from, err)
 		}
 		if err != nil {
 			return fmt.Errorf("the cluster has sent a damaged batch after offset %d: %w", from, err)

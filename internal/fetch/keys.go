@@ -137,7 +137,7 @@ func (p *keyPass) add(b Batch, theirs record.Batch) error {
 	if err != nil {
 		return err
 	}
-	return b.Iterate(p.Limits, func(r record.Record) error {
+	return b.Skim(p.Limits, func(r record.Record) error {
 		hash := maphash.Bytes(p.seed, r.Key)
 		_, atSource := slices.BinarySearch(kept, r.Offset)
 		switch {
@@ -158,7 +158,7 @@ func (p *keyPass) offsetsIn(b record.Batch) (offsets []int64, err error) {
 	if b == nil {
 		return nil, nil
 	}
-	err = b.Iterate(p.Limits, func(r record.Record) error {
+	err = b.Skim(p.Limits, func(r record.Record) error {
 		offsets = append(offsets, r.Offset)
 		return nil
 	})

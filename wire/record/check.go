@@ -146,7 +146,8 @@ type CheckOptions struct {
 	LogAppendTime bool
 	// Compacted means that every record needs a key (cleanup.policy contains compact).
 	Compacted bool
-	// HeaderOnly skips the records, unless Compacted is set (millrace.batch.validation=header).
+	// HeaderOnly skips the records (millrace.batch.validation=header), unless Compacted is set or the
+	// batch LacksMaxTimestamp.
 	HeaderOnly  bool
 	ZstdAllowed bool // produce requests of version 7 and later
 	// MaxBytes limits the batch (max.message.bytes). 0 means no limit, and -1 refuses every batch.
@@ -156,6 +157,12 @@ type CheckOptions struct {
 	MaxRecord int64
 	// MaxRaw limits the decompressed records in bytes. 0 means 64 MiB.
 	MaxRaw int64
+	// MaxHeld is that of Limits. Check holds no record, but with FromClient it refuses a larger record,
+	// and a larger zstd frame with a window above 8 MiB, because a reader may have to hold them.
+	MaxHeld int64
+	// MaxRatio makes Check return ErrSlow as soon as the decompressed records exceed 8 MiB plus this
+	// multiple of the compressed bytes that it has read. 0 means no limit.
+	MaxRatio int64
 	// FromClient means that a producer has sent the batch, not a coordinator or another broker.
 	FromClient bool
 	// Rewritten means that Recompress follows, so that the offset deltas of the records do not
@@ -167,8 +174,8 @@ type CheckOptions struct {
 	Quick bool
 }
 
-// ErrSlow is the error of a check with Quick that would take too long. Check has not changed the
-// batch. Call it again without Quick, outside the event loop.
+// ErrSlow is the error of a check with Quick or MaxRatio that would take too long. Check has not changed
+// the batch. Call it again without that option, where it delays nothing else.
 var ErrSlow = errors.New("the records take too long to decompress")
 
 // ErrOffsetDeltas is the error of an uncompressed batch that is good, except that the offset deltas
@@ -189,7 +196,7 @@ func (b Batch) Check(o *CheckOptions) error {
 	if err := b.checkShape(); err != nil {
 		return err
 	}
-	codec, whole := b.Codec(), !o.HeaderOnly || o.Compacted
+	codec, whole := b.Codec(), !o.HeaderOnly || o.Compacted || b.LacksMaxTimestamp()
 	var block []byte
 	if o.Quick && whole {
 		// Only its decompression tells the size of an lz4 block.
@@ -228,6 +235,10 @@ func (b Batch) Check(o *CheckOptions) error {
 	}
 	return b.checkRecords(o, block)
 }
+
+// LacksMaxTimestamp reports whether the header cannot have the largest timestamp of the records. Sarama
+// 1.38 sends -1 there, and a search by time would miss such a batch unless Check corrects it.
+func (b Batch) LacksMaxTimestamp() bool { return b.MaxTimestamp() < max(b.BaseTimestamp(), 0) }
 
 // checkClient makes the checks for batches of producers.
 func (b Batch) checkClient() error {
@@ -286,13 +297,15 @@ func (b Batch) settleTimestamp(o *CheckOptions, largest int64) {
 
 // checkRecords reads every record. block is nil, or the only lz4 block of a check with Quick.
 func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
-	c := cursor{win: b.Records()}
-	if b.Codec() != None {
-		c = cursor{in: openInflater(b.Codec(), b.Records(), o.MaxRaw), most: o.MaxRecord}
-		defer c.in.close()
+	c := openCursor(b, Limits{MaxRaw: o.MaxRaw, MaxHeld: o.MaxHeld})
+	if c.in != nil {
+		defer c.close()
+		c.most = o.MaxRecord
+		c.in.admits = o.FromClient
+		c.in.maxRatio = o.MaxRatio
 	}
 	if o.Quick && b.Codec() == Gzip {
-		c.in.maxRaw = min(c.in.maxRaw, cheapRaw)
+		c.in.limits.MaxRaw = min(c.in.limits.MaxRaw, cheapRaw)
 		c.win = c.in.next()
 		if c.in.err == errRawTooLarge {
 			return ErrSlow
@@ -315,10 +328,12 @@ func (b Batch) checkRecords(o *CheckOptions, block []byte) error {
 		if size > 0 && c.most == 0 {
 			c.win = c.win[size:]
 		} else {
-			var why string
-			if delta, offsetDelta, hasKey, why = c.skim(); why != "" {
+			var f fields
+			if why := c.skim(&f, nil); why != "" {
 				return b.unreadable(&c, i, why)
 			}
+			delta, offsetDelta = f.timestampDelta, f.offsetDelta
+			hasKey = f.key != nil
 		}
 		if o.FromClient && offsetDelta != i {
 			if b.Codec() != None && !o.Rewritten {
@@ -362,8 +377,13 @@ func (b Batch) unreadable(c *cursor, i int32, why string) error {
 
 // refused returns the error for records that cannot be decompressed.
 func (d *inflater) refused() error {
-	if d.err == errRawTooLarge {
-		return refuse(codeMessageTooLarge, "%s inflates to more than %d bytes", d.codec, d.maxRaw)
+	switch d.err {
+	case ErrSlow:
+		return ErrSlow
+	case errRawTooLarge:
+		return refuse(codeMessageTooLarge, "%s inflates to more than %d bytes", d.codec, d.limits.MaxRaw)
+	case errLargeRecord, errLargeBlock, errWideFrame:
+		return refuse(codeMessageTooLarge, "%s: %v inflates to more than %d bytes", d.codec, d.err, d.limits.MaxHeld)
 	}
 	return refuse(codeInvalidRecord, "%s: %v", d.codec, d.err)
 }

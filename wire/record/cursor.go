@@ -17,6 +17,20 @@ type cursor struct {
 	most int64
 }
 
+// openCursor returns a cursor before the first record of b. close returns its inflater to the pool.
+func openCursor(b Batch, l Limits) cursor {
+	if b.Codec() == None {
+		return cursor{win: b.Records()}
+	}
+	return cursor{in: openInflater(b.Codec(), b.Records(), l)}
+}
+
+func (c *cursor) close() {
+	if c.in != nil {
+		c.in.close()
+	}
+}
+
 // refill replaces a window that has been read.
 func (c *cursor) refill() bool {
 	if c.in != nil {
@@ -30,25 +44,25 @@ func (c *cursor) end() bool {
 	return len(c.win) == 0 && !c.refill() && (c.in == nil || errors.Is(c.in.err, io.EOF))
 }
 
-// skim reads the fields of one record that Check needs. why describes the error in the record, or
-// is "".
-func (c *cursor) skim() (timestampDelta int64, offsetDelta int32, hasKey bool, why string) {
+// skim reads one record without putting it together. Of the value, f tells only whether it is null. The
+// same holds for the key, unless the caller passes a buffer for it. why describes the error in the
+// record, or is "".
+func (c *cursor) skim(f *fields, keyBuffer *[]byte) (why string) {
 	if length, n := varint(c.win); n > 0 && length >= 0 && int(length) <= len(c.win)-n {
 		if why := c.tooLarge(length); why != "" {
-			return 0, 0, false, why
+			return why
 		}
-		var f fields
-		why = parse(c.win[n:n+int(length)], &f)
+		why = parse(c.win[n:n+int(length)], f)
 		c.win = c.win[n+int(length):]
-		return f.timestampDelta, f.offsetDelta, f.key != nil, why
+		return why
 	}
 	if c.in == nil {
 		if len(c.win) == 0 {
-			return 0, 0, false, reasonDeclaredTooMany
+			return reasonDeclaredTooMany
 		}
-		return 0, 0, false, "record longer than the batch"
+		return "record longer than the batch"
 	}
-	return c.skimAcross()
+	return c.skimAcross(f, keyBuffer)
 }
 
 // tooLarge returns the error for a record of that length if it is larger than allowed, or "".
@@ -116,40 +130,43 @@ func short(p []byte, i int) (u uint32, next int) {
 	return x&0x7f | x>>1&0x3f80&-more, i + 1 + int(more)
 }
 
-// skimAcross is skim for a record that continues in the next windows. It keeps no part of the
-// record.
-func (c *cursor) skimAcross() (timestampDelta int64, offsetDelta int32, hasKey bool, why string) {
+// skimAcross is skim for a record that continues in the next windows. It keeps at most the key.
+func (c *cursor) skimAcross(f *fields, keyBuffer *[]byte) (why string) {
 	if len(c.win) == 0 && !c.refill() {
-		return 0, 0, false, reasonDeclaredTooMany
+		return reasonDeclaredTooMany
 	}
 	s := stepper{c: c, left: maxVarint}
 	length := s.varint()
 	if s.failed || length < 1 {
-		return 0, 0, false, "bad record length"
+		return "bad record length"
 	}
 	if why := c.tooLarge(length); why != "" {
-		return 0, 0, false, why
+		return why
 	}
 	s.left = int64(length)
 	s.skip(1)
-	timestampDelta = s.varlong()
-	offsetDelta = s.varint()
-	hasKey = s.nullable()
-	s.nullable()
+	f.timestampDelta = s.varlong()
+	f.offsetDelta = s.varint()
+	f.key = s.nullable(keyBuffer)
+	f.value = s.nullable(nil)
 	headers := s.varint()
 	if headers < 0 {
 		s.failed = true
 	}
 	for i := int32(0); i < headers && !s.failed; i++ {
-		if !s.nullable() {
+		if s.nullable(nil) == nil {
 			s.failed = true
 		}
-		s.nullable()
+		s.nullable(nil)
 	}
 	if s.failed || s.left != 0 {
-		return 0, 0, false, "record shorter or longer than its fields"
+		return "record shorter or longer than its fields"
 	}
-	return timestampDelta, offsetDelta, hasKey, ""
+	if c.in.admits && int64(length) > c.in.limits.MaxHeld {
+		c.in.err = errLargeRecord
+		return "record too large"
+	}
+	return ""
 }
 
 const maxVarint = 10
@@ -173,6 +190,16 @@ func (s *stepper) byte() byte {
 	return b
 }
 
+// advance moves behind a varint of n bytes at the start of the window, if it lies within the record.
+func (s *stepper) advance(n int) bool {
+	if n == 0 || int64(n) > s.left || s.failed {
+		return false
+	}
+	s.c.win = s.c.win[n:]
+	s.left -= int64(n)
+	return true
+}
+
 // number copies the bytes of a varint, for the functions that know its limits.
 func (s *stepper) number(p *[maxVarint]byte) []byte {
 	for i := range p {
@@ -185,6 +212,9 @@ func (s *stepper) number(p *[maxVarint]byte) []byte {
 }
 
 func (s *stepper) varint() int32 {
+	if v, n := varint(s.c.win); s.advance(n) {
+		return v
+	}
 	var p [maxVarint]byte
 	v, n := varint(s.number(&p))
 	s.failed = s.failed || n == 0
@@ -192,6 +222,9 @@ func (s *stepper) varint() int32 {
 }
 
 func (s *stepper) varlong() int64 {
+	if v, n := varlong(s.c.win); s.advance(n) {
+		return v
+	}
 	var p [maxVarint]byte
 	v, n := varlong(s.number(&p))
 	s.failed = s.failed || n == 0
@@ -199,27 +232,60 @@ func (s *stepper) varlong() int64 {
 }
 
 func (s *stepper) skip(n int64) {
-	if n > s.left {
-		s.failed = true
-	}
 	for n > 0 && !s.failed {
-		if len(s.c.win) == 0 && !s.c.refill() {
-			s.failed = true
-			return
-		}
-		m := min(n, int64(len(s.c.win)))
-		s.c.win = s.c.win[m:]
-		s.left -= m
-		n -= m
+		n -= int64(len(s.piece(n)))
 	}
 }
 
-// nullable skips a length and that many bytes. It reports whether the length was not null.
-func (s *stepper) nullable() bool {
-	length := s.varint()
-	if length < -1 {
+// piece reads up to n bytes, which the record must have. The result is valid until the next read.
+func (s *stepper) piece(n int64) []byte {
+	if n > s.left || (len(s.c.win) == 0 && !s.c.refill()) {
+		s.failed = true
+		return nil
+	}
+	p := s.c.win[:min(n, int64(len(s.c.win)))]
+	s.c.win = s.c.win[len(p):]
+	s.left -= int64(len(p))
+	return p
+}
+
+// gather appends the next n bytes to dst, which grows with the bytes that are there and not with n. Above
+// the limit it only skips them, to tell a large record from a wrong length.
+func (s *stepper) gather(dst []byte, n int64) []byte {
+	if in := s.c.in; in != nil && n > in.limits.MaxHeld {
+		s.skip(n)
+		if !s.failed {
+			in.err = errLargeRecord
+		}
 		s.failed = true
 	}
-	s.skip(int64(max(length, 0)))
-	return length >= 0
+	for n > 0 && !s.failed {
+		p := s.piece(n)
+		dst = append(dst, p...)
+		n -= int64(len(p))
+	}
+	return dst
+}
+
+// copyRest passes the rest of the record to d.
+func (s *stepper) copyRest(d *deflater) {
+	for s.left > 0 && !s.failed && d.err == nil {
+		d.put(s.piece(s.left))
+	}
+}
+
+// nullable reads a length and that many bytes, and returns nil for null. Without a buffer it skips the
+// bytes and returns an empty slice.
+func (s *stepper) nullable(buffer *[]byte) []byte {
+	length := int64(s.varint())
+	switch {
+	case length < 0:
+		s.failed = s.failed || length < -1
+		return nil
+	case buffer == nil || length == 0:
+		s.skip(length)
+		return []byte{}
+	}
+	*buffer = s.gather((*buffer)[:0], length)
+	return *buffer
 }

@@ -1,9 +1,6 @@
 package record
 
-import (
-	"errors"
-	"io"
-)
+import "io"
 
 // Decompress appends the content of src to dst. src is compressed like the records of a batch,
 // which is also the form of the metrics in PushTelemetry. Decompress stops and reports tooLarge
@@ -15,12 +12,12 @@ func Decompress(dst []byte, codec Codec, src []byte, maxRaw int64) (content []by
 		}
 		return append(dst, src...), false, nil
 	}
-	d := openInflater(codec, src, maxRaw)
+	d := openInflater(codec, src, Limits{MaxRaw: maxRaw})
 	defer d.close()
 	for window := d.next(); window != nil; window = d.next() {
 		dst = append(dst, window...)
 	}
-	if tooLarge = errors.Is(d.err, errRawTooLarge); tooLarge || d.err == io.EOF {
+	if tooLarge = d.err == errRawTooLarge || d.err == errWideFrame; tooLarge || d.err == io.EOF {
 		return dst, tooLarge, nil
 	}
 	return dst, false, d.err

@@ -1,7 +1,9 @@
 package record
 
 import (
+	"cmp"
 	"errors"
+	"math/bits"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
@@ -23,7 +25,7 @@ var errOutputTooLarge = errors.New("the output exceeds the limit")
 // encoder, and the output. The caller owns the output in the end.
 type deflater struct {
 	codec Codec
-	block []byte // bytes that are not compressed yet
+	block []byte // bytes that are not compressed yet; the capacity is the size of a block
 	out   output
 	err   error // the first error stays
 
@@ -48,14 +50,35 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-type codecLevel struct {
+// encoding selects an encoder.
+type encoding struct {
 	codec Codec
 	level int
+	span  int // bytes in an lz4 block or a zstd window; 0 means deflateBlock or zstdWindow
 }
 
-// deflaters has a pool for each codec and level in use, because encoders are large. Topics use few
+// encodingOf returns the encoding for a part of the records of b. Its matches reach as far as those of
+// b, because a batch of similar records would otherwise grow many times over.
+func encodingOf(b Batch) encoding {
+	e := encoding{codec: b.Codec()}
+	switch e.codec {
+	case LZ4:
+		var f lz4Frame
+		if _, ok := f.open(b.Records(), false); ok {
+			e.span = f.maxBlock
+		}
+	case Zstd:
+		if f, _, err := cutZstdFrame(b.Records()); err == nil {
+			window := min(max(min(f.window, f.mostRaw), zstdWindow), maxZstdWindow)
+			e.span = 1 << bits.Len64(uint64(window-1))
+		}
+	}
+	return e
+}
+
+// deflaters has a pool for each encoding in use, because encoders are large. Topics use few
 // levels.
-var deflaters sync.Map // codecLevel -> *sync.Pool
+var deflaters sync.Map // encoding -> *sync.Pool
 
 // DefaultLevel selects Kafka's default level of the codec.
 const DefaultLevel = 0
@@ -83,10 +106,11 @@ func normalized(codec Codec, level int) int {
 	return DefaultLevel
 }
 
-// newDeflater returns a deflater. Its output begins with room bytes, and has at most max bytes in
-// all. close returns it to its pool.
-func newDeflater(codec Codec, level, room, max int) (*deflater, error) {
-	key := codecLevel{codec, normalized(codec, level)}
+// newDeflater returns a deflater. It appends its output to dst, up to max bytes in all. close returns
+// it to its pool.
+func newDeflater(key encoding, dst []byte, max int) (*deflater, error) {
+	codec := key.codec
+	key.level = normalized(codec, key.level)
 	pool, ok := deflaters.Load(key)
 	if !ok {
 		pool, _ = deflaters.LoadOrStore(key, new(sync.Pool))
@@ -94,12 +118,12 @@ func newDeflater(codec Codec, level, room, max int) (*deflater, error) {
 	d, ok := pool.(*sync.Pool).Get().(*deflater)
 	if !ok {
 		d = &deflater{codec: codec, pooled: pool.(*sync.Pool), block: make([]byte, 0, deflateBlock)}
-		if err := d.encoder(key.level); err != nil {
+		if err := d.encoder(key.level, key.span); err != nil {
 			return nil, err
 		}
 	}
 	d.err, d.block = nil, d.block[:0]
-	d.out = output{b: make([]byte, room, room+deflateBlock/4), max: max}
+	d.out = output{b: dst, max: max}
 	switch codec {
 	case Gzip:
 		d.gzip.Reset(&d.out)
@@ -108,25 +132,28 @@ func newDeflater(codec Codec, level, room, max int) (*deflater, error) {
 	case Snappy:
 		d.out.b = appendSnappyHeader(d.out.b)
 	case LZ4:
-		d.out.b = appendLZ4Header(d.out.b)
+		d.out.b = appendLZ4Header(d.out.b, cap(d.block))
 	}
 	return d, nil
 }
 
 // encoder makes the encoder of the codec.
-func (d *deflater) encoder(level int) (err error) {
+func (d *deflater) encoder(level, span int) (err error) {
 	switch d.codec {
 	case None, Snappy:
 	case Gzip:
 		d.gzip, err = gzip.NewWriterLevel(nil, level)
 	case LZ4:
+		if span > deflateBlock {
+			d.block = make([]byte, 0, span)
+		}
 		if level != DefaultLevel {
 			d.lz4HC = &lz4.CompressorHC{Level: lz4.Level1 << (level - 1)}
 		}
 	case Zstd:
 		// The encoder works on the goroutine of the caller, one block at a time. So it can be
 		// dropped without a Close.
-		d.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(zstdWindow),
+		d.zstd, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(cmp.Or(span, zstdWindow)),
 			zstd.WithEncoderLevel(zstd.EncoderLevel(level)))
 	default:
 		err = errors.New("unknown codec")
@@ -137,9 +164,9 @@ func (d *deflater) encoder(level int) (err error) {
 // put compresses p and does not keep it.
 func (d *deflater) put(p []byte) {
 	for len(p) > 0 && d.err == nil {
-		n := min(len(p), deflateBlock-len(d.block))
+		n := min(len(p), cap(d.block)-len(d.block))
 		d.block, p = append(d.block, p[:n]...), p[n:]
-		if len(d.block) == deflateBlock {
+		if len(d.block) == cap(d.block) {
 			d.flush()
 		}
 	}

@@ -93,7 +93,7 @@ func TestMaxRawIsExact(t *testing.T) {
 	for _, codec := range codecs[1:] {
 		for _, b := range []Batch{bomb(codec, 100<<10), bomb(codec, 1<<20), wrapWith(t, codec, 600<<10)} {
 			raw := int64(0)
-			d := openInflater(b.Codec(), b.Records(), 0)
+			d := openInflater(b.Codec(), b.Records(), Limits{})
 			for p := d.next(); p != nil; p = d.next() {
 				raw += int64(len(p))
 			}

@@ -8,16 +8,15 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
-	"github.com/klauspost/compress/zstd"
 )
 
 const (
 	// windowSize is how much decompressed output is held at a time. Each window is dropped after it
-	// was read, so a batch of 64 MiB needs no more memory.
+	// was read, so a batch of 1 GiB needs no more memory.
 	windowSize = 256 << 10
 
-	// defaultMaxRaw limits the decompressed size of a batch if the caller sets no limit.
-	defaultMaxRaw = 64 << 20
+	// anyRatioRaw is the number of decompressed bytes that CheckOptions.MaxRatio does not count.
+	anyRatioRaw = 8 << 20
 
 	// keptOutput is the largest buffer that a pooled inflater keeps for codecs without streams.
 	keptOutput = 1<<20 + 64<<10
@@ -26,6 +25,11 @@ const (
 var (
 	errRawTooLarge = errors.New("decompressed records exceed the limit")
 	errBadBlock    = errors.New("corrupt compressed records")
+
+	// These errors name what exceeds Limits.MaxHeld.
+	errLargeRecord = errors.New("a record")
+	errLargeBlock  = errors.New("a block")
+	errWideFrame   = errors.New("a frame with a window above 8 MiB")
 )
 
 // inflater decompresses the records of one batch, one window at a time. Inflaters are pooled
@@ -34,17 +38,22 @@ type inflater struct {
 	codec  Codec
 	src    []byte // compressed bytes that are not read yet
 	raw    int64  // bytes decompressed so far
-	maxRaw int64
+	limits Limits
 	begun  bool
 	err    error // the first error stays; io.EOF after the last window
+
+	// admits means that the batch is a producer's. It is then refused if any reader might have to hold
+	// more than limits.MaxHeld, even though the check itself holds less.
+	admits   bool
+	size     int   // compressed bytes in all
+	maxRatio int64 // see CheckOptions.MaxRatio
 
 	buf  []byte // windowSize bytes, allocated at the first use
 	held []byte // output of a block that must be decoded whole and does not fit into buf
 
 	in      bytes.Reader // src for the stream decoders
 	gzip    *gzip.Reader
-	zstd    *zstd.Decoder
-	stream  bool // zstd: a stream decoder is in use
+	zstd    zstdStream
 	lz4     lz4Frame
 	anySum  bool // lz4: do not check the checksum of the frame header
 	framed  bool // snappy: the block has snappy-java's framing
@@ -54,17 +63,16 @@ type inflater struct {
 var inflaters = sync.Pool{New: func() any { return new(inflater) }}
 
 // openInflater returns an inflater for the compressed bytes in src. close returns it to the pool.
-func openInflater(codec Codec, src []byte, maxRaw int64) *inflater {
+func openInflater(codec Codec, src []byte, l Limits) *inflater {
 	d := inflaters.Get().(*inflater)
 	d.codec = codec
 	d.src = src
 	d.raw = 0
-	d.maxRaw = maxRaw
-	if d.maxRaw <= 0 {
-		d.maxRaw = defaultMaxRaw
-	}
+	d.limits = l.withDefaults()
+	d.admits = false
+	d.size = len(src)
+	d.maxRatio = 0
 	d.begun = false
-	d.stream = false
 	d.oneShot = false
 	d.anySum = false
 	d.framed = false
@@ -78,11 +86,8 @@ func openInflater(codec Codec, src []byte, maxRaw int64) *inflater {
 func (d *inflater) close() {
 	d.src = nil
 	d.in.Reset(nil)
-	if d.stream {
-		// This drops the reference to the batch. The decoder can be used again whatever Reset
-		// returns.
-		_ = d.zstd.Reset(nil)
-	}
+	d.zstd.stop()
+	d.zstd.frame.bytes = nil
 	if cap(d.held) > keptOutput {
 		d.held = nil
 	}
@@ -115,8 +120,12 @@ func (d *inflater) next() []byte {
 			continue
 		}
 		d.raw += int64(len(p))
-		if d.raw > d.maxRaw {
+		if d.raw > d.limits.MaxRaw {
 			d.err = errRawTooLarge
+			break
+		}
+		if d.maxRatio > 0 && d.raw-anyRatioRaw > d.maxRatio*int64(d.size-len(d.src)-d.in.Len()) {
+			d.err = ErrSlow
 			break
 		}
 		return p
@@ -127,6 +136,7 @@ func (d *inflater) next() []byte {
 func (d *inflater) nextGzip() []byte {
 	if !d.begun {
 		d.in.Reset(d.src)
+		d.src = nil
 		if d.gzip == nil {
 			d.gzip = new(gzip.Reader)
 		}
@@ -152,7 +162,7 @@ func gzipLooksSmall(src []byte) bool {
 
 // read fills the window from a stream. It stops as soon as the output exceeds the limit.
 func (d *inflater) read(r io.Reader) []byte {
-	n, room := 0, int(min(int64(len(d.buf)-1), d.maxRaw-d.raw))+1
+	n, room := 0, int(min(int64(len(d.buf)-1), d.limits.MaxRaw-d.raw))+1
 	for n < room && d.err == nil {
 		var m int
 		m, d.err = r.Read(d.buf[n:room])
@@ -183,7 +193,7 @@ func (b Batch) RawSize(l Limits) (int64, error) {
 	if b.Codec() == None {
 		return int64(len(b.Records())), nil
 	}
-	d := openInflater(b.Codec(), b.Records(), l.MaxRaw)
+	d := openInflater(b.Codec(), b.Records(), l)
 	defer d.close()
 	for d.next() != nil {
 	}

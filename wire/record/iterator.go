@@ -2,11 +2,6 @@ package record
 
 import "slices"
 
-// Limits limit the memory and time for one batch. The zero value selects the defaults.
-type Limits struct {
-	MaxRaw int64 // decompressed bytes of the batch; 0 means 64 MiB
-}
-
 // Iterator walks through the records of one batch, through whatever codec:
 //
 //	it := record.NewIterator(b, record.Limits{})
@@ -22,9 +17,9 @@ type Iterator struct {
 	cur     cursor
 	read    int32 // records read so far
 	record  Record
-	raw     []byte   // the current record without its length
+	skims   bool     // see Batch.Skim
 	headers []Header // used again for each record
-	whole   []byte   // a record that continues in the next window
+	whole   []byte   // a record that continues in the next window, or its key
 	err     error
 }
 
@@ -43,17 +38,24 @@ func (it *Iterator) Reset(b Batch, l Limits) {
 	it.read = 0
 	it.err = nil
 	it.record = Record{}
-	if b.Codec() == None {
-		it.cur = cursor{win: b.Records()}
-	} else {
-		it.cur = cursor{in: openInflater(b.Codec(), b.Records(), l.MaxRaw)}
-	}
+	it.cur = openCursor(b, l)
 }
 
 // Iterate calls f for each record until f returns an error, and returns that error. The bytes of
 // the record are valid only during the call.
 func (b Batch) Iterate(l Limits, f func(Record) error) error {
 	var it Iterator
+	return it.each(b, l, f)
+}
+
+// Skim is Iterate for a caller that needs neither values nor headers. It checks them without holding
+// them, so their size does not count towards l.MaxHeld. Each Value is nil or empty, and Headers is nil.
+func (b Batch) Skim(l Limits, f func(Record) error) error {
+	it := Iterator{skims: true}
+	return it.each(b, l, f)
+}
+
+func (it *Iterator) each(b Batch, l Limits, f func(Record) error) error {
 	it.Reset(b, l)
 	defer it.Close()
 	for it.Next() {
@@ -76,9 +78,13 @@ func (it *Iterator) Next() bool {
 		it.batch = nil
 		return false
 	}
-	body, why := it.body()
 	var f fields
-	if why == "" {
+	var body []byte
+	var why string
+	if it.skims {
+		why = it.cur.skim(&f, &it.whole)
+		f.value, f.headerCount = f.value[:0:0], 0
+	} else if body, why = it.body(); why == "" {
 		why = parse(body, &f)
 	}
 	if why != "" {
@@ -86,7 +92,6 @@ func (it *Iterator) Next() bool {
 		return false
 	}
 	it.read++
-	it.raw = body
 	it.headers = f.appendHeaders(it.headers[:0])
 	it.record = Record{
 		Offset:    it.batch.BaseOffset() + int64(f.offsetDelta),
@@ -124,16 +129,9 @@ func (it *Iterator) body() (p []byte, why string) {
 		p, c.win = c.win[:length:length], c.win[length:]
 		return p, ""
 	}
-	// The buffer grows with the bytes that are there, not with the length that the record declares.
-	it.whole = append(it.whole[:0], c.win...)
-	c.win = nil
-	for len(it.whole) < int(length) {
-		if !c.refill() {
-			return nil, "record longer than the batch"
-		}
-		m := min(int(length)-len(it.whole), len(c.win))
-		it.whole = append(it.whole, c.win[:m]...)
-		c.win = c.win[m:]
+	s := stepper{c: c, left: int64(length)}
+	if it.whole = s.gather(it.whole[:0], s.left); s.failed {
+		return nil, "record longer than the batch"
 	}
 	return it.whole, ""
 }
@@ -148,12 +146,9 @@ func (it *Iterator) Err() error { return it.err }
 
 // Close returns buffers and decoders to their pools. The iterator can be used again after Reset.
 func (it *Iterator) Close() {
-	if it.cur.in != nil {
-		it.cur.in.close()
-	}
+	it.cur.close()
 	it.cur = cursor{}
 	it.batch = nil
-	it.raw = nil
 	if cap(it.whole) > keptOutput {
 		it.whole = nil
 	}

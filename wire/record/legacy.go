@@ -227,7 +227,8 @@ func (b LegacyBatch) Inner(l Limits, f func(inner LegacyBatch) error) error {
 	if !ok || value == nil || b.Codec() > LZ4 {
 		return refuse(codeInvalidRecord, "entry at offset %d has no message set that is compressed with %s", b.LastOffset(), b.Codec())
 	}
-	d := openInflater(b.Codec(), value, l.MaxRaw)
+	// An Upgrader holds all records of an entry, and every reader must agree with it on the limit.
+	d := openInflater(b.Codec(), value, Limits{MaxRaw: l.withDefaults().MaxHeld})
 	defer d.close()
 	d.anySum = b.Magic() == 0 // Kafka wrote a wrong checksum of the frame header in format 0
 	g := gatherer{c: cursor{in: d}}

@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"io"
+	"math/bits"
 	"slices"
 
 	"github.com/pierrec/lz4/v4"
@@ -173,7 +174,7 @@ func lz4OnlyBlock(p []byte, limit int) []byte {
 // onlyLZ4 decodes the result of lz4OnlyBlock as the last window. It returns nil if the block is
 // damaged, or has more than limit raw bytes. limit is at most the smallest size of a block.
 func (d *inflater) onlyLZ4(block []byte, limit int64) []byte {
-	n, err := lz4.UncompressBlock(block, d.buf[:min(limit, d.maxRaw)])
+	n, err := lz4.UncompressBlock(block, d.buf[:min(limit, d.limits.MaxRaw)])
 	if err != nil {
 		return nil
 	}
@@ -321,7 +322,7 @@ func lz4Cheap(p []byte, limit int) bool {
 // appendLZ4 appends p as one frame of independent blocks of 64 KiB without checksums, like the Java
 // client.
 func appendLZ4(dst, p []byte, c *lz4.Compressor) []byte {
-	dst = appendLZ4Header(dst)
+	dst = appendLZ4Header(dst, lz4Block)
 	for len(p) > 0 {
 		n := min(len(p), lz4Block)
 		dst, p = appendLZ4Block(dst, p[:n], c.CompressBlock), p[n:]
@@ -329,10 +330,11 @@ func appendLZ4(dst, p []byte, c *lz4.Compressor) []byte {
 	return appendLZ4End(dst)
 }
 
-func appendLZ4Header(dst []byte) []byte {
+// appendLZ4Header begins a frame. maxBlock is one of the four block sizes of the format.
+func appendLZ4Header(dst []byte, maxBlock int) []byte {
 	at := len(dst)
 	dst = binary.LittleEndian.AppendUint32(dst, lz4Magic)
-	dst = append(dst, 0x60, 0x40)
+	dst = append(dst, 0x60, byte(bits.TrailingZeros(uint(maxBlock))-8)/2<<4)
 	return append(dst, byte(xxh32(dst[at+4:])>>8))
 }
 

@@ -11,6 +11,7 @@ type RecompressOptions struct {
 	Level    int   // Kafka's number for the codec, or DefaultLevel
 	MaxBytes int   // limit for the new batch; 0 means no limit
 	MaxRaw   int64 // limit for the decompressed records; 0 means 64 MiB
+	MaxHeld  int64 // see Limits
 
 	// OneTime gives all records the same time. A producer that sets LogAppendTime means that, and
 	// Check removes the attribute.
@@ -31,7 +32,7 @@ func (b Batch) Recompress(o RecompressOptions) (Batch, error) {
 	if limit <= 0 {
 		limit = 1<<31 - 1
 	}
-	d, err := newDeflater(o.Codec, o.Level, HeaderSize, limit)
+	d, err := newDeflater(encoding{codec: o.Codec, level: o.Level}, make([]byte, HeaderSize, HeaderSize+deflateBlock/4), limit)
 	if err != nil {
 		return nil, refuse(codeInvalidRecord, "%s: %v", o.Codec, err)
 	}
@@ -68,11 +69,8 @@ func (b Batch) tooLarge(o RecompressOptions) error {
 // copyRecords passes every record to d. It returns the time of the first record, which is the base
 // of the others.
 func (b Batch) copyRecords(d *deflater, o *RecompressOptions) (base int64, err error) {
-	c := cursor{win: b.Records()}
-	if b.Codec() != None {
-		c = cursor{in: openInflater(b.Codec(), b.Records(), o.MaxRaw)}
-		defer c.in.close()
-	}
+	c := openCursor(b, Limits{MaxRaw: o.MaxRaw, MaxHeld: o.MaxHeld})
+	defer c.close()
 	count := b.Count()
 	for i := range count {
 		if len(c.win) == 0 && !c.refill() {
@@ -96,16 +94,7 @@ func (b Batch) copyRecords(d *deflater, o *RecompressOptions) (base int64, err e
 		p = binary.AppendVarint(append(p, 0), delta)
 		p = binary.AppendVarint(p, int64(i))
 		d.put(p)
-		for s.left > 0 && !s.failed {
-			if len(c.win) == 0 && !c.refill() {
-				s.failed = true
-				break
-			}
-			n := min(s.left, int64(len(c.win)))
-			d.put(c.win[:n])
-			c.win = c.win[n:]
-			s.left -= n
-		}
+		s.copyRest(d)
 		switch {
 		case errors.Is(d.err, errOutputTooLarge):
 			return 0, b.tooLarge(*o)

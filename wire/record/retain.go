@@ -2,9 +2,9 @@ package record
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
-	"slices"
 )
 
 // NoHorizon is the delete horizon of a batch without one.
@@ -27,6 +27,7 @@ type RetainOptions struct {
 	Marker    bool  // a control batch whose transaction has no other batch left
 	KeepEmpty bool  // keep the header if no record stays
 	MaxRaw    int64 // limit for the decompressed records in bytes; 0 means 64 MiB
+	MaxHeld   int64 // see Limits; it also limits by how much a batch may grow
 }
 
 // Retained has the numbers of records that Retain has read and kept.
@@ -37,17 +38,22 @@ type Retained struct {
 // Retainer makes new batches with a part of the records, for compaction. Base and last offset,
 // producer ID, producer epoch, sequence, leader epoch, codec and timestamps stay the same. It keeps
 // its buffers. The zero value is ready for use.
+//
+// It reads a batch twice: first the keys, to decide which records stay, and then these records, which it
+// streams into the encoder. A batch of up to keptRecords bytes is decompressed only once.
 type Retainer struct {
-	it   Iterator
-	kept []byte  // the records that stay, with their lengths
-	w    Builder // only the encoders of the builder are used
+	it    Iterator
+	plain Batch    // the batch without its compression
+	stays []uint64 // a bit for each record
 }
 
 // Retain appends the remaining part of b to dst: b itself if all records stay, and nothing if none
 // does. It calls keep for every record. The bytes of the record are valid only during that call.
 // The batch must have passed CheckHeader.
 func (r *Retainer) Retain(dst []byte, b Batch, o RetainOptions, keep func(offset int64, key []byte, hasValue bool) bool) (out []byte, n Retained, err error) {
-	tombstone, largest, err := r.sift(b, o.MaxRaw, &n, keep)
+	limits := Limits{MaxRaw: o.MaxRaw, MaxHeld: o.MaxHeld}.withDefaults()
+	source := r.decompressed(b, limits)
+	tombstone, largest, err := r.sift(source, limits, &n, keep)
 	if err != nil {
 		return dst, n, err
 	}
@@ -68,73 +74,109 @@ func (r *Retainer) Retain(dst []byte, b Batch, o RetainOptions, keep func(offset
 	if b.LogAppendTime() {
 		largest = b.MaxTimestamp()
 	}
-	out, err = r.rebuild(dst, b, n.Kept, horizon, largest)
-	if cap(r.kept) > keptRecords {
-		r.kept, r.w.records = nil, nil // do not keep the buffers of one large batch for ever
-	}
+	out, err = r.rebuild(dst, b, source, limits, n.Kept, horizon, largest)
 	return out, n, err
 }
 
+// keptRecords is the size of the largest buffer for decompressed records that is used again.
 const keptRecords = 4 << 20
 
-// sift reads the records and copies those that stay.
+// decompressed returns a small batch without its compression, and any other batch as it is. Only the
+// records and the timestamps of the result are valid.
+func (r *Retainer) decompressed(b Batch, l Limits) Batch {
+	if b.Codec() == None {
+		return b
+	}
+	plain, tooLarge, err := Decompress(append(r.plain[:0], b[:HeaderSize]...), b.Codec(), b.Records(), min(keptRecords, l.MaxRaw))
+	r.plain = plain
+	if tooLarge || err != nil {
+		return b // sift reports the error
+	}
+	plain[atAttributes+1] &^= codecMask
+	return plain
+}
+
+// sift reads the records and notes those that stay.
 func (r *Retainer) sift(
-	b Batch, maxRaw int64, n *Retained, keep func(offset int64, key []byte, hasValue bool) bool,
+	b Batch, l Limits, n *Retained, keep func(offset int64, key []byte, hasValue bool) bool,
 ) (tombstone bool, largest int64, err error) {
-	r.kept, largest = r.kept[:0], NoTimestamp
+	r.stays, largest = r.stays[:0], NoTimestamp
 	it := &r.it
-	it.Reset(b, Limits{MaxRaw: maxRaw})
+	it.skims = true
+	it.Reset(b, l)
 	defer it.Close()
-	for it.Next() {
+	for ; it.Next(); n.Read++ {
+		if n.Read%64 == 0 {
+			r.stays = append(r.stays, 0)
+		}
 		rec := &it.record
-		n.Read++
 		if !keep(rec.Offset, rec.Key, rec.Value != nil) {
 			continue
 		}
 		n.Kept++
 		tombstone = tombstone || rec.Value == nil
 		largest = max(largest, rec.Timestamp)
-		r.kept = binary.AppendVarint(r.kept, int64(len(it.raw)))
-		r.kept = append(r.kept, it.raw...)
+		r.stays[n.Read/64] |= 1 << (n.Read % 64)
 	}
 	return tombstone, largest, it.Err()
 }
 
-// rebuild writes a batch with the records in kept. Their timestamps become relative to the horizon
-// or, without one, to the first of them.
-func (r *Retainer) rebuild(dst []byte, b Batch, count int, horizon, largest int64) ([]byte, error) {
-	records := r.w.records[:0]
+// copyKept passes the count records that stay to d. Their timestamps become relative to base, which is
+// the horizon or, without one, the timestamp of the first of them.
+func (r *Retainer) copyKept(d *deflater, b Batch, l Limits, count int, horizon int64) (base int64, err error) {
+	c := openCursor(b, l)
+	defer c.close()
 	base, known := horizon, horizon != NoHorizon
-	for p := r.kept; len(p) > 0; {
-		length, n := varint(p)
-		body := p[n : n+int(length)]
-		p = p[n+int(length):]
-		delta, m := varlong(body[1:])
-		timestamp := b.BaseTimestamp() + delta
-		if b.LogAppendTime() {
-			timestamp = b.MaxTimestamp()
+	for i := 0; count > 0 && d.err == nil; i++ {
+		s := stepper{c: &c, left: maxVarint}
+		length := s.varint()
+		s.left = int64(length)
+		if r.stays[i/64]>>(i%64)&1 != 0 {
+			attributes := s.byte()
+			timestamp := b.BaseTimestamp() + s.varlong()
+			if b.LogAppendTime() {
+				timestamp = b.MaxTimestamp()
+			}
+			if !known {
+				base, known = timestamp, true
+			}
+			var head [1 + 2*maxVarint]byte
+			p := binary.AppendVarint(head[:0], 1+int64(varintSize(timestamp-base))+s.left)
+			d.put(binary.AppendVarint(append(p, attributes), timestamp-base))
+			s.copyRest(d)
+			count--
+		} else {
+			s.skip(s.left)
 		}
-		if !known {
-			base, known = timestamp, true
+		if s.failed {
+			return 0, b.unreadable(&c, int32(i), "record longer than the batch")
 		}
-		rest := body[1+m:]
-		delta = timestamp - base
-		records = binary.AppendVarint(records, int64(1+varintSize(delta)+len(rest)))
-		records = append(records, body[0])
-		records = binary.AppendVarint(records, delta)
-		records = append(records, rest...)
 	}
-	r.w.records = records
-	r.w.o.Codec = b.Codec()
-	at := len(dst)
-	dst = slices.Grow(dst, HeaderSize+len(records))[:at+HeaderSize]
-	dst, err := r.w.compress(dst)
-	if err == nil && len(dst)-at > math.MaxInt32 {
-		err = fmt.Errorf("batch larger than 2 GiB")
+	return base, nil
+}
+
+// rebuild appends a batch like b with the records of source that stay.
+func (r *Retainer) rebuild(dst []byte, b, source Batch, l Limits, count int, horizon, largest int64) ([]byte, error) {
+	at, most := len(dst), int64(math.MaxInt32)
+	if b.Codec() != None {
+		most = min(most, int64(len(b))+max(l.MaxHeld, maxZstdWindow))
 	}
+	d, err := newDeflater(encodingOf(b), append(dst, make([]byte, HeaderSize)...), at+int(most))
 	if err != nil {
-		return dst[:at], fmt.Errorf("record: %s: %w", b.Codec(), err)
+		return dst, fmt.Errorf("record: %s: %w", b.Codec(), err)
 	}
+	defer d.close()
+	base, err := r.copyKept(d, source, l, count, horizon)
+	if err != nil {
+		return dst, err
+	}
+	longer, err := d.finish()
+	if errors.Is(err, errOutputTooLarge) {
+		return dst, refuse(codeMessageTooLarge, "%s: the remaining records take more than %d bytes after compression", b.Codec(), most)
+	} else if err != nil {
+		return dst, fmt.Errorf("record: %s: %w", b.Codec(), err)
+	}
+	dst = longer
 	attributes := b.Attributes() & knownAttributes &^ attrDeleteHorizon
 	if horizon != NoHorizon {
 		attributes |= attrDeleteHorizon

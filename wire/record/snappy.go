@@ -42,17 +42,19 @@ func (d *inflater) nextSnappy() []byte {
 		d.err = errBadBlock
 		return nil
 	}
-	if int64(raw) > d.maxRaw-d.raw {
-		d.err = errRawTooLarge
-		return nil
-	}
 	// The scan checks the length before memory is allocated for it. It also refuses the repeated
 	// offsets of s2, which the decoder accepts although they are not part of snappy.
 	if !snappyScan(body, raw) {
 		d.err = errBadBlock
 		return nil
 	}
-	if raw == 0 {
+	switch {
+	case int64(raw) > d.limits.MaxRaw-d.raw:
+		d.err = errRawTooLarge
+	case int64(raw) > d.limits.MaxHeld:
+		d.err = errLargeBlock
+	}
+	if raw == 0 || d.err != nil {
 		return nil
 	}
 	p, err := s2.Decode(d.hold(raw), block)

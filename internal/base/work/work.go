@@ -24,6 +24,9 @@ type Pools struct {
 	// Check computes for producers and consumers: checks of batches, logins, coordinators. Its jobs take
 	// about a millisecond at most. Larger ones go to Large, so that a small job never waits for them.
 	Check, Large Pool
+	// Huge checks the batches that expand to far more than their size, which can take seconds. It has one
+	// goroutine, so that they take one processor and the memory of one check.
+	Huge Pool
 	// Admin computes for administration. It has one goroutine for two processors, so that it never takes
 	// them all. Its jobs must not wait for a disk, another node or each other.
 	Admin      Pool
@@ -44,6 +47,7 @@ func NewPools() *Pools {
 	w.Background.max = 1024
 	w.Check.max = sleep.Cores()
 	w.Large.max = sleep.Cores()
+	w.Huge.max = 1
 	w.Admin.max = max(1, sleep.Cores()/2)
 	w.AdminLarge.init(&w.Admin)
 	w.AdminIO.max = 16
@@ -55,7 +59,7 @@ func NewPools() *Pools {
 // Jobs give jobs to other pools, and may hold locks that these jobs need. So no pool ends before
 // all of them are idle.
 func (w *Pools) Stop() {
-	pools := [...]*Pool{&w.Admin, &w.AdminIO, &w.Check, &w.Large, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
+	pools := [...]*Pool{&w.Admin, &w.AdminIO, &w.Check, &w.Large, &w.Huge, &w.Cold, &w.Flush, &w.Rest, &w.Background, &w.Files}
 	for given := uint64(0); ; {
 		now := uint64(0)
 		for _, p := range pools {

@@ -460,6 +460,9 @@ func (d *dumping) records(e *inspect.Entry, dir string) error {
 		}
 		return d.write(one)
 	})
+	if record.IsTooLarge(err) { // this is no damage
+		return fmt.Errorf("%s: the batch at offset %d is too large to be shown; start the dump at offset %d: %w", dir, b.BaseOffset(), b.NextOffset(), err)
+	}
 	if e := new(record.CheckError); errors.As(err, &e) {
 		d.noteDamage(position, false, fmt.Errorf("%s: the batch at offset %d cannot be read: %w", dir, b.BaseOffset(), err))
 		return nil // the next batch may be readable

@@ -134,6 +134,9 @@ func planRepair(ctx context.Context, list []engine.Folder) (*repairPlan, error) 
 		if len(c.Unread) > 0 {
 			return nil, c.Unread[0]
 		}
+		if err := c.Unchecked(); err != nil {
+			cli.Tell("note: %s: %v; the repair keeps such batches", cli.Printable(c.Folder.Name), err)
+		}
 		if len(c.Damages) > 0 {
 			dir := filepath.Dir(list[i].Path)
 			if images[dir] == nil {

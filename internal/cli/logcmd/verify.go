@@ -3,7 +3,6 @@
 package logcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -92,7 +91,7 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 		if err != nil {
 			return err
 		}
-		var missed unread
+		var missed, tooLarge unread
 		for _, r := range results {
 			switch {
 			case r.Err != nil:
@@ -102,6 +101,9 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 				fmt.Fprintf(os.Stderr, "note: the broker has deleted or moved %s, so it was not checked\n", cli.Printable(r.Folder.Name))
 			default:
 				missed.add(&r.Folder, r.Checked.Unread...)
+				if err := r.Checked.Unchecked(); err != nil {
+					tooLarge.add(&r.Folder, err)
+				}
 				document.add(r.Checked)
 			}
 		}
@@ -111,11 +113,19 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 		if err := document.addJournals(list); err != nil {
 			return err
 		}
-		document.Unread = client.EmptyIfNil(missed.list)
-		if err := document.print(*output); err != nil || len(document.Damages) == 0 {
-			return cmp.Or(err, missed.failure())
+		document.Unread = client.EmptyIfNil(slices.Concat(missed.list, tooLarge.list))
+		if err := document.print(*output); err != nil {
+			return err
 		}
-		for _, one := range missed.list {
+		if len(document.Damages) == 0 {
+			missed.list = document.Unread
+			if missed.partitions == 0 && len(tooLarge.list) > 0 {
+				return cli.NewFailure(cli.ExitFailed, "unreadable", strings.Join(tooLarge.list, "; "),
+					"this is no damage, and nothing needs a repair; millrace log dump reads larger batches")
+			}
+			return missed.failure()
+		}
+		for _, one := range document.Unread {
 			fmt.Fprintln(os.Stderr, "note: not checked: "+one)
 		}
 		hint := "to see which records can be saved, run millrace log repair; it changes nothing until you confirm"

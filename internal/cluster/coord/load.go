@@ -307,7 +307,7 @@ func (l *loader) replayBatches(r *replica.ReadResult) error {
 	for rest := l.buf[:n]; ; {
 		var b record.Batch
 		// Offsets that were committed to a Kafka before 0.11 may lie in older formats.
-		if b, rest, err = l.upgrader.Next(rest, record.Limits{}); err == io.EOF || err == io.ErrUnexpectedEOF {
+		if b, rest, err = l.upgrader.Next(rest, l.s.partition.Log().Limits()); err == io.EOF || err == io.ErrUnexpectedEOF {
 			return nil
 		} else if err != nil {
 			return err
@@ -333,7 +333,7 @@ func (l *loader) replayBatch(b record.Batch) error {
 	if b.Transactional() {
 		producerID = b.ProducerID()
 	}
-	l.iterator.Reset(b, record.Limits{})
+	l.iterator.Reset(b, l.s.partition.Log().Limits())
 	defer l.iterator.Close()
 	for l.iterator.Next() {
 		r := l.iterator.Record()

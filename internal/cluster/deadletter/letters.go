@@ -113,7 +113,7 @@ func (b *batcher) copyNext() (more bool, err error) {
 	got.Slice.Release()
 	var upgrader record.Upgrader
 	for b.added < len(b.letters) {
-		batch, rest, err := upgrader.Next(data, record.Limits{})
+		batch, rest, err := upgrader.Next(data, source.Log().Limits())
 		if err != nil || batch.CheckHeader() != nil {
 			break
 		}
@@ -134,7 +134,7 @@ func (b *batcher) copyFrom(batch record.Batch) error {
 	if !due(batch.LastOffset()) {
 		return nil
 	}
-	it := record.NewIterator(batch, record.Limits{})
+	it := record.NewIterator(batch, b.job.Source.Log().Limits())
 	defer it.Close()
 	for due(batch.LastOffset()) {
 		r := record.Record{Offset: batch.LastOffset()}

@@ -210,7 +210,7 @@ func (l *replay) applyBatches(rest []byte) (err error) {
 	var it record.Iterator
 	for {
 		var b record.Batch
-		if b, rest, err = upgrader.Next(rest, record.Limits{}); err == io.EOF || err == io.ErrUnexpectedEOF {
+		if b, rest, err = upgrader.Next(rest, l.partition.Log().Limits()); err == io.EOF || err == io.ErrUnexpectedEOF {
 			return nil
 		} else if err != nil {
 			return err
@@ -226,7 +226,7 @@ func (l *replay) applyBatches(rest []byte) (err error) {
 }
 
 func (l *replay) applyBatch(it *record.Iterator, b record.Batch) {
-	it.Reset(b, record.Limits{})
+	it.Reset(b, l.partition.Log().Limits())
 	defer it.Close()
 	for next := l.next.Load(); it.Next(); {
 		if r := it.Record(); r.Offset >= next {

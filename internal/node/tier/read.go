@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/segment"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // The methods in this file implement replica.Remote.
@@ -222,7 +223,7 @@ func (c *cache) FindTime(p *replica.Partition, l *meta.RemoteList, i int, timest
 		var found remote.Found
 		var ok bool
 		err = c.search(h, func(batches []byte) (_ bool, err error) {
-			found, ok, err = remote.FindTime(batches, timestamp, from)
+			found, ok, err = remote.FindTime(batches, timestamp, from, p.Log().Limits())
 			return ok, err
 		})
 		if err != nil {
@@ -256,7 +257,7 @@ func (c *cache) largestTimestamp(p *replica.Partition, l *meta.RemoteList, i int
 		return largest, err
 	}
 	err = c.search(h, func(batches []byte) (_ bool, err error) {
-		largest, err = remote.LargestTimestamp(batches, largest, l.Start)
+		largest, err = remote.LargestTimestamp(batches, largest, l.Start, p.Log().Limits())
 		return false, err
 	})
 	return largest, err
@@ -288,6 +289,10 @@ func (c *cache) search(h held, f func(batches []byte) (done bool, err error)) (e
 	if isLost(err) { // the checksum was right, so a new download would not help
 		h.whole.Release()
 		return unreadable(err)
+	}
+	if record.IsTooLarge(err) { // the part itself is good
+		h.whole.Release()
+		return err
 	}
 	return c.release(h, err)
 }

@@ -171,7 +171,7 @@ func inRecords(s vfs.Slice, b record.Batch, offset int64) (timestamp, next int64
 	if _, err := s.ReadAt(b, 0); err != nil && err != io.EOF {
 		return first, -1
 	}
-	err := b.Iterate(record.Limits{MaxRaw: largestRaw}, func(r record.Record) error {
+	err := b.Skim(record.Limits{MaxRaw: largestRaw}, func(r record.Record) error {
 		if r.Offset < offset {
 			return nil
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"sync"
 
@@ -141,7 +142,7 @@ func yieldBatch(b fetch.Batch, from int64, yield func(entry, error) bool) bool {
 	if b.Control() || b.Aborted {
 		return true
 	}
-	records := record.NewIterator(b.Batch, record.Limits{})
+	records := record.NewIterator(b.Batch, record.LimitsFor(math.MaxInt32))
 	defer records.Close()
 	for offset := b.BaseOffset(); records.Next(); offset++ {
 		e := entry{records.Record(), b.Batch}
@@ -173,7 +174,7 @@ func (p partition) fetch(ctx context.Context, offset int64) (batches []fetch.Bat
 		if err := kerr.ErrorForCode(found.ErrorCode); err != nil {
 			return err
 		}
-		batches, err = fetch.WithOutcomes(found, record.Limits{})
+		batches, err = fetch.WithOutcomes(found, record.LimitsFor(math.MaxInt32))
 		batches = slices.DeleteFunc(batches, func(b fetch.Batch) bool { return b.NextOffset() <= offset })
 		if err == nil && len(batches) == 0 {
 			return fmt.Errorf("offset %d belongs to an open transaction, or is not replicated yet", offset)

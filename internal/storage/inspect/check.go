@@ -17,7 +17,10 @@ func CheckLog(ctx context.Context, fs vfs.FS, path string, read func(n int64)) e
 			}
 			e, rest, err := next(p)
 			if err == nil && e.Old != nil {
-				err = e.readable() // a client that knows only format 2 gets it converted
+				// A client that knows only format 2 gets the entry converted.
+				if err = e.check(); isReadable(err) {
+					err = nil
+				}
 			} else if err == nil {
 				err = e.Header.CheckHeader()
 			}

@@ -139,7 +139,7 @@ func mendFlip(b record.Batch) (patch, string, bool) {
 	}
 	c := patch{at, []byte{b[at] ^ mask}}
 	mended := patched(b, c)
-	if readable(mended) != nil {
+	if !isReadable(checkRecords(mended)) {
 		return patch{}, "", false
 	}
 	return c, fmt.Sprintf("bit %d of byte %d of the batch is wrong", bits.TrailingZeros8(mask), at), true
@@ -153,7 +153,7 @@ func mendHeader(p []byte) (patch, string, bool) {
 	}
 	fixed := binary.BigEndian.AppendUint32(nil, uint32(len(p)-overhead))
 	fixed = append(append(fixed, p[epochAt:magicAt]...), 2)
-	if readable(patched(p, patch{lengthAt, fixed})) != nil {
+	if !isReadable(checkRecords(patched(p, patch{lengthAt, fixed}))) {
 		return patch{}, "", false
 	}
 	return patch{lengthAt, fixed}, fmt.Sprintf("the header says length %d, format %d; the checksum fits length %d, format 2",

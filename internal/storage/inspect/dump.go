@@ -234,7 +234,7 @@ func compatOld(w *bufio.Writer, e *Entry) error {
 	sums := []sum{{e.Old.CRC(), e.Sound()}}
 	if e.Old.Codec() != record.None {
 		sums = sums[:0]
-		if err := e.Old.Inner(record.Limits{}, func(b record.LegacyBatch) error {
+		if err := e.Old.Inner(dumpLimits, func(b record.LegacyBatch) error {
 			sums = append(sums, sum{b.CRC(), b.CheckSum() == nil})
 			return nil
 		}); err != nil {

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"encoding/binary"
+	"math"
 
 	"github.com/millrace/millrace/wire/record"
 )
@@ -15,6 +16,14 @@ type Entry struct {
 	Old      record.LegacyBatch // nil in format 2
 	Position int64
 }
+
+// The tools do not know the settings of a topic. A check goes as far as a topic with a max.message.bytes
+// of 128 MiB allows, which is above the default limit for a request. A dump needs the records, so it
+// reads whatever any topic may have accepted.
+var (
+	checkLimits = record.LimitsFor(128 << 20)
+	dumpLimits  = record.LimitsFor(math.MaxInt32)
+)
 
 // next reads the entry at the start of p. It returns the errors of record.Next.
 func next(p []byte) (e Entry, rest []byte, err error) {
@@ -44,7 +53,7 @@ func headerOf(old record.LegacyBatch) record.Batch {
 	count := 0
 	earliest := old.MaxTimestamp()
 	// The caller checks the records where it needs them.
-	_ = old.Iterate(record.Limits{}, func(r record.Record) error {
+	_ = old.Iterate(checkLimits, func(r record.Record) error {
 		if count == 0 {
 			first, earliest = r.Offset, r.Timestamp
 		}
@@ -81,18 +90,18 @@ func (e *Entry) Sound() bool {
 // Records calls f for each record. It returns the errors of record.Batch.Iterate.
 func (e *Entry) Records(f func(record.Record) error) error {
 	if e.Old != nil {
-		return e.Old.Iterate(record.Limits{}, f)
+		return e.Old.Iterate(dumpLimits, f)
 	}
-	return e.Header.Iterate(record.Limits{}, f)
+	return e.Header.Iterate(dumpLimits, f)
 }
 
-// readable returns an error if the checksum is wrong or the records cannot be read.
-func (e *Entry) readable() error {
+// check returns an error if the checksum is wrong or the records cannot be read.
+func (e *Entry) check() error {
 	if e.Old == nil {
-		return readable(e.Header)
+		return checkRecords(e.Header)
 	}
 	if err := e.Old.CheckSum(); err != nil {
 		return err
 	}
-	return e.Old.Iterate(record.Limits{}, func(record.Record) error { return nil })
+	return e.Old.Iterate(checkLimits, func(record.Record) error { return nil })
 }

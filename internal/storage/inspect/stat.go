@@ -122,12 +122,12 @@ func (s *Stat) sample(e *Entry) {
 	raw, err := int64(0), error(nil)
 	switch {
 	case e.Old == nil:
-		raw, err = e.Header.RawSize(record.Limits{})
+		raw, err = e.Header.RawSize(checkLimits)
 		raw += record.HeaderSize
 	case e.Old.Codec() == record.None:
 		raw = int64(len(e.Old))
 	default:
-		err = e.Old.Inner(record.Limits{}, func(b record.LegacyBatch) error { raw += int64(len(b)); return nil })
+		err = e.Old.Inner(checkLimits, func(b record.LegacyBatch) error { raw += int64(len(b)); return nil })
 	}
 	if err == nil {
 		s.Raw += raw

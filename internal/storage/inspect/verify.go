@@ -50,6 +50,9 @@ type Checked struct {
 	// cluster has reached meta.FillerLevel. The caller may set it.
 	KeepsFillers bool
 
+	tooLarge      int // batches beyond checkLimits
+	firstTooLarge error
+
 	segments []checkedSegment
 	small    []smallFile
 	// txnIndexes has the entries of each transaction index that Repair writes, by base offset.
@@ -102,6 +105,18 @@ func RecordsLoss(b record.Batch) bool { return b.MarksLoss() || filler.OfAnyRele
 // Unlinked reports whether a link leads nowhere in place of records. Repair does not change such a
 // partition, because the records may come back.
 func (c *Checked) Unlinked() bool { return c.Counts[BrokenLink] > 0 }
+
+// Unchecked describes the batches whose records are too large to be checked, or returns nil. They have
+// the right checksums and are no damage, so Repair keeps them.
+func (c *Checked) Unchecked() error {
+	switch c.tooLarge {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("the records of a batch with a right checksum were not checked, because it is too large: %w", c.firstTooLarge)
+	}
+	return fmt.Errorf("the records of %d batches with right checksums were not checked, because they are too large; the first has %w", c.tooLarge, c.firstTooLarge)
+}
 
 // Lost returns the offsets whose records are lost.
 func (c *Checked) Lost() (list []Span) {

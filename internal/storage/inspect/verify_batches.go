@@ -3,7 +3,6 @@ package inspect
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -22,8 +21,9 @@ func (v *verifier) step(at int) (to int, done bool) {
 	v.position = at
 	b, _, err := record.Next(v.b[at:])
 	if err == nil {
-		err = readable(b)
-		if err == nil {
+		err = checkRecords(b)
+		if isReadable(err) {
+			v.noteUnchecked(b, err)
 			v.batch(b, at)
 			return at + len(b), false
 		}
@@ -33,9 +33,10 @@ func (v *verifier) step(at int) (to int, done bool) {
 		}
 	}
 	if e, _, err := next(v.b[at:]); err == nil && e.Old != nil && e.Old.CheckSum() == nil {
-		if err := e.readable(); err != nil {
+		if err := e.check(); !isReadable(err) {
 			v.reportDamaged(BadRecords, at, at+len(e.Old), "%v", err)
 		} else {
+			v.noteUnchecked(e.Header, err)
 			v.old(&e, at)
 		}
 		return at + len(e.Old), false
@@ -99,15 +100,23 @@ func (v *verifier) unreadable(b record.Batch, at, to int) {
 	}
 }
 
-// readable checks a batch and its records. A batch that is too large to be decompressed here counts
-// as good.
-func readable(b record.Batch) error {
-	err := b.Check(&record.CheckOptions{})
-	const tooLarge = 10 // MESSAGE_TOO_LARGE
-	if e := new(record.CheckError); errors.As(err, &e) && e.Code == tooLarge {
-		return nil
+// checkRecords checks a batch and its records.
+func checkRecords(b record.Batch) error {
+	return b.Check(&record.CheckOptions{MaxRaw: checkLimits.MaxRaw, MaxHeld: checkLimits.MaxHeld})
+}
+
+// isReadable reports whether a check of records has found no damage. A batch that is too large to be
+// decompressed here counts as good.
+func isReadable(err error) bool { return err == nil || record.IsTooLarge(err) }
+
+// noteUnchecked counts a batch whose check has ended at a limit. err may be nil.
+func (v *verifier) noteUnchecked(b record.Batch, err error) {
+	if err == nil {
+		return
 	}
-	return err
+	if v.out.tooLarge++; v.out.tooLarge == 1 {
+		v.out.firstTooLarge = fmt.Errorf("%s: %w", span(b.BaseOffset(), b.NextOffset()), err)
+	}
 }
 
 // begins reports whether a batch can begin at a position. It checks only that the header is

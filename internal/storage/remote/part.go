@@ -2,6 +2,7 @@ package remote
 
 import (
 	"errors"
+	"fmt"
 	"sort"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
@@ -132,8 +133,8 @@ var errFound = errors.New("found")
 
 // FindTime returns the first record of a part that has at least this timestamp and at least the
 // offset from. ok is false if there is none.
-func FindTime(data []byte, timestamp, from int64) (found Found, ok bool, err error) {
-	err = search(data, timestamp, from, func(r record.Record) error {
+func FindTime(data []byte, timestamp, from int64, limits record.Limits) (found Found, ok bool, err error) {
+	err = search(data, timestamp, from, limits, func(r record.Record) error {
 		found, ok = Found{r.Offset, r.Timestamp}, true
 		return errFound
 	})
@@ -142,9 +143,9 @@ func FindTime(data []byte, timestamp, from int64) (found Found, ok bool, err err
 
 // LargestTimestamp returns the largest timestamp of the records of a part from an offset on, or
 // atLeast if that is larger.
-func LargestTimestamp(data []byte, atLeast, from int64) (largest int64, err error) {
+func LargestTimestamp(data []byte, atLeast, from int64, limits record.Limits) (largest int64, err error) {
 	largest = atLeast
-	err = search(data, atLeast, from, func(r record.Record) error {
+	err = search(data, atLeast, from, limits, func(r record.Record) error {
 		largest = max(largest, r.Timestamp)
 		return nil
 	})
@@ -152,8 +153,8 @@ func LargestTimestamp(data []byte, atLeast, from int64) (largest int64, err erro
 }
 
 // search calls f for the records that have at least this timestamp and at least the offset from,
-// until f returns errFound.
-func search(data []byte, timestamp, from int64, f func(record.Record) error) error {
+// until f returns errFound. A batch beyond the limits gives an error that is not ErrDamaged.
+func search(data []byte, timestamp, from int64, limits record.Limits, f func(record.Record) error) error {
 	var scratch [record.HeaderSize]byte
 	for len(data) > 0 {
 		h, valid := headerOf(data, &scratch)
@@ -165,11 +166,11 @@ func search(data []byte, timestamp, from int64, f func(record.Record) error) err
 		if h.MaxTimestamp() < timestamp || h.LastOffset() < from {
 			continue
 		}
-		iterate := record.Batch(whole).Iterate
+		iterate := record.Batch(whole).Skim
 		if h.Magic() < 2 {
 			iterate = record.LegacyBatch(whole).Iterate
 		}
-		err := iterate(record.Limits{}, func(r record.Record) error {
+		err := iterate(limits, func(r record.Record) error {
 			if r.Timestamp < timestamp || r.Offset < from {
 				return nil
 			}
@@ -177,6 +178,8 @@ func search(data []byte, timestamp, from int64, f func(record.Record) error) err
 		})
 		if errors.Is(err, errFound) {
 			return nil
+		} else if record.IsTooLarge(err) {
+			return fmt.Errorf("the batch that ends at offset %d: %w", h.LastOffset(), err)
 		} else if err != nil {
 			return damaged("the batch that ends at offset %d cannot be read: %v", h.LastOffset(), err)
 		}

@@ -138,10 +138,10 @@ func TestEachOffsetIsFoundInAPart(t *testing.T) {
 			t.Fatalf("offset %d: position %d, size %d, %v; want position %d", offset, from+position, size, err, want)
 		}
 	}
-	if found, ok, err := FindTime(data, 41, 0); found != (Found{5, 50}) || !ok || err != nil {
+	if found, ok, err := FindTime(data, 41, 0, record.Limits{}); found != (Found{5, 50}) || !ok || err != nil {
 		t.Errorf("by time: %v, %v, %v", found, ok, err)
 	}
-	if found, _, _ := FindTime(data, 0, 8); found.Offset != 8 {
+	if found, _, _ := FindTime(data, 0, 8, record.Limits{}); found.Offset != 8 {
 		t.Errorf("by time from offset 8: %v", found)
 	}
 	data[len(data)/2]++

@@ -104,7 +104,7 @@ func (r *restorer) correctOffsets(p *partition) (list []correction, err error) {
 			}
 			open[b.ProducerID()].epoch, into = b.ProducerEpoch(), open[b.ProducerID()].offsets
 		}
-		return b.Iterate(record.Limits{}, func(rec record.Record) error {
+		return b.Iterate(anyBatch, func(rec record.Record) error {
 			var key topicrecords.OffsetCommitKey
 			if kind, fields, err := topicrecords.CutInt16(rec.Key); err == nil && (kind == 0 || kind == 1) {
 				if _, err := key.Decode(0, fields); err == nil {
@@ -153,7 +153,7 @@ func (r *restorer) correctShares(p *partition) (list []correction, err error) {
 	shard := share.NewShard(share.Options{Exists: func(share.TopicPartition) bool { return true }, Wall: func() int64 { return now }})
 	snapshots := map[topicrecords.ShareStateKey]topicrecords.ShareSnapshotValue{} // the last one of each state
 	err = r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
-		return b.Iterate(record.Limits{}, func(rec record.Record) error {
+		return b.Iterate(anyBatch, func(rec record.Record) error {
 			kind, fields, _ := topicrecords.CutInt16(rec.Key)
 			// A record that cannot be read is left to the coordinator, which reports it.
 			if shard.Replay(rec.Key, rec.Value) != nil || kind != topicrecords.TypeShareSnapshot {

@@ -52,7 +52,7 @@ func (r *restorer) skipSchemaIDs(p *partition) (*schemas.Record, error) {
 	state := schemas.NewState()
 	err := r.dir.eachBatch(p, &r.buf, func(b record.Batch) error {
 		// The registry skips invalid records and batches, too.
-		_ = b.Iterate(record.Limits{}, func(x record.Record) error {
+		_ = b.Iterate(anyBatch, func(x record.Record) error {
 			_ = state.Apply(schemas.Record{Key: x.Key, Value: x.Value, Headers: x.Headers})
 			return nil
 		})

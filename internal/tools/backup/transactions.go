@@ -35,7 +35,7 @@ func eachState(b record.Batch, each func(id string, v *topicrecords.TransactionL
 	if b.Control() {
 		return nil
 	}
-	return b.Iterate(record.Limits{}, func(r record.Record) error {
+	return b.Iterate(anyBatch, func(r record.Record) error {
 		var key topicrecords.TransactionLogKey
 		version, fields, err := topicrecords.CutInt16(r.Key)
 		if err != nil || version != 0 {
@@ -174,3 +174,6 @@ func (d *decisions) commits(open *engine.Producer) bool {
 	}
 	return v != nil && open.Epoch == v.ProducerEpoch
 }
+
+// anyBatch lets a restore read every batch that the internal topics may have accepted.
+var anyBatch = record.LimitsFor(math.MaxInt32)

@@ -54,7 +54,7 @@ func (m *Mirror) reserveProducerIDsOf(topic string, b record.Batch) error {
 	if topic == meta.TransactionsTopic && !b.Control() {
 		// Each version of the value begins with the version and the producer id. The coordinator
 		// reports records that cannot be read.
-		_ = b.Iterate(record.Limits{}, func(r record.Record) error {
+		_ = b.Iterate(record.LimitsFor(math.MaxInt32), func(r record.Record) error {
 			if len(r.Value) >= 2+8 {
 				id = max(id, int64(binary.BigEndian.Uint64(r.Value[2:])))
 			}

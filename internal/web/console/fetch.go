@@ -14,8 +14,8 @@ import (
 // loop.
 const fetchBytes = 256 << 10
 
-// recordLimits allow a batch to be as large after decompression as a response.
-var recordLimits = record.Limits{MaxRaw: largestResponse}
+// recordLimits allow a record to be as large after decompression as a response.
+var recordLimits = record.LimitsFor(largestResponse / 2)
 
 // fetched is a batch with the state of its transaction.
 type fetched struct {

@@ -242,11 +242,12 @@ func (c *call) withRecord(use func(partition int32, r *record.Record, state stri
 	found := false
 	if err == nil && len(batches) > 0 {
 		err = batches[0].Iterate(recordLimits, func(r record.Record) error {
-			if r.Offset == at && !found {
-				found = true
-				use(int32(partition), &r, batches[0].state)
+			if r.Offset != at {
+				return nil
 			}
-			return nil
+			found = true
+			use(int32(partition), &r, batches[0].state)
+			return errRecordFound
 		})
 	}
 	if found {
@@ -257,6 +258,9 @@ func (c *call) withRecord(use func(partition int32, r *record.Record, state stri
 	}
 	return err
 }
+
+// errRecordFound ends the decompression of a batch.
+var errRecordFound = errors.New("found")
 
 func (c *call) record() (any, error) {
 	var out row

@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/replica"
-	"github.com/millrace/millrace/wire/record"
 )
 
 const (
@@ -22,13 +21,10 @@ const (
 	comparisonPatience = 30 * time.Second
 )
 
-// anyBatch accepts the decompressed size of every batch that a source may have stored.
-var anyBatch = record.Limits{MaxRaw: 1 << 30}
-
 // compareKeys stops the topic if the copy has missed a tombstone or a marker. It runs beside the
 // goroutine that owns the partition.
 func (p *partition) compareKeys() {
-	comparison := fetch.KeyComparison{Copy: p.readCopy, Source: p.readSource, CatchUp: p.catchUp, MaxKeys: comparedKeys, Limits: anyBatch}
+	comparison := fetch.KeyComparison{Copy: p.readCopy, Source: p.readSource, CatchUp: p.catchUp, MaxKeys: comparedKeys, Limits: fetch.AnyBatch}
 	pause := clock.Backoff{First: maxRetryPause, Longest: time.Minute}
 	for {
 		err := p.c.comparisons.run(p.ctx, comparison.Run)
@@ -118,7 +114,7 @@ func (p *partition) readSource(offset int64) ([]fetch.Batch, error) {
 
 // verifiedBatches checks the checksums, because a corrupt key would pass for a missing one.
 func verifiedBatches(r *kmsg.FetchResponseTopicPartition) ([]fetch.Batch, error) {
-	batches, err := fetch.WithOutcomes(r, anyBatch)
+	batches, err := fetch.WithOutcomes(r, fetch.AnyBatch)
 	for _, b := range batches {
 		err = cmp.Or(err, b.CheckHeader())
 	}
