@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/barrier"
 	copying "github.com/millrace/millrace/internal/fetch"
@@ -29,7 +31,7 @@ func (s *listOffsets) begin() {
 		count += max(len(s.req.Topics[i].Partitions), 1)
 	}
 	if count > lookOnLoop {
-		s.n.workers.Cold.Go(func() { s.find(true) })
+		s.findOnWorker()
 		return
 	}
 	s.find(false)
@@ -66,6 +68,28 @@ type listOffsets struct {
 // response.
 const refusedTwice = -1
 
+// maxTimeSearches limits the requests that search by time on workers. A search may decompress a batch for
+// seconds, so the other half of the workers for cold reads stays free for fetches.
+const maxTimeSearches = 8
+
+// findOnWorker begins a pass that may block.
+func (s *listOffsets) findOnWorker() {
+	byTime := func(p wire.ListOffsetsRequestPartition) bool {
+		return p.Timestamp >= 0 || p.Timestamp == replica.MaxTimestamp
+	}
+	if !slices.ContainsFunc(s.req.Topics, func(t wire.ListOffsetsRequestTopic) bool { return slices.ContainsFunc(t.Partitions, byTime) }) {
+		s.n.workers.Cold.Go(func() { s.find(true) })
+		return
+	}
+	searches := &s.n.broker.timeSearches
+	searches.Acquire(func() {
+		s.n.workers.Cold.Go(func() {
+			defer searches.Release()
+			s.find(true)
+		})
+	})
+}
+
 // find begins a pass over the partitions. It runs on a worker if block is set.
 func (s *listOffsets) find(block bool) {
 	s.resp.Default()
@@ -90,7 +114,7 @@ func (s *listOffsets) continuePass(block bool) {
 			s.addTopic(t)
 		}
 		if s.part < len(t.Partitions) && !s.addPartition(t.Name, &t.Partitions[s.part], block) {
-			s.n.workers.Cold.Go(func() { s.find(true) })
+			s.findOnWorker()
 			return
 		}
 		if s.part++; s.part >= len(t.Partitions) {
@@ -204,7 +228,7 @@ func (s *listOffsets) repeat() {
 		s.c.drop()
 		return
 	}
-	s.n.workers.Cold.Go(func() { s.find(true) })
+	s.findOnWorker()
 }
 
 // minVersion has the first version of the API that knows each special timestamp.

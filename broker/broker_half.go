@@ -72,6 +72,7 @@ type brokerHalf struct {
 	sessions           *fetchsession.Cache
 	recompressions     work.Limiter // produce requests that recompress batches
 	hugeRecompressions work.Limiter // the same for the checks in the pool Huge
+	timeSearches       work.Limiter // ListOffsets requests that search by time on a worker
 	parkedParts        atomic.Int64 // partitions on which parked fetches wait
 	producerIDs        producerIDs  // IDs that the controller has granted to this start
 	limits             limits
@@ -117,6 +118,7 @@ func newBrokerHalf(n *common) *brokerHalf {
 	}
 	h.recompressions.Max = maxRecompressions
 	h.hugeRecompressions.Max = maxHugeRecompressions
+	h.timeSearches.Max = maxTimeSearches
 	h.limits.fetchMaxBytes = int32(h.config.Int("fetch.max.bytes"))
 	h.limits.rackAware = h.config.String("replica.selector.class") != ""
 	h.limits.txnPatience = h.config.Duration("add.partitions.to.txn.retry.backoff.ms")

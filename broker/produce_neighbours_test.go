@@ -36,7 +36,7 @@ func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 	effort.Costly(t)
 	t.Parallel()
 	n := startNode(t)
-	small, large := &n.workers.Check, &n.workers.Large
+	small, large, huge := &n.workers.Check, &n.workers.Large, &n.workers.Huge
 	noise := make([]byte, 1<<20)
 	_, _ = rand.Read(noise)
 	for i, c := range []struct {
@@ -54,11 +54,14 @@ func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 		{"recompression of much output", "gzip", record.Zstd, strings.Repeat("x", smallRewriteRaw), large},
 		{"large recompression", "gzip", record.None, string(noise), large},
 		{"long append", "producer", record.None, strings.Repeat("x", 3<<20), large},
+		{"gzip that expands a thousandfold", "producer", record.Gzip, strings.Repeat("x", 10<<20), huge},
+		{"recompression of such a batch", "gzip", record.Zstd, strings.Repeat("x", 10<<20), huge},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			topic := fmt.Sprint("t", i)
 			id := createTopic(t, n, topic, 1, "compression.type", c.topicCodec, "max.message.bytes", "8000000")
 			client := dial(t, n)
+			releaseHuge := blockWorkers(t, huge)
 			releaseLarge := blockWorkers(t, large)
 			releaseSmall := blockWorkers(t, small)
 			correlation := client.send(produceRequest(9, -1, topic, id, 0, batchOf(t, c.codec, c.value)))
@@ -68,9 +71,16 @@ func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 			if c.pool != nil {
 				releaseSmall()
 			}
-			if c.pool == large {
+			if c.pool == large || c.pool == huge {
 				wait.For(t, "a large job", func() bool { return large.Load().Queued > 0 })
 				releaseLarge()
+			}
+			if c.pool == huge {
+				wait.For(t, "a huge job", func() bool { return huge.Load().Queued > 0 })
+				if n.broker.recompressions.Len() != 0 {
+					t.Error("the huge job counts among the ordinary recompressions")
+				}
+				releaseHuge()
 			}
 			resp := kmsg.NewPtrProduceResponse()
 			client.receive(resp, 9, correlation)
@@ -111,4 +121,23 @@ func TestAProduceOfManyTopicsKeepsItsOrderOverTurns(t *testing.T) {
 	if got := resp.Topics[0].Partitions[0].BaseOffset; got != entries+1 {
 		t.Errorf("the next request has offset %d", got)
 	}
+}
+
+func TestSearchesByTimeLeaveWorkersForFetches(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	id := createTopic(t, n, "t", 1)
+	wantCode(t, dial(t, n).produce(produceRequest(9, -1, "t", id, 0, batchOf(t, record.Gzip, "x"))).ErrorCode, wire.None)
+	cold := &n.workers.Cold
+	release := blockWorkers(t, cold)
+	searches := cold.Load().Limit
+	for range searches {
+		dial(t, n).send(listRequest(7, "t", 0, 1))
+	}
+	wait.For(t, "the searches", func() bool { return n.broker.timeSearches.Len() == searches })
+	if queued := cold.Load().Queued; queued > searches/2 {
+		t.Errorf("%d searches wait for the %d workers", queued, searches)
+	}
+	release()
+	wait.For(t, "the end of the searches", func() bool { return n.broker.timeSearches.Len() == 0 })
 }

@@ -128,6 +128,8 @@ var Targets = []Target{
 	{"TelemetryPush", "decodes any metrics of a client with each codec; the limits must hold, and OpenTelemetry's decoder must find the same numbers",
 		"codec metrics", TelemetryPush},
 	{"TxnRecord", "replays any record of __transaction_state; another codec must read the same values, and each transaction must end", "key value", TxnRecord},
+	{"ValidBatches", "compresses records in any valid way; produce, recompression, searches, compaction and log verify must agree with the second reader",
+		"seed", ValidBatches},
 	{"WireFrame", "decodes any frame from a client: header and body", "frame", WireFrame},
 	{"WireRequest", "decodes any body for each API and version with limited memory; another codec must read the same values", "api version body", WireRequest},
 	{"WireUUID", "parses any text as an id", "text", WireUUID},

@@ -40,7 +40,8 @@ func decompress(codec uint16, b []byte) (plain []byte, err error) {
 	case 4:
 		var d *zstd.Decoder
 		if d, err = zstdDecoder(); err == nil {
-			if plain, err = d.DecodeAll(b, make([]byte, 0, 64<<10)); errors.Is(err, zstd.ErrDecoderSizeExceeded) {
+			// The library has several errors for a buffer that is too small.
+			if plain, err = d.DecodeAll(b, make([]byte, 0, 64<<10)); err != nil {
 				plain, err = d.DecodeAll(b, make([]byte, 0, largestPlain))
 			}
 		}
