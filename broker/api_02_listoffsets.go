@@ -68,8 +68,8 @@ type listOffsets struct {
 // response.
 const refusedTwice = -1
 
-// maxTimeSearches limits the requests that search by time on workers. A search may decompress a batch for
-// seconds, so the other half of the workers for cold reads stays free for fetches.
+// maxTimeSearches limits the requests that search by time on workers. A search may decompress a
+// batch for seconds, so the other half of the workers for cold reads stays free for fetches.
 const maxTimeSearches = 8
 
 // findOnWorker begins a pass that may block.

@@ -32,8 +32,9 @@ const (
 	smallJobRaw     = 4 << 20
 	smallRewriteRaw = 64 << 10
 
-	// A large job decompresses a batch to at most largeJobRaw bytes. It also gives up as soon as the batch
-	// expands by more than largeJobRatio, so that such a batch costs it no more than an ordinary one.
+	// A large job decompresses a batch to at most largeJobRaw bytes. It also gives up as soon as
+	// the batch expands by more than largeJobRatio, so that such a batch costs it no more than an
+	// ordinary one.
 	largeJobRaw   = 64 << 20
 	largeJobRatio = 64
 )
@@ -109,12 +110,14 @@ func (s *produce) setLimits(o *record.CheckOptions, topic record.Limits) {
 	}
 }
 
-// expandsTooFar reports whether the check has refused the batch for the size of its decompressed records.
+// expandsTooFar reports whether the check has refused the batch for the size of its decompressed
+// records.
 func (it *produceItem) expandsTooFar() bool {
 	return it.err != nil && record.IsTooLarge(it.err) && len(it.batch) <= maxBatch(it.config)
 }
 
-// needsNextPlace reports whether the check of a batch may have failed only for the limit of its place.
+// needsNextPlace reports whether the check of a batch may have failed only for the limit of its
+// place.
 func (s *produce) needsNextPlace(it *produceItem) bool {
 	return it.err == record.ErrSlow || ((s.place == smallJob || s.place == largeJob) && it.expandsTooFar())
 }
@@ -132,12 +135,12 @@ const recompressAtOnce = 4 << 20
 // at most recompressAtOnce bytes and one more batch.
 const maxRecompressions = 16
 
-// maxHugeRecompressions is the same limit for huge jobs. They are counted apart, because they may wait
-// for a long time.
+// maxHugeRecompressions is the same limit for huge jobs. They are counted apart, because they may
+// wait for a long time.
 const maxHugeRecompressions = 2
 
-// checkTurn is the time after which a worker stops between two batches of a request, so that the jobs of
-// other clients come next. The size of a request does not tell how far its batches expand.
+// checkTurn is the time after which a worker stops between two batches of a request, so that the
+// jobs of other clients come next. The size of a request does not tell how far its batches expand.
 const checkTurn = 10 * time.Millisecond
 
 // check validates the batches and recompresses some of them. It runs on the event loop, or on a
@@ -183,7 +186,8 @@ func (s *produce) check() {
 			return
 		}
 		if it.expandsTooFar() {
-			it.err = &refusal{wire.MessageTooLarge, it.err.Error() + "; send smaller batches and records, or raise max.message.bytes to at least half of their size"}
+			const remedy = "; send smaller batches and records, or raise max.message.bytes to at least half of their size"
+			it.err = &refusal{wire.MessageTooLarge, it.err.Error() + remedy}
 		}
 		if it.err == record.ErrOffsetDeltas {
 			it.err = nil

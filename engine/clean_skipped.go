@@ -4,13 +4,14 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// skippedBatch is the first batch of a log that the cleaner has copied unchanged, because it exceeds the
-// limits of the topic. A cluster link or an import may bring such a batch.
+// skippedBatch is the first batch of a log that the cleaner has copied unchanged, because it
+// exceeds the limits of the topic. A cluster link or an import may bring such a batch.
 //
-// The batch may hold older values of any key. So no tombstone behind it is removed, or a deleted key would
-// return. The other records behind it are compacted, but the cleaner's checkpoint does not pass the batch,
-// and that progress is known only in memory. After a restart or a change of the limits, the cleaner
-// therefore reads all keys behind the batch again before it removes a tombstone there.
+// The batch may hold older values of any key. So no tombstone behind it is removed, or a deleted
+// key would return. The other records behind it are compacted, but the cleaner's checkpoint does
+// not pass the batch, and that progress is known only in memory. After a restart or a change of the
+// limits, the cleaner therefore reads all keys behind the batch again before it removes a tombstone
+// there.
 type skippedBatch struct {
 	offset    int64 // base offset of the batch
 	cleanedTo int64 // end of the last cleaning
@@ -37,8 +38,8 @@ func (d *Dir) setSkipped(dirName string, s *skippedBatch) {
 	}
 }
 
-// skip copies a batch that exceeds the limits. raw is the batch, or the entry of format 0 or 1 for which b
-// is the header.
+// skip copies a batch that exceeds the limits. raw is the batch, or the entry of format 0 or 1 for
+// which b is the header.
 func (k *sink) skip(b record.Batch, raw []byte, cause error) error {
 	p := k.p
 	if p.skipped == nil {
@@ -57,8 +58,8 @@ func (k *sink) copyUnchanged(b record.Batch, raw []byte) error {
 	return k.writeStored(b, raw)
 }
 
-// progress returns the offset below which the cleaning was complete, and the skipped batch for the next
-// cleaning.
+// progress returns the offset below which the cleaning was complete, and the skipped batch for the
+// next cleaning.
 func (p *pass) progress() (completeTo int64, skipped *skippedBatch) {
 	earlier := p.dirt.skipped
 	switch {

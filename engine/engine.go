@@ -225,8 +225,8 @@ type Config struct {
 	// OwnFrom is the leader epoch below which batches are copies that a cluster link has made, or 0.
 	// The log remembers their producers only while a transaction is open. It must not change.
 	OwnFrom int32
-	// MaxMessageBytes is max.message.bytes. Appends do not check it. It decides how far compaction and
-	// searches by time decompress a batch: see record.LimitsFor.
+	// MaxMessageBytes is max.message.bytes. Appends do not check it. It decides how far compaction
+	// and searches by time decompress a batch: see record.LimitsFor.
 	MaxMessageBytes int32
 }
 

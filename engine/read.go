@@ -272,8 +272,8 @@ func (l *Log) maxTimestampFrom(s *segment.Segment, start int64, block bool) (int
 	return min(largest, ofAll), err // the index leaves out damaged batches, and the scan does not
 }
 
-// Limits returns the limits within which the records of this log are decompressed. A search by time that
-// needs a larger batch fails with an error for which record.IsTooLarge is true.
+// Limits returns the limits within which the records of this log are decompressed. A search by time
+// that needs a larger batch fails with an error for which record.IsTooLarge is true.
 func (l *Log) Limits() record.Limits { return record.LimitsFor(l.files.config.Load().MaxMessageBytes) }
 
 // checkFound returns the result of a search by time, unless its batch is damaged.

@@ -23,9 +23,10 @@ import (
 )
 
 // ValidBatches makes a valid compressed batch from the hash of its input. It varies the codec, the
-// level, the window, the blocks, the flushes, the declared size, the checksums and the number of frames,
-// with sizes around each buffer of the broker. The check of a producer's batch, a recompression, searches
-// by time, a compaction and the verification of the log must all agree with the second reader.
+// level, the window, the blocks, the flushes, the declared size, the checksums and the number of
+// frames, with sizes around each buffer of the broker. The check of a producer's batch, a
+// recompression, searches by time, a compaction and the verification of the log must all agree with
+// the second reader.
 func ValidBatches(t T, seed []byte) {
 	source := rand.NewChaCha8(sha256.Sum256(seed))
 	g := &validGenerator{Rand: rand.New(source), t: t, noise: source}
@@ -80,8 +81,8 @@ func (g *validGenerator) size() int {
 	return size + oneOf(g, -1, 0, 1, g.IntN(33)-16, g.IntN(size/2)-size/4)
 }
 
-// records returns an uncompressed batch of exactly a drawn size, unless that needs a longer varint. Its
-// values differ a little from each other, and its keys repeat.
+// records returns an uncompressed batch of exactly a drawn size, unless that needs a longer varint.
+// Its values differ a little from each other, and its keys repeat.
 func (g *validGenerator) records() record.Batch {
 	size := g.size()
 	value := make([]byte, min(size, max(size>>12, oneOf(g, 30, 300, 8000, 100<<10, 300<<10))))

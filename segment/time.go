@@ -31,9 +31,9 @@ func (s *Segment) OffsetForTimeChecked(timestamp, from int64, block bool, epochs
 	return s.OffsetForTimeWithin(timestamp, from, block, epochs, record.LimitsFor(0))
 }
 
-// OffsetForTimeWithin is OffsetForTimeChecked for a topic with other limits than the default ones. If a
-// batch beyond the limits may have the record, record.IsTooLarge is true for the error, which is not a
-// *CorruptError.
+// OffsetForTimeWithin is OffsetForTimeChecked for a topic with other limits than the default ones.
+// If a batch beyond the limits may have the record, record.IsTooLarge is true for the error, which
+// is not a *CorruptError.
 func (s *Segment) OffsetForTimeWithin(timestamp, from int64, block bool, epochs batchcheck.Epochs, limits record.Limits) (found Found, ok bool, err error) {
 	if s.Sealed() && !s.Opened() { // a search may pass over thousands of segments
 		largest, _, unknown := s.MaxTimestamp(false)

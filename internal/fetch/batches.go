@@ -14,8 +14,9 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// AnyBatch has the limits for the batches of another cluster, whose settings are not known. They allow a
-// batch to expand as far as any topic does, and hold as much of it as a consumer of franz-go.
+// AnyBatch has the limits for the batches of another cluster, whose settings are not known. They
+// allow a batch to expand as far as any topic does, and hold as much of it as a consumer of
+// franz-go.
 var AnyBatch = record.Limits{MaxRaw: record.LimitsFor(math.MaxInt32).MaxRaw, MaxHeld: 1 << 30}
 
 // EachBatch calls each for the whole batches in the response to a fetch from an offset. It verifies

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// TestEncodersAtTheirLowestAndHighestLevels sends batches that are larger than the broker's buffer for
-// decompression. librdkafka compresses them with libzstd and liblz4. The topics recompress them, so that
-// the consumer gets what the broker has decoded.
+// TestEncodersAtTheirLowestAndHighestLevels sends batches that are larger than the broker's buffer
+// for decompression. librdkafka compresses them with libzstd and liblz4. The topics recompress
+// them, so that the consumer gets what the broker has decoded.
 func TestEncodersAtTheirLowestAndHighestLevels(t *testing.T) {
 	parallelIfQuick(t)
 	addr := startBroker(t)

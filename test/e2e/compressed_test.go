@@ -51,8 +51,8 @@ func (n *codecNode) create(topic string, settings ...string) {
 	}
 }
 
-// stream sends records that differ little, and lets franz-go fill its batches with compressed bytes. The
-// last record has the key of the first.
+// stream sends records that differ little, and lets franz-go fill its batches with compressed
+// bytes. The last record has the key of the first.
 func (n *codecNode) stream(t *testing.T, topic string, count, size int, options ...kgo.Opt) {
 	client := n.Client(append(options, kgo.StreamingCompression(), kgo.ManualFlushing(), kgo.MaxBufferedRecords(count), kgo.DefaultProduceTopic(topic))...)
 	values := make([]byte, size+1)
@@ -93,7 +93,8 @@ func (n *codecNode) wantFound(t *testing.T, topic string, offset int64) {
 	}
 }
 
-// awaitCompaction waits until the record at offset 0 is gone. It searches for last before and afterwards.
+// awaitCompaction waits until the record at offset 0 is gone. It searches for last before and
+// afterwards.
 func (n *codecNode) awaitCompaction(t *testing.T, topic string, last int64) {
 	client := n.Client(kgo.DefaultProduceTopic(topic))
 	n.wantFound(t, topic, last)

@@ -146,8 +146,8 @@ type CheckOptions struct {
 	LogAppendTime bool
 	// Compacted means that every record needs a key (cleanup.policy contains compact).
 	Compacted bool
-	// HeaderOnly skips the records (millrace.batch.validation=header), unless Compacted is set or the
-	// batch LacksMaxTimestamp.
+	// HeaderOnly skips the records (millrace.batch.validation=header), unless Compacted is set or
+	// the batch LacksMaxTimestamp.
 	HeaderOnly  bool
 	ZstdAllowed bool // produce requests of version 7 and later
 	// MaxBytes limits the batch (max.message.bytes). 0 means no limit, and -1 refuses every batch.
@@ -157,11 +157,12 @@ type CheckOptions struct {
 	MaxRecord int64
 	// MaxRaw limits the decompressed records in bytes. 0 means 64 MiB.
 	MaxRaw int64
-	// MaxHeld is that of Limits. Check holds no record, but with FromClient it refuses a larger record,
-	// and a larger zstd frame with a window above 8 MiB, because a reader may have to hold them.
+	// MaxHeld is that of Limits. Check holds no record, but with FromClient it refuses a larger
+	// record, and a larger zstd frame with a window above 8 MiB, because a reader may have to hold
+	// them.
 	MaxHeld int64
-	// MaxRatio makes Check return ErrSlow as soon as the decompressed records exceed 8 MiB plus this
-	// multiple of the compressed bytes that it has read. 0 means no limit.
+	// MaxRatio makes Check return ErrSlow as soon as the decompressed records exceed 8 MiB plus
+	// this multiple of the compressed bytes that it has read. 0 means no limit.
 	MaxRatio int64
 	// FromClient means that a producer has sent the batch, not a coordinator or another broker.
 	FromClient bool
@@ -174,8 +175,8 @@ type CheckOptions struct {
 	Quick bool
 }
 
-// ErrSlow is the error of a check with Quick or MaxRatio that would take too long. Check has not changed
-// the batch. Call it again without that option, where it delays nothing else.
+// ErrSlow is the error of a check with Quick or MaxRatio that would take too long. Check has not
+// changed the batch. Call it again without that option, where it delays nothing else.
 var ErrSlow = errors.New("the records take too long to decompress")
 
 // ErrOffsetDeltas is the error of an uncompressed batch that is good, except that the offset deltas
@@ -236,8 +237,9 @@ func (b Batch) Check(o *CheckOptions) error {
 	return b.checkRecords(o, block)
 }
 
-// LacksMaxTimestamp reports whether the header cannot have the largest timestamp of the records. Sarama
-// 1.38 sends -1 there, and a search by time would miss such a batch unless Check corrects it.
+// LacksMaxTimestamp reports whether the header cannot have the largest timestamp of the records.
+// Sarama 1.38 sends -1 there, and a search by time would miss such a batch unless Check corrects
+// it.
 func (b Batch) LacksMaxTimestamp() bool { return b.MaxTimestamp() < max(b.BaseTimestamp(), 0) }
 
 // checkClient makes the checks for batches of producers.

@@ -44,9 +44,9 @@ func (c *cursor) end() bool {
 	return len(c.win) == 0 && !c.refill() && (c.in == nil || errors.Is(c.in.err, io.EOF))
 }
 
-// skim reads one record without putting it together. Of the value, f tells only whether it is null. The
-// same holds for the key, unless the caller passes a buffer for it. why describes the error in the
-// record, or is "".
+// skim reads one record without putting it together. Of the value, f tells only whether it is null.
+// The same holds for the key, unless the caller passes a buffer for it. why describes the error in
+// the record, or is "".
 func (c *cursor) skim(f *fields, keyBuffer *[]byte) (why string) {
 	if length, n := varint(c.win); n > 0 && length >= 0 && int(length) <= len(c.win)-n {
 		if why := c.tooLarge(length); why != "" {
@@ -190,7 +190,8 @@ func (s *stepper) byte() byte {
 	return b
 }
 
-// advance moves behind a varint of n bytes at the start of the window, if it lies within the record.
+// advance moves behind a varint of n bytes at the start of the window, if it lies within the
+// record.
 func (s *stepper) advance(n int) bool {
 	if n == 0 || int64(n) > s.left || s.failed {
 		return false
@@ -249,8 +250,8 @@ func (s *stepper) piece(n int64) []byte {
 	return p
 }
 
-// gather appends the next n bytes to dst, which grows with the bytes that are there and not with n. Above
-// the limit it only skips them, to tell a large record from a wrong length.
+// gather appends the next n bytes to dst, which grows with the bytes that are there and not with n.
+// Above the limit it only skips them, to tell a large record from a wrong length.
 func (s *stepper) gather(dst []byte, n int64) []byte {
 	if in := s.c.in; in != nil && n > in.limits.MaxHeld {
 		s.skip(n)
@@ -274,8 +275,8 @@ func (s *stepper) copyRest(d *deflater) {
 	}
 }
 
-// nullable reads a length and that many bytes, and returns nil for null. Without a buffer it skips the
-// bytes and returns an empty slice.
+// nullable reads a length and that many bytes, and returns nil for null. Without a buffer it skips
+// the bytes and returns an empty slice.
 func (s *stepper) nullable(buffer *[]byte) []byte {
 	length := int64(s.varint())
 	switch {

@@ -57,8 +57,8 @@ type encoding struct {
 	span  int // bytes in an lz4 block or a zstd window; 0 means deflateBlock or zstdWindow
 }
 
-// encodingOf returns the encoding for a part of the records of b. Its matches reach as far as those of
-// b, because a batch of similar records would otherwise grow many times over.
+// encodingOf returns the encoding for a part of the records of b. Its matches reach as far as those
+// of b, because a batch of similar records would otherwise grow many times over.
 func encodingOf(b Batch) encoding {
 	e := encoding{codec: b.Codec()}
 	switch e.codec {
@@ -106,8 +106,8 @@ func normalized(codec Codec, level int) int {
 	return DefaultLevel
 }
 
-// newDeflater returns a deflater. It appends its output to dst, up to max bytes in all. close returns
-// it to its pool.
+// newDeflater returns a deflater. It appends its output to dst, up to max bytes in all. close
+// returns it to its pool.
 func newDeflater(key encoding, dst []byte, max int) (*deflater, error) {
 	codec := key.codec
 	key.level = normalized(codec, key.level)
@@ -163,6 +163,10 @@ func (d *deflater) encoder(level, span int) (err error) {
 
 // put compresses p and does not keep it.
 func (d *deflater) put(p []byte) {
+	if d.codec == None && d.err == nil {
+		_, d.err = d.out.Write(p)
+		return
+	}
 	for len(p) > 0 && d.err == nil {
 		n := min(len(p), cap(d.block)-len(d.block))
 		d.block, p = append(d.block, p[:n]...), p[n:]
@@ -190,8 +194,6 @@ func (d *deflater) flush() {
 			compress = d.lz4HC.CompressBlock
 		}
 		d.out.b = appendLZ4Block(d.out.b, d.block, compress)
-	default:
-		_, d.err = d.out.Write(d.block)
 	}
 	d.block = d.block[:0]
 	if len(d.out.b) > d.out.max && d.err == nil {

@@ -42,8 +42,8 @@ type inflater struct {
 	begun  bool
 	err    error // the first error stays; io.EOF after the last window
 
-	// admits means that the batch is a producer's. It is then refused if any reader might have to hold
-	// more than limits.MaxHeld, even though the check itself holds less.
+	// admits means that the batch is a producer's. It is then refused if any reader might have to
+	// hold more than limits.MaxHeld, even though the check itself holds less.
 	admits   bool
 	size     int   // compressed bytes in all
 	maxRatio int64 // see CheckOptions.MaxRatio

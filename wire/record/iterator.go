@@ -48,8 +48,9 @@ func (b Batch) Iterate(l Limits, f func(Record) error) error {
 	return it.each(b, l, f)
 }
 
-// Skim is Iterate for a caller that needs neither values nor headers. It checks them without holding
-// them, so their size does not count towards l.MaxHeld. Each Value is nil or empty, and Headers is nil.
+// Skim is Iterate for a caller that needs neither values nor headers. It checks them without
+// holding them, so their size does not count towards l.MaxHeld. Each Value is nil or empty, and
+// Headers is nil.
 func (b Batch) Skim(l Limits, f func(Record) error) error {
 	it := Iterator{skims: true}
 	return it.each(b, l, f)

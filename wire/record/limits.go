@@ -9,8 +9,8 @@ import (
 type Limits struct {
 	MaxRaw int64 // decompressed bytes of the batch; 0 means 64 MiB
 	// MaxHeld limits the decompressed bytes that must be in memory together: a record, a snappy
-	// block, the window of a zstd frame, or an entry of format 0 or 1. 0 means MaxRaw, and other values
-	// count as at least 8 MiB.
+	// block, the window of a zstd frame, or an entry of format 0 or 1. 0 means MaxRaw, and other
+	// values count as at least 8 MiB.
 	MaxHeld int64
 }
 
@@ -18,8 +18,8 @@ const (
 	// defaultMaxRaw limits the decompressed size of a batch if the caller sets no limit.
 	defaultMaxRaw = 64 << 20
 
-	// topicMaxRaw is the size to which a batch of any topic may expand. franz-go fills its batches up
-	// to this size.
+	// topicMaxRaw is the size to which a batch of any topic may expand. franz-go fills its batches
+	// up to this size.
 	topicMaxRaw = 1 << 30
 )
 
@@ -38,8 +38,8 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// IsTooLarge reports whether an error of this package means that a batch exceeds a limit. Such a batch
-// may well be valid, so a reader must not treat it as corrupt.
+// IsTooLarge reports whether an error of this package means that a batch exceeds a limit. Such a
+// batch may well be valid, so a reader must not treat it as corrupt.
 func IsTooLarge(err error) bool {
 	e, ok := errors.AsType[*CheckError](err)
 	return ok && e.Code == codeMessageTooLarge

@@ -159,3 +159,12 @@ func TestABatchWithoutItsLargestTimestampIsCheckedInFull(t *testing.T) {
 		}
 	}
 }
+
+func TestRetainMakesNoBatchBeyondTheLimit(t *testing.T) {
+	plain := appendRecord(appendRecord(nil, 0, 0, []byte("a"), make([]byte, keptRecords)), 0, 1, []byte("b"), nil)
+	o := RetainOptions{Horizon: now + 86_400_000, MaxRaw: int64(len(plain))}
+	out, _, err := new(Retainer).Retain(nil, wrap(Zstd, 2, zstded(plain)), o, func(int64, []byte, bool) bool { return true })
+	if !IsTooLarge(err) || len(out) != 0 {
+		t.Errorf("a batch of %d bytes, %v", len(out), err)
+	}
+}

@@ -39,8 +39,8 @@ type Retained struct {
 // producer ID, producer epoch, sequence, leader epoch, codec and timestamps stay the same. It keeps
 // its buffers. The zero value is ready for use.
 //
-// It reads a batch twice: first the keys, to decide which records stay, and then these records, which it
-// streams into the encoder. A batch of up to keptRecords bytes is decompressed only once.
+// It reads a batch twice: first the keys, to decide which records stay, and then these records,
+// which it streams into the encoder. A batch of up to keptRecords bytes is decompressed only once.
 type Retainer struct {
 	it    Iterator
 	plain Batch    // the batch without its compression
@@ -81,8 +81,8 @@ func (r *Retainer) Retain(dst []byte, b Batch, o RetainOptions, keep func(offset
 // keptRecords is the size of the largest buffer for decompressed records that is used again.
 const keptRecords = 4 << 20
 
-// decompressed returns a small batch without its compression, and any other batch as it is. Only the
-// records and the timestamps of the result are valid.
+// decompressed returns a small batch without its compression, and any other batch as it is. Only
+// the records and the timestamps of the result are valid.
 func (r *Retainer) decompressed(b Batch, l Limits) Batch {
 	if b.Codec() == None {
 		return b
@@ -105,8 +105,9 @@ func (r *Retainer) sift(
 	it.skims = true
 	it.Reset(b, l)
 	defer it.Close()
-	for ; it.Next(); n.Read++ {
-		if n.Read%64 == 0 {
+	for i := uint(0); it.Next(); i++ {
+		n.Read++
+		if i%64 == 0 {
 			r.stays = append(r.stays, 0)
 		}
 		rec := &it.record
@@ -116,22 +117,28 @@ func (r *Retainer) sift(
 		n.Kept++
 		tombstone = tombstone || rec.Value == nil
 		largest = max(largest, rec.Timestamp)
-		r.stays[n.Read/64] |= 1 << (n.Read % 64)
+		r.stays[i/64] |= 1 << (i % 64)
 	}
 	return tombstone, largest, it.Err()
 }
 
-// copyKept passes the count records that stay to d. Their timestamps become relative to base, which is
-// the horizon or, without one, the timestamp of the first of them.
+// copyKept passes the count records that stay to d. Their timestamps become relative to base, which
+// is the horizon or, without one, the timestamp of the first of them.
 func (r *Retainer) copyKept(d *deflater, b Batch, l Limits, count int, horizon int64) (base int64, err error) {
 	c := openCursor(b, l)
 	defer c.close()
 	base, known := horizon, horizon != NoHorizon
-	for i := 0; count > 0 && d.err == nil; i++ {
+	raw := int64(0)
+	for i := uint(0); count > 0 && d.err == nil; i++ {
+		stays := r.stays[i/64]>>(i%64)&1 != 0
+		if length, n := varint(c.win); !stays && n > 0 && uint(length) <= uint(len(c.win)-n) {
+			c.win = c.win[n+int(length):] // the common case of the skip below
+			continue
+		}
 		s := stepper{c: &c, left: maxVarint}
 		length := s.varint()
 		s.left = int64(length)
-		if r.stays[i/64]>>(i%64)&1 != 0 {
+		if stays {
 			attributes := s.byte()
 			timestamp := b.BaseTimestamp() + s.varlong()
 			if b.LogAppendTime() {
@@ -142,7 +149,14 @@ func (r *Retainer) copyKept(d *deflater, b Batch, l Limits, count int, horizon i
 			}
 			var head [1 + 2*maxVarint]byte
 			p := binary.AppendVarint(head[:0], 1+int64(varintSize(timestamp-base))+s.left)
-			d.put(binary.AppendVarint(append(p, attributes), timestamp-base))
+			p = binary.AppendVarint(append(p, attributes), timestamp-base)
+			// Timestamps that are relative to a horizon are longer, and the result must stay
+			// readable.
+			if raw += int64(len(p)) + s.left; raw > l.MaxRaw && c.in != nil {
+				c.in.err = errRawTooLarge
+				return 0, c.in.refused()
+			}
+			d.put(p)
 			s.copyRest(d)
 			count--
 		} else {

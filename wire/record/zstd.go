@@ -15,8 +15,8 @@ import (
 //	{ bit 0: last, bits 1-2: kind, 21 bits length | block of at most 128 KiB raw } ... |
 //	xxh64 of the content, if the descriptor says so
 
-// maxZstdWindow is the largest window that a pooled decoder keeps for matches. The format recommends
-// that decoders support 8 MiB. Only encoders at their highest levels declare more.
+// maxZstdWindow is the largest window that a pooled decoder keeps for matches. The format
+// recommends that decoders support 8 MiB. Only encoders at their highest levels declare more.
 const maxZstdWindow = 8 << 20
 
 // zstdCheap reports whether the records are one frame with one block that decompresses to at most
@@ -104,9 +104,9 @@ func cutZstdFrame(p []byte) (f zstdFrame, rest []byte, err error) {
 	return f, p[end:], nil
 }
 
-// nextZstd decodes the frames one by one. A frame that surely fits into the buffer is decoded in one
-// step, which is faster than a stream and needs no memory for matches. Only the stream refuses a frame,
-// because the errors of the single step do not tell corruption from a lack of room.
+// nextZstd decodes the frames one by one. A frame that surely fits into the buffer is decoded in
+// one step, which is faster than a stream and needs no memory for matches. Only the stream refuses
+// a frame, because the errors of the single step do not tell corruption from a lack of room.
 func (d *inflater) nextZstd() []byte {
 	z := &d.zstd
 	if z.current == nil {
@@ -146,8 +146,8 @@ func (d *inflater) nextZstd() []byte {
 	return p
 }
 
-// newZstdDecoder returns a decoder that works on the goroutine of its caller, one block at a time. So it
-// can be dropped without a Close.
+// newZstdDecoder returns a decoder that works on the goroutine of its caller, one block at a time.
+// So it can be dropped without a Close.
 func newZstdDecoder(maxWindow int64) (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxMemory(uint64(maxWindow)), zstd.WithDecoderMaxWindow(uint64(maxWindow)), zstd.WithDecodeAllCapLimit(true))
@@ -155,10 +155,11 @@ func newZstdDecoder(maxWindow int64) (*zstd.Decoder, error) {
 
 // zstdStream decodes one frame as a stream.
 //
-// The library allocates the whole window that a frame declares, although an encoder at level 22 declares
-// 128 MiB for a few bytes. So the decoder gets a header with a window of at most maxZstdWindow. If it
-// fails after the output has outgrown that window, a match may have reached further back. Then the
-// stream begins again with a larger window, and skips the bytes that it has returned already.
+// The library allocates the whole window that a frame declares, although an encoder at level 22
+// declares 128 MiB for a few bytes. So the decoder gets a header with a window of at most
+// maxZstdWindow. If it fails after the output has outgrown that window, a match may have reached
+// further back. Then the stream begins again with a larger window, and skips the bytes that it has
+// returned already.
 type zstdStream struct {
 	pooled  *zstd.Decoder
 	current *zstd.Decoder // nil between frames
@@ -185,10 +186,11 @@ func (in *zstdInput) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// start begins to decode the frame with a window of at least the given size, or with the declared one if
-// that is smaller.
+// start begins to decode the frame with a window of at least the given size, or with the declared
+// one if that is smaller.
 func (z *zstdStream) start(window int64) (err error) {
-	// The format has the windows (8 + mantissa) << (7 + exponent), with three bits for the mantissa.
+	// The format has the windows (8 + mantissa) << (7 + exponent), with three bits for the
+	// mantissa.
 	shift := bits.Len64(uint64(window)) - 4
 	eighths := (window-1)>>shift + 1
 	z.window = min(eighths<<shift, z.frame.window)

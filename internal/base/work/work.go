@@ -24,8 +24,8 @@ type Pools struct {
 	// Check computes for producers and consumers: checks of batches, logins, coordinators. Its jobs take
 	// about a millisecond at most. Larger ones go to Large, so that a small job never waits for them.
 	Check, Large Pool
-	// Huge checks the batches that expand to far more than their size, which can take seconds. It has one
-	// goroutine, so that they take one processor and the memory of one check.
+	// Huge checks the batches that expand to far more than their size, which can take seconds. It
+	// has one goroutine, so that they take one processor and the memory of one check.
 	Huge Pool
 	// Admin computes for administration. It has one goroutine for two processors, so that it never takes
 	// them all. Its jobs must not wait for a disk, another node or each other.

@@ -71,7 +71,8 @@ damage either.
 A broker may be running. The command then reads a partition with a finding again, and reports the findings that stay. Records in
 a bucket are not checked; millrace bucket status --verify checks their objects.
 
-The exit code is 4 if there is damage, and otherwise 1 if a file could not be read. Classes of damage:
+The exit code is 4 if there is damage, and otherwise 1 if a file could not be read, or a batch is too large to be checked.
+Classes of damage:
 ` + classHelp() + fmt.Sprintf("  %-16s %s\n  %-16s %s\n  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target",
 			inspect.BadJournal, "the journal has an invalid write before its last one",
 			inspect.PartialRepair, "millrace log repair was interrupted"),

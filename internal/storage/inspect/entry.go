@@ -17,9 +17,9 @@ type Entry struct {
 	Position int64
 }
 
-// The tools do not know the settings of a topic. A check goes as far as a topic with a max.message.bytes
-// of 128 MiB allows, which is above the default limit for a request. A dump needs the records, so it
-// reads whatever any topic may have accepted.
+// The tools do not know the settings of a topic. A check goes as far as a topic with a
+// max.message.bytes of 128 MiB allows, which is above the default limit for a request. A dump needs
+// the records, so it reads whatever any topic may have accepted.
 var (
 	checkLimits = record.LimitsFor(128 << 20)
 	dumpLimits  = record.LimitsFor(math.MaxInt32)

@@ -106,8 +106,8 @@ func RecordsLoss(b record.Batch) bool { return b.MarksLoss() || filler.OfAnyRele
 // partition, because the records may come back.
 func (c *Checked) Unlinked() bool { return c.Counts[BrokenLink] > 0 }
 
-// Unchecked describes the batches whose records are too large to be checked, or returns nil. They have
-// the right checksums and are no damage, so Repair keeps them.
+// Unchecked describes the batches whose records are too large to be checked, or returns nil. They
+// have the right checksums and are no damage, so Repair keeps them.
 func (c *Checked) Unchecked() error {
 	switch c.tooLarge {
 	case 0:
@@ -115,7 +115,8 @@ func (c *Checked) Unchecked() error {
 	case 1:
 		return fmt.Errorf("the records of a batch with a right checksum were not checked, because it is too large: %w", c.firstTooLarge)
 	}
-	return fmt.Errorf("the records of %d batches with right checksums were not checked, because they are too large; the first has %w", c.tooLarge, c.firstTooLarge)
+	return fmt.Errorf("the records of %d batches with right checksums were not checked, because they are too large; the first has %w",
+		c.tooLarge, c.firstTooLarge)
 }
 
 // Lost returns the offsets whose records are lost.

@@ -105,8 +105,8 @@ func checkRecords(b record.Batch) error {
 	return b.Check(&record.CheckOptions{MaxRaw: checkLimits.MaxRaw, MaxHeld: checkLimits.MaxHeld})
 }
 
-// isReadable reports whether a check of records has found no damage. A batch that is too large to be
-// decompressed here counts as good.
+// isReadable reports whether a check of records has found no damage. A batch that is too large to
+// be decompressed here counts as good.
 func isReadable(err error) bool { return err == nil || record.IsTooLarge(err) }
 
 // noteUnchecked counts a batch whose check has ended at a limit. err may be nil.

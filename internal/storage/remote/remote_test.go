@@ -199,3 +199,20 @@ func TestNames(t *testing.T) {
 		t.Errorf("folder %v", part)
 	}
 }
+
+func TestABatchBeyondTheLimitsIsNoDamage(t *testing.T) {
+	var w record.Builder
+	w.Reset(record.BuildOptions{Codec: record.Zstd})
+	w.Add(1, nil, make([]byte, 1<<20))
+	w.Add(2, nil, nil)
+	data, _, err := w.Build(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, ok, err := FindTime(data, 2, 0, record.Limits{MaxRaw: 1 << 20}); ok || !record.IsTooLarge(err) || errors.Is(err, ErrDamaged) {
+		t.Errorf("found: %v, %v", ok, err)
+	}
+	if found, _, err := FindTime(data, 2, 0, record.LimitsFor(0)); found.Offset != 1 || err != nil {
+		t.Errorf("within the limits: %+v, %v", found, err)
+	}
+}
