@@ -37,7 +37,8 @@ func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 	effort.Costly(t)
 	t.Parallel()
 	n := startNode(t)
-	small, large, huge := &n.workers.Check, &n.workers.Large, &n.workers.Huge
+	small, large := &n.workers.Check, &n.workers.Large
+	huge := &n.workers.Huge
 	noise := make([]byte, 1<<20)
 	_, _ = rand.Read(noise)
 	for i, c := range []struct {

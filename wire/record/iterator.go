@@ -131,7 +131,8 @@ func (it *Iterator) body() (p []byte, why string) {
 		return p, ""
 	}
 	s := stepper{c: c, left: int64(length)}
-	if it.whole = s.gather(it.whole[:0], s.left); s.failed {
+	it.whole = s.gather(it.whole[:0], s.left)
+	if s.failed {
 		return nil, "record longer than the batch"
 	}
 	return it.whole, ""
