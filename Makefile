@@ -268,7 +268,7 @@ console: build ## the share of compat that tests the web console in Chromium; GI
 	@test/compat/setup.sh browser
 	$(COMPAT) -run '^TestConsole' -only none $(if $(GIB),-console.gib $(GIB)) $(COMPATFLAGS)
 
-QUICK_TESTS := TestEncodersAt.*|TestJava(Producer|Consumer|Admin)|TestKafkaTools|TestSecured(Tools|Programs)|TestPrograms(MoveEveryRecord|SharePartitions|Commit|Transact)
+QUICK_TESTS := TestJava(Producer|Consumer|Admin)|TestKafkaTools|TestSecured(Tools|Programs)|TestPrograms(MoveEveryRecord|SharePartitions|Commit|Transact)
 QUICK_TESTS := $(QUICK_TESTS)|TestDifferen.*|TestStoredAnswers|TestBucketOfRclone|TestTheLedgerSeesWhatIsWrong|TestSerializersOfPython|TestKerberosClients
 
 compat-quick: build ## a share of compat without a Kafka broker: Java, librdkafka, franz-go, Kafka's tools, and the stored answers of Kafka

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -107,17 +108,30 @@ func (n *codecNode) awaitCompaction(t *testing.T, topic string, last int64) {
 	n.wantFound(t, topic, last)
 }
 
-// batch returns a zstd batch with a record for each value, all with the same key.
-func (n *codecNode) batch(values ...[]byte) record.Batch {
+// batch returns a zstd batch with two records for one key. The value of the second has the given
+// number of MiB. Its zeros are repeated frames, so that the test need not hold them.
+func (n *codecNode) batch(mebibytes int) record.Batch {
 	var w record.Builder
-	w.Reset(record.BuildOptions{Codec: record.Zstd})
-	for i, value := range values {
-		w.Add(n.first+int64(i), []byte("key"), value)
-	}
-	_, b, err := w.Build(nil)
+	w.Reset(record.BuildOptions{})
+	w.Add(n.first, []byte("k"), []byte("replaced"))
+	firstEnd := w.Size()
+	w.Add(n.first+1, nil, nil)
+	_, plain, err := w.Build(nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	size := int64(mebibytes) << 20
+	fields := binary.AppendVarint([]byte{0, 2, 2, 2, 'k'}, size) // attributes, both deltas, the key and the length of the value
+	start := slices.Concat(plain[record.HeaderSize:firstEnd], binary.AppendVarint(nil, int64(len(fields))+size+1), fields)
+	b := slices.Concat(plain[:record.HeaderSize], encoder.EncodeAll(start, nil),
+		bytes.Repeat(encoder.EncodeAll(make([]byte, 1<<20), nil), mebibytes), encoder.EncodeAll([]byte{0}, nil))
+	b[22] = byte(record.Zstd)
+	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
+	binary.BigEndian.PutUint32(b[17:], record.CRC32C(b[21:]))
 	return b
 }
 
@@ -143,7 +157,7 @@ func TestALargeRecordIsCompactedAndSearched(t *testing.T) {
 	effort.Costly(t)
 	t.Parallel()
 	n := startCodecNode(t)
-	b := n.batch([]byte("replaced"), make([]byte, 80_000_000))
+	b := n.batch(80)
 	n.create("default")
 	if err := n.send("default", b); err != kerr.MessageTooLarge {
 		t.Errorf("a topic with the default limit: %v", err)
@@ -181,7 +195,7 @@ func TestASearchFindsABatchThatCameWithoutItsLargestTimestamp(t *testing.T) {
 	t.Parallel()
 	n := startCodecNode(t)
 	n.create("t", "millrace.batch.validation", "header")
-	b := n.batch(make([]byte, 300<<10), []byte("wanted"))
+	b := n.batch(1)
 	b.SetMaxTimestamp(record.NoTimestamp, false)
 	if err := n.send("t", b); err != nil {
 		t.Fatal(err)
@@ -193,17 +207,7 @@ func TestABatchBeyondTheLimitsIsNoDamage(t *testing.T) {
 	effort.Costly(t)
 	t.Parallel()
 	n := startCodecNode(t)
-	// The second record is in frames that follow those of the first, whose value is 1 GiB of zeros.
-	encoder, err := zstd.NewWriter(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	head := binary.AppendVarint(append(binary.AppendVarint(nil, 1<<30+10), 0, 0, 0, 1), 1<<30)
-	b := encoder.EncodeAll(head, bytes.Clone(n.batch(nil, nil)[:record.HeaderSize]))
-	b = append(b, bytes.Repeat(encoder.EncodeAll(make([]byte, 1<<20), nil), 1<<10)...)
-	b = encoder.EncodeAll([]byte{0, 12, 0, 2, 2, 1, 1, 0}, b)
-	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
-	binary.BigEndian.PutUint32(b[17:], record.CRC32C(b[21:]))
+	b := n.batch(1 << 10)
 	n.create("t", "millrace.batch.validation", "header")
 	if err := n.send("t", b); err != nil {
 		t.Fatal(err)
