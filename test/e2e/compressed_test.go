@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,8 +55,7 @@ func (n *codecNode) create(topic string, settings ...string) {
 // bytes. The last record has the key of the first.
 func (n *codecNode) stream(t *testing.T, topic string, count, size int, options ...kgo.Opt) {
 	client := n.Client(append(options, kgo.StreamingCompression(), kgo.ManualFlushing(), kgo.MaxBufferedRecords(count), kgo.DefaultProduceTopic(topic))...)
-	values := make([]byte, size+1)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(values)
+	values := bytes.Repeat([]byte(`{"state":"unchanged"},`), size)
 	var failed kgo.FirstErrPromise
 	for i := range count {
 		r := &kgo.Record{Key: fmt.Append(nil, i%(count-1)), Value: values[i%2:][:size], Timestamp: time.UnixMilli(n.first + int64(i))}
