@@ -3,7 +3,6 @@
 package logcmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -72,7 +71,8 @@ damage either.
 A broker may be running. The command then reads a partition with a finding again, and reports the findings that stay. Records in
 a bucket are not checked; millrace bucket status --verify checks their objects.
 
-The exit code is 4 if there is damage, and otherwise 1 if a file could not be read. Classes of damage:
+The exit code is 4 if there is damage, and otherwise 1 if a file could not be read, or a batch is too large to be checked.
+Classes of damage:
 ` + classHelp() + fmt.Sprintf("  %-16s %s\n  %-16s %s\n  %-16s %s\n", inspect.BrokenLink, "a symbolic link without a target",
 			inspect.BadJournal, "the journal has an invalid write before its last one",
 			inspect.PartialRepair, "millrace log repair was interrupted"),
@@ -92,7 +92,7 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 		if err != nil {
 			return err
 		}
-		var missed unread
+		var missed, tooLarge unread
 		for _, r := range results {
 			switch {
 			case r.Err != nil:
@@ -102,6 +102,9 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 				fmt.Fprintf(os.Stderr, "note: the broker has deleted or moved %s, so it was not checked\n", cli.Printable(r.Folder.Name))
 			default:
 				missed.add(&r.Folder, r.Checked.Unread...)
+				if err := r.Checked.Unchecked(); err != nil {
+					tooLarge.add(&r.Folder, err)
+				}
 				document.add(r.Checked)
 			}
 		}
@@ -111,11 +114,19 @@ The exit code is 4 if there is damage, and otherwise 1 if a file could not be re
 		if err := document.addJournals(list); err != nil {
 			return err
 		}
-		document.Unread = client.EmptyIfNil(missed.list)
-		if err := document.print(*output); err != nil || len(document.Damages) == 0 {
-			return cmp.Or(err, missed.failure())
+		document.Unread = client.EmptyIfNil(slices.Concat(missed.list, tooLarge.list))
+		if err := document.print(*output); err != nil {
+			return err
 		}
-		for _, one := range missed.list {
+		if len(document.Damages) == 0 {
+			missed.list = document.Unread
+			if missed.partitions == 0 && len(tooLarge.list) > 0 {
+				return cli.NewFailure(cli.ExitFailed, "unreadable", strings.Join(tooLarge.list, "; "),
+					"this is no damage, and nothing needs a repair; millrace log dump reads larger batches")
+			}
+			return missed.failure()
+		}
+		for _, one := range document.Unread {
 			fmt.Fprintln(os.Stderr, "note: not checked: "+one)
 		}
 		hint := "to see which records can be saved, run millrace log repair; it changes nothing until you confirm"

@@ -138,10 +138,10 @@ func TestEachOffsetIsFoundInAPart(t *testing.T) {
 			t.Fatalf("offset %d: position %d, size %d, %v; want position %d", offset, from+position, size, err, want)
 		}
 	}
-	if found, ok, err := FindTime(data, 41, 0); found != (Found{5, 50}) || !ok || err != nil {
+	if found, ok, err := FindTime(data, 41, 0, record.Limits{}); found != (Found{5, 50}) || !ok || err != nil {
 		t.Errorf("by time: %v, %v, %v", found, ok, err)
 	}
-	if found, _, _ := FindTime(data, 0, 8); found.Offset != 8 {
+	if found, _, _ := FindTime(data, 0, 8, record.Limits{}); found.Offset != 8 {
 		t.Errorf("by time from offset 8: %v", found)
 	}
 	data[len(data)/2]++
@@ -197,5 +197,22 @@ func TestNames(t *testing.T) {
 	l.Topic = strings.Repeat("x", 249)
 	if part := strings.Split(PartitionFolder("c", l, 2), "/"); len(part[2]) > 255 || part[3] != "3.2" {
 		t.Errorf("folder %v", part)
+	}
+}
+
+func TestABatchBeyondTheLimitsIsNoDamage(t *testing.T) {
+	var w record.Builder
+	w.Reset(record.BuildOptions{Codec: record.Zstd})
+	w.Add(1, nil, make([]byte, 1<<20))
+	w.Add(2, nil, nil)
+	data, _, err := w.Build(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, ok, err := FindTime(data, 2, 0, record.Limits{MaxRaw: 1 << 20}); ok || !record.IsTooLarge(err) || errors.Is(err, ErrDamaged) {
+		t.Errorf("found: %v, %v", ok, err)
+	}
+	if found, _, err := FindTime(data, 2, 0, record.LimitsFor(0)); found.Offset != 1 || err != nil {
+		t.Errorf("within the limits: %+v, %v", found, err)
 	}
 }
