@@ -71,7 +71,7 @@ func (n *Node) handleOffsetCommit(c *call) {
 		t.respond(wire.None)
 		return
 	}
-	n.broker.groups.Submit(t.req.GroupID, &t.Task)
+	n.broker.groups.Submit(t.req.GroupID, t.From(c.sender))
 }
 
 // sort separates topics and partitions that exist from the others. It returns false if none exists.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -35,6 +36,7 @@ func (n *Node) handleJoinGroup(c *call) {
 	t.Bytes = len(c.body)
 	t.Decide, t.Respond = t.decide, t.respond
 	r := &t.req
+	t.Sender = events.Sender{Client: c.sender, Reason: r.Reason.Value}
 	if !c.allowed(meta.OpRead, meta.ACLGroup, r.GroupID) {
 		r.MemberID = "" // as in Kafka
 		t.respond(wire.GroupAuthorizationFailed)

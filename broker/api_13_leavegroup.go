@@ -54,5 +54,9 @@ func (n *Node) handleLeaveGroup(c *call) {
 		respond(wire.InvalidGroupID)
 		return
 	}
-	n.broker.groups.Submit(req.GroupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, respond))
+	t := coord.NewTask(len(c.body), func(s *group.Shard, now int64) { got = s.Leave(now, leave) }, respond).From(c.sender)
+	if len(req.Members) > 0 {
+		t.Sender.Reason = req.Members[0].Reason.Value // clients give all members of a request the same reason
+	}
+	n.broker.groups.Submit(req.GroupID, t)
 }

@@ -51,7 +51,7 @@ func (n *Node) initTransactional(c *call, req *wire.InitProducerIDRequest) {
 		got = s.InitProducerID(now, r)
 		return got.Code
 	}
-	n.broker.transactions.SubmitAfterPending(r.TransactionalID, len(c.body), n.broker.limits.txnRetryFor, decide, func(code wire.Code) {
+	n.broker.transactions.SubmitAfterPendingFrom(c.sender, r.TransactionalID, len(c.body), n.broker.limits.txnRetryFor, decide, func(code wire.Code) {
 		switch {
 		case code != got.Code: // the request was not decided
 			respondInitProducerID(c, txn.ProducerResponse{Code: code, ProducerID: -1, ProducerEpoch: -1})

@@ -30,7 +30,7 @@ func (n *Node) handleDeleteGroups(c *call, req *wire.DeleteGroupsRequest) {
 			decided[i] = wire.GroupAuthorizationFailed
 		}
 	}
-	n.broker.groups.SubmitEach(n.image(), ids, len(c.body), func(s *group.Shard, now int64, i int) {
+	n.broker.groups.SubmitEachFrom(c.sender, n.image(), ids, len(c.body), func(s *group.Shard, now int64, i int) {
 		if decided[i] == wire.None {
 			changes[i], decided[i] = s.PrepareDelete(now, ids[i])
 		}

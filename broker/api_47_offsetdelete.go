@@ -56,7 +56,7 @@ func (n *Node) handleOffsetDelete(c *call) {
 		return
 	}
 	decide := func(sh *group.Shard, now int64) { s.got = sh.DeleteOffsets(now, &s.ask) }
-	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), decide, onAdmin(c, s.respond)))
+	n.broker.groups.Submit(s.req.GroupID, coord.NewTask(len(c.body), decide, onAdmin(c, s.respond)).From(c.sender))
 }
 
 // sort separates the partitions of a topic that exist from the others.

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -39,6 +40,9 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 		return
 	}
 	if refusal := t.check(n); refusal.Code != wire.None {
+		if refusal.Code == wire.UnsupportedAssignor {
+			c.note(events.Event{Kind: events.MemberRefused, Object: events.Object{Group: t.req.GroupID}, Cause: refusal.Code.String() + ": " + refusal.Message})
+		}
 		t.resp.ErrorCode, t.resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
 		t.respond(wire.None)
 		return
@@ -46,7 +50,7 @@ func (n *Node) handleConsumerGroupHeartbeat(c *call) {
 	t.client = c.groupClient()
 	// A regular expression may have to be parsed, which is too slow for an event loop.
 	t.Bytes, t.Quick = len(c.body), len(c.body) <= coord.QuickBytes && t.req.SubscribedTopicRegex.Value == ""
-	n.broker.groups.Submit(t.req.GroupID, &t.Task)
+	n.broker.groups.Submit(t.req.GroupID, t.From(c.sender))
 }
 
 // check refuses a request without asking its group, in Kafka's order.

@@ -36,7 +36,7 @@ func (n *Node) handleShareGroupHeartbeat(c *call, req *wire.ShareGroupHeartbeatR
 		respond()
 	})
 	t.Quick = len(c.body) <= coord.QuickBytes
-	n.broker.groups.Submit(req.GroupID, t)
+	n.broker.groups.Submit(req.GroupID, t.From(c.sender))
 }
 
 // checkShareHeartbeat refuses a request without asking its group, in Kafka's order.

@@ -69,7 +69,7 @@ func (t *streamsHeartbeatTask) submit() {
 		t.send()
 		return
 	}
-	c.broker.groups.Submit(t.req.GroupID, &t.Task)
+	c.broker.groups.Submit(t.req.GroupID, t.From(c.sender))
 }
 
 // checkStreamsMember refuses a client that cannot be a member of a streams group.

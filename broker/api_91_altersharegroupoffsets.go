@@ -67,7 +67,7 @@ func (n *Node) handleAlterShareGroupOffsets(c *call, req *wire.AlterShareGroupOf
 			partitions[places[key]].Start = p.StartOffset
 		}
 	}
-	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal) {
+	n.changeShareOffsets(c, req.GroupID, func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal) {
 		return s.AlterShareOffsets(now, req.GroupID, partitions)
 	}, onAdmin(c, respond))
 }
@@ -93,11 +93,11 @@ func refusalMessage(r group.Refusal) wire.NullString {
 
 // changeShareOffsets lets a group begin a change of its states, and runs the change to its end.
 func (n *Node) changeShareOffsets(
-	groupID string, bytes int, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal),
+	c *call, groupID string, begin func(s *group.Shard, now int64) (*group.ShareChange, group.Refusal), done func(group.Refusal),
 ) {
 	var change *group.ShareChange
 	var refusal group.Refusal
-	n.broker.groups.Submit(groupID, coord.NewTask(bytes, func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
+	n.broker.groups.Submit(groupID, coord.NewTask(len(c.body), func(s *group.Shard, now int64) { change, refusal = begin(s, now) }, func(code wire.Code) {
 		switch {
 		case code != wire.None:
 			done(group.Refusal{Code: code})
@@ -106,5 +106,5 @@ func (n *Node) changeShareOffsets(
 		default:
 			n.broker.shares.link.Change(change, nil, func(code wire.Code) { done(group.Refusal{Code: code}) })
 		}
-	}))
+	}).From(c.sender))
 }

@@ -41,7 +41,7 @@ func (n *Node) handleDeleteShareGroupOffsets(c *call, req *wire.DeleteShareGroup
 			rt.TopicID, ids = t.ID, append(ids, t.ID)
 		}
 	}
-	n.changeShareOffsets(req.GroupID, len(c.body), func(s *group.Shard, now int64) (_ *group.ShareChange, refusal group.Refusal) {
+	n.changeShareOffsets(c, req.GroupID, func(s *group.Shard, now int64) (_ *group.ShareChange, refusal group.Refusal) {
 		change, refusal = s.DeleteShareOffsets(now, req.GroupID, ids)
 		return change, refusal
 	}, onAdmin(c, respond))

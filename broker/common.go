@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/logdirs"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/oldclients"
@@ -50,6 +51,7 @@ type common struct {
 	metrics       *metrics
 	recorder      *recorder.Recorder
 	oldClients    oldclients.Tracker
+	events        *events.List
 }
 
 // newCommon reads the configuration and the certificates. It opens no log directory.
@@ -78,6 +80,7 @@ func newCommon(o Options) (n *common, err error) {
 	n.logger = rootLogger{n.id, n.log, logLevel}
 	n.clocks.start(&o, n.id)
 	n.recorder = newRecorder(n.id, n.config, n.log)
+	n.events = events.NewList(n.id, n.log)
 	n.metrics = newMetrics(n.recorder)
 	n.metrics.telemetry = n.newTelemetry()
 	n.openLogs.Most = mostOpenLogs()
@@ -114,6 +117,7 @@ func (n *common) release(clean bool) error {
 	n.produceTimers.Stop()
 	n.listeners.Close()
 	n.workers.Stop()
+	n.events.Flush()
 	if clean {
 		n.wallClock.StoreAtStop()
 	}

@@ -39,6 +39,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			Now:       h.now,
 			Wall:      h.wall,
 			MayExpire: h.wallClock.MayExpire,
+			OnEvent:   h.events.Add,
 			Log:       h.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),

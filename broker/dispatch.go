@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/base/work"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/oldclients"
@@ -41,6 +42,8 @@ type call struct {
 	// caller is the client for which the request is authorized. Without an authorizer it is empty
 	// for the requests of producers and consumers.
 	caller acl.Caller
+	// sender is the client for events. It is immutable, and nil for most requests of other nodes.
+	sender *events.Client
 	// mayManageTokens is a copy of the connection's state for a handler on a worker.
 	mayManageTokens bool
 	// spent is set if request_percentage applies to the client. The response may be sent by any

@@ -35,7 +35,7 @@ func (h *brokerHalf) openReports() {
 		Saturated: h.saturatedDisks,
 		Throttle:  throttle,
 		FS:        h.options.FS, Dirs: h.disks.All,
-		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
+		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Events: h.events, Rules: h.permissions.rules,
 		Call:        h.member.Links.Call,
 		Invalid:     func() { h.metrics.unknown.Add(1) },
 		Scrub:       h.scrubber.Begin,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/diagnosis"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
@@ -59,6 +60,7 @@ type traced struct {
 type sender struct {
 	recorder.Sender
 	principal login.Principal
+	client    events.Client // the same client for events, which keep more of a long ID
 }
 
 // clientUse is allocated at the first Produce or Fetch of a connection.
@@ -93,9 +95,12 @@ func (cl *client) use() *clientUse {
 // first call, and after the client ID or the principal has changed.
 func (cl *client) senderWith(conn *netio.Conn, clientID string) *recorder.Sender {
 	s, principal := cl.traced.sender, cl.auth.Principal
-	if s == nil || s.ClientID != clientID || s.principal != principal {
+	clientID = clientID[:min(len(clientID), events.MaxName+1)] // an event then shows that the ID is shortened
+	if s == nil || s.client.ClientID != clientID || s.principal != principal {
 		s = &sender{principal: principal}
-		s.Sender = recorder.Sender{Connection: conn.ID(), ClientID: strings.Clone(clientID), Principal: principal.String(), Address: conn.RemoteAddr()}
+		s.client = events.Client{ClientID: strings.Clone(clientID), Host: conn.RemoteAddr().Addr().Unmap().String(), Principal: principal.String()}
+		s.Sender = recorder.Sender{Connection: conn.ID(), ClientID: observe.ShortClientID(s.client.ClientID), Principal: s.client.Principal,
+			Address: conn.RemoteAddr()}
 		cl.traced.sender = s
 	}
 	return &s.Sender
@@ -104,7 +109,7 @@ func (cl *client) senderWith(conn *netio.Conn, clientID string) *recorder.Sender
 // sender returns the client of the connection with the client ID of its newest request.
 func (cl *client) sender(conn *netio.Conn) *recorder.Sender {
 	if s := cl.traced.sender; s != nil {
-		return cl.senderWith(conn, s.ClientID)
+		return cl.senderWith(conn, s.client.ClientID)
 	}
 	return cl.senderWith(conn, "")
 }
@@ -127,7 +132,8 @@ func (c *call) trace(a *api) {
 	t.On = true
 	t.API = uint8(a.row)
 	t.Version = c.header.Version
-	recorder.SetSender(t, c.client.senderWith(c.conn, observe.ShortClientID(c.header.ClientID)))
+	recorder.SetSender(t, c.client.senderWith(c.conn, c.header.ClientID))
+	c.sender = &c.client.traced.sender.client
 }
 
 // occupancyOf returns the latest work of the workers that serve a lane.

@@ -21,6 +21,7 @@ func (h *brokerHalf) newTransactions() *coord.Transactions {
 			Now:       h.now,
 			Wall:      h.wall,
 			MayExpire: h.wallClock.MayExpire,
+			OnEvent:   h.events.Add,
 			Log:       h.log.With("topic", meta.TransactionsTopic),
 			LoadBytes: c.Int("transaction.state.log.load.buffer.size"),
 		},

@@ -38,6 +38,8 @@ type classicGroup struct {
 	grown     bool  // a member came during an initial wait
 
 	unfinished int // records of an unfinished rebalance in this generation
+
+	watch rebalanceWatch
 }
 
 // becomeClassic makes the group a classic one without members.
@@ -130,6 +132,9 @@ func (g *classicGroup) vote(protocols []Protocol, by int) {
 
 // remove removes a member, and responds to its waiting requests with UNKNOWN_MEMBER_ID.
 func (s *Shard) remove(g *classicGroup, m *member) {
+	if g.state == PreparingRebalance && m.join == nil {
+		g.watch.awaited, g.watch.step = m.actor(), missedJoinStep
+	}
 	m.respondToJoin(refusedJoin("", wire.UnknownMemberID))
 	m.respondToSync(&SyncResponse{Code: wire.UnknownMemberID})
 	s.synced(m)

@@ -53,6 +53,7 @@ func (s *Shard) ConsumerHeartbeat(now int64, c *Client, r *wire.ConsumerGroupHea
 	} else {
 		refusal = s.stayInConsumerGroup(now, c, r, resp)
 	}
+	s.noteRefusal(r.GroupID, r.MemberID, r.MemberEpoch, refusal)
 	resp.ErrorCode, resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
 }
 

@@ -153,7 +153,7 @@ func (g *consumerGroup) classicAssignment(m *consumerMember) []byte {
 func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	s, protocols := g.shard, distinct(r.Protocols)
 	if (s.options.NoUpgrade && s.options.NoDowngrade) || r.ProtocolType != consumerProtocol || g.commonProtocol(protocols) == "" {
-		return refusedJoin("", wire.InconsistentGroupProtocol)
+		return s.refuseJoin(r, "", wire.InconsistentGroupProtocol)
 	}
 	id, old := r.Member, g.members[r.Member]
 	if id == "" {
@@ -171,11 +171,11 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	sub, ok := readSubscription(protocols[0].Metadata)
 	switch {
 	case refusal.Code != wire.None:
-		return refusedJoin("", refusal.Code)
+		return s.refuseJoin(r, "", refusal.Code)
 	case r.Member == "" && !r.Instance.Valid && r.RequireKnownMemberID:
 		return refusedJoin(id, wire.MemberIDRequired)
 	case !ok:
-		return refusedJoin("", wire.InconsistentGroupProtocol)
+		return s.refuseJoin(r, "", wire.InconsistentGroupProtocol)
 	}
 	info := memberInfo{instance: r.Instance, rack: sub.rack, clientID: r.ClientID, clientHost: r.ClientHost,
 		rebalanceTimeoutMs: r.RebalanceTimeoutMs, classicSessionMs: max(r.SessionTimeoutMs, 1)}
@@ -183,7 +183,7 @@ func (g *consumerGroup) joinClassic(now int64, r *JoinRequest) *JoinResponse {
 	upToDate, subscribed := g.hash == g.fingerprint()+g.memberHash, g.subscriptionHash()
 	m, refusal := g.storeConsumer(old, id, info, consumerData{topics: noTopics.updated(sub.topics), protocols: protocols})
 	if m == nil {
-		return refusedJoin("", refusal.Code)
+		return s.refuseJoin(r, "", refusal.Code)
 	}
 	if hash := g.fingerprint() + g.memberHash; upToDate && hash != g.hash && subscribed == g.subscriptionHash() && g.mayDowngrade() {
 		// Only the vote for an assignor is gone. A classic group has no use for it, so as in Kafka the
@@ -269,6 +269,8 @@ func (g *consumerGroup) leaveClassic(now int64, r *LeaveRequest) *LeaveResponse 
 		resp.Members[i] = LeftMember{l.Member, l.Instance, refusal.Code}
 		if m != nil && !seen[m] {
 			leaving, seen[m] = append(leaving, m), true
+			g.explained = true
+			g.noteLeave(m.actor(), l)
 		}
 	}
 	if len(leaving) > 0 {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -30,6 +31,8 @@ type epochMember[D any] struct {
 	progress
 
 	described, hasTarget, hasProgress bool // each flag says that one of the three records exists
+
+	client *events.Client // sender of the heartbeat that has stored the member; nil after a replay
 
 	unreported bool  // the client has not reported that it owns all assigned slots
 	taking     bool  // the client has not reported anything since it got new slots
@@ -100,6 +103,9 @@ func (g *epochGroup[D]) admit(c *claim) (*epochMember[D], Refusal) {
 	if c.epoch == joinEpoch {
 		if m := g.byInstance[c.instance.Value]; c.instance.Valid && m != nil {
 			if m.epoch != awayEpoch && m.classicSessionMs == 0 && m.id != c.member {
+				holder := m.actor().client
+				g.shard.note(g.id, g.shard.sender(), Event{Kind: events.MemberRefused, Affected: holder.ClientID,
+					Cause: wire.UnreleasedInstanceID.String() + ": the static instance " + quoted(c.instance.Value) + " belongs to " + holder.Name()})
 				return nil, refuse(wire.UnreleasedInstanceID,
 					"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 					c.member, c.instance.Value, m.id)
@@ -154,18 +160,25 @@ func (g *epochGroup[D]) store(old *epochMember[D], id string, info memberInfo, d
 	case !fits(more):
 		return nil, noMemory
 	}
+	var before *epochMember[D] // a copy, because the records change old
+	if old != nil {
+		before = new(*old)
+	}
 	if old == nil || old.id == id {
 		g.write(g.types.member, id, value)
-		return g.members[id], Refusal{}
+	} else {
+		// The slots of a static member pass to its new client.
+		target, p := old.target, old.progress
+		p.epoch, p.previousEpoch = joinEpoch, joinEpoch
+		g.remove(old)
+		g.write(g.types.member, id, value)
+		g.write(g.types.target, id, g.rules.targetValue(target))
+		g.write(g.types.progress, id, g.rules.progressValue(&p))
 	}
-	// The slots of a static member pass to its new client.
-	target, p := old.target, old.progress
-	p.epoch, p.previousEpoch = joinEpoch, joinEpoch
-	g.remove(old)
-	g.write(g.types.member, id, value)
-	g.write(g.types.target, id, g.rules.targetValue(target))
-	g.write(g.types.progress, id, g.rules.progressValue(&p))
-	return g.members[id], Refusal{}
+	m := g.members[id]
+	m.client = s.options.Sender().Client
+	g.noteStored(before, m)
+	return m, Refusal{}
 }
 
 // leave handles a heartbeat with leaveEpoch or awayEpoch.
@@ -174,8 +187,11 @@ func (g *epochGroup[D]) leave(now int64, c *claim) Refusal {
 	switch {
 	case m == nil:
 	case c.epoch == leaveEpoch:
+		g.noteCause(m.actor(), Event{Kind: events.Left, Cause: "left"})
 		g.fence(now, m)
 	default:
+		g.shard.note(g.id, m.actor(), Event{Kind: events.Left,
+			Cause: "left, and the static instance " + quoted(m.instance.Value) + " keeps its partitions until its session expires"})
 		// The next client of the instance starts at epoch 0, and may commit with every epoch.
 		p := progress{epoch: awayEpoch, previousEpoch: m.previousEpoch, phase: m.phase, assigned: slices.Clone(m.assigned)}
 		for i := range p.assigned {
@@ -206,11 +222,14 @@ func (g *epochGroup[D]) remove(m *epochMember[D]) {
 
 // prolong starts the session of a member again.
 func (g *epochGroup[D]) prolong(now int64, m *epochMember[D]) {
-	session := int64(m.classicSessionMs)
-	if session == 0 {
-		session = g.config().SessionTimeoutMs
+	g.shard.timers.Plan(&m.session, now+g.sessionMs(m))
+}
+
+func (g *epochGroup[D]) sessionMs(m *epochMember[D]) int64 {
+	if m.classicSessionMs != 0 {
+		return int64(m.classicSessionMs)
 	}
-	g.shard.timers.Plan(&m.session, now+session)
+	return g.config().SessionTimeoutMs
 }
 
 // reportIsBehind reports whether the first report after new slots lacks them. The client may be
@@ -238,6 +257,7 @@ func (g *epochGroup[D]) stopTimers(m *epochMember[D]) {
 // expire removes a member that has missed the end of its session, or its deadline.
 func (m *epochMember[D]) expire(s *Shard, now int64) {
 	s.options.Counters.kinds[m.group.types.kind].expired.Add(1)
+	m.group.noteExpiry(m)
 	m.group.fence(now, m)
 }
 

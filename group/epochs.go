@@ -55,6 +55,9 @@ type epochGroup[D any] struct {
 	obstacle Refusal
 	retryAt  int64
 	released bool
+
+	watch     rebalanceWatch
+	explained bool // an event of the present decision is the cause of the next epoch
 }
 
 // longAgo is a monotonic time before all others.
@@ -215,9 +218,12 @@ func hashOf(number uint64, texts ...string) uint64 {
 func (g *epochGroup[D]) raiseEpoch(now int64) {
 	hash := g.rules.fingerprint() + g.memberHash
 	if hash == g.hash {
+		g.explained = false
 		return
 	}
 	g.writeEpoch(g.epoch+1, hash)
+	g.watchEpoch(now)
+	g.explained = false
 	g.changedAt = now
 	if len(g.members) == 0 {
 		g.writeTargetEpoch(now, g.epoch)

@@ -3,6 +3,7 @@ package group
 import (
 	"strings"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -31,7 +32,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		return
 	}
 	if session := int64(r.SessionTimeoutMs); session < s.options.MinSessionMs || session > s.options.MaxSessionMs {
-		done(refusedJoin(r.Member, wire.InvalidSessionTimeout))
+		done(s.refuseJoin(r, r.Member, wire.InvalidSessionTimeout))
 		return
 	}
 	if g := find[*consumerGroup](s, r.Group); g != nil && !g.isEmpty() {
@@ -44,7 +45,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		other := s.groups[r.Group]
 		switch {
 		case other != nil && (!other.membership.isEmpty() || other.membership.kind() == Share):
-			done(refusedJoin("", wire.InconsistentGroupProtocol))
+			done(s.refuseJoin(r, "", wire.InconsistentGroupProtocol))
 			return
 		case r.Member != "":
 			done(refusedJoin(r.Member, wire.UnknownMemberID))
@@ -78,7 +79,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		} else if p := g.pending[r.Member]; p != nil {
 			s.removePending(g, p)
 		}
-		done(refusedJoin("", wire.GroupMaxSizeReached))
+		done(s.refuseJoin(r, "", wire.GroupMaxSizeReached))
 	case r.Member == "":
 		s.joinNew(now, g, r, protocols, done)
 	default:
@@ -106,7 +107,7 @@ func (s *Shard) accepts(g *classicGroup, id string, more int) bool {
 // joinNew handles the first join of a client, also of a new client of a static instance.
 func (s *Shard) joinNew(now int64, g *classicGroup, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	if !g.supports(r.ProtocolType, protocols) {
-		done(refusedJoin("", wire.InconsistentGroupProtocol))
+		done(s.refuseJoin(r, "", wire.InconsistentGroupProtocol))
 		return
 	}
 	name := r.ClientID
@@ -123,14 +124,14 @@ func (s *Shard) joinNew(now int64, g *classicGroup, r *JoinRequest, protocols []
 		return
 	}
 	if r.Instance.Valid || !r.RequireKnownMemberID {
-		s.addMember(now, g, id, r, protocols, done)
+		s.addMember(now, g, id, s.options.Sender().Reason, r, protocols, done)
 		return
 	}
 	if len(g.pending) >= maxPending {
 		done(refusedJoin("", wire.CoordinatorNotAvailable)) // clients repeat the request
 		return
 	}
-	p := &pendingMember{group: g, id: id}
+	p := &pendingMember{group: g, id: id, reason: strings.Clone(events.Shorten(s.options.Sender().Reason))}
 	p.session.Owner = p
 	if g.pending == nil {
 		g.pending = map[string]*pendingMember{}
@@ -144,7 +145,7 @@ func (s *Shard) joinNew(now int64, g *classicGroup, r *JoinRequest, protocols []
 // joinKnown handles the join of a client that has a member id.
 func (s *Shard) joinKnown(now int64, g *classicGroup, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	if !g.supports(r.ProtocolType, protocols) {
-		done(refusedJoin(r.Member, wire.InconsistentGroupProtocol))
+		done(s.refuseJoin(r, r.Member, wire.InconsistentGroupProtocol))
 		return
 	}
 	if p := g.pending[r.Member]; p != nil {
@@ -153,11 +154,15 @@ func (s *Shard) joinKnown(now int64, g *classicGroup, r *JoinRequest, protocols 
 			return
 		}
 		s.removePending(g, p)
-		s.addMember(now, g, p.id, r, protocols, done)
+		reason := p.reason
+		if second := s.options.Sender().Reason; reason == "" && !strings.Contains(second, p.id) { // Java only says that it has got this id
+			reason = second
+		}
+		s.addMember(now, g, p.id, reason, r, protocols, done)
 		return
 	}
 	if code := g.check(r.Member, r.Instance); code != wire.None {
-		done(refusedJoin(r.Member, code))
+		done(s.refuseJoin(r, r.Member, code))
 		return
 	}
 	m := g.byID[r.Member]
@@ -176,15 +181,18 @@ func (s *Shard) joinKnown(now int64, g *classicGroup, r *JoinRequest, protocols 
 			return
 		}
 	}
+	m.client = s.options.Sender().Client
+	g.noteRejoin(m, protocols)
 	s.update(g, m, r, protocols)
 	m.waitToJoin(done)
 	s.prepareOrComplete(now, g)
 }
 
-func (s *Shard) addMember(now int64, g *classicGroup, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
+func (s *Shard) addMember(now int64, g *classicGroup, id, reason string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
 	m := &member{id: id, instance: cloneNull(r.Instance), clientID: strings.Clone(r.ClientID), clientHost: strings.Clone(r.ClientHost),
 		sessionTimeoutMs: r.SessionTimeoutMs, rebalanceTimeoutMs: r.RebalanceTimeoutMs, protocols: copyProtocols(protocols), isNew: true}
 	m.session.Owner = m
+	m.client = s.options.Sender().Client
 	if g.state == PreparingRebalance && g.previous == Empty {
 		g.grown = true
 	}
@@ -192,6 +200,9 @@ func (s *Shard) addMember(now int64, g *classicGroup, id string, r *JoinRequest,
 		g.protocolType.Value = strings.Clone(r.ProtocolType)
 	}
 	g.add(m)
+	e := joinedEvent(m.instance)
+	e.Reason = reason
+	g.noteWithReason(m.actor(), e)
 	m.waitToJoin(done)
 	s.timers.Plan(&m.session, now+newMemberJoinMs)
 	s.prepareOrComplete(now, g)
@@ -216,7 +227,7 @@ func (s *Shard) update(g *classicGroup, m *member, r *JoinRequest, protocols []P
 // replace gives a static member the id of its new client. If its protocols are the same, the
 // generation and its assignment stay.
 func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *JoinRequest, protocols []Protocol, done func(*JoinResponse)) {
-	leader := g.leader
+	leader, old := g.leader, m.actor()
 	m.respondToJoin(refusedJoin(m.id, wire.FencedInstanceID))
 	m.respondToSync(&SyncResponse{Code: wire.FencedInstanceID})
 	delete(g.byID, m.id)
@@ -230,6 +241,8 @@ func (s *Shard) replace(now int64, g *classicGroup, m *member, id string, r *Joi
 	g.byID[id] = m
 	s.update(g, m, r, protocols)
 	s.prolong(now, m)
+	m.client = s.options.Sender().Client
+	g.noteRequest(m.actor(), replacedEvent(m.instance.Value, old))
 
 	if g.state == Stable && g.selectProtocol() == g.protocol.Value && s.fits(g, g.value()) {
 		g.subscribe()
@@ -274,6 +287,7 @@ func (s *Shard) prepare(now int64, g *classicGroup) {
 	for _, m := range g.members {
 		s.synced(m)
 	}
+	g.watch.begin(now)
 	g.initial = g.state == Empty
 	g.turn(now, PreparingRebalance)
 	if g.initial {
@@ -309,8 +323,14 @@ func (g *classicGroup) expire(s *Shard, now int64) {
 func (s *Shard) complete(now int64, g *classicGroup) {
 	s.timers.Cancel(&g.rebalance)
 	g.initial = false
+	timeoutMs := g.rebalanceTimeoutMs()
 	for _, m := range append([]*member(nil), g.members...) {
-		if m.join == nil && !m.instance.Valid {
+		if m.join != nil {
+			continue
+		}
+		s.note(g.id, m.actor(), timedOutEvent("rejoin", timeoutMs))
+		g.watch.awaited, g.watch.step = m.actor(), missedJoinStep
+		if !m.instance.Valid {
 			s.remove(g, m)
 		}
 	}
@@ -324,6 +344,7 @@ func (s *Shard) complete(now int64, g *classicGroup) {
 		g.protocol = wire.NullString{}
 		g.subscribe()
 		g.turn(now, Empty)
+		g.watch = rebalanceWatch{}
 		s.emitGroup(g.id, g.value())
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,6 +20,7 @@ type member struct {
 	rebalanceTimeoutMs   int32
 	protocols            []Protocol
 	assignment           []byte
+	client               *events.Client // sender of its last join; nil after a replay
 
 	// its first join has no response yet, so it has no id for heartbeats
 	isNew    bool
@@ -33,6 +35,7 @@ type member struct {
 type pendingMember struct {
 	group   *classicGroup
 	id      string
+	reason  string // reason of the first join
 	session timer
 }
 
@@ -69,6 +72,7 @@ func (m *member) waitToJoin(done func(*JoinResponse)) {
 	m.respondToJoin(refusedJoin(m.id, wire.RebalanceInProgress))
 	m.join = done
 	m.group.joining++
+	m.group.watch.awaited, m.group.watch.step = m.actor(), "join"
 }
 
 // respondToSync responds to the waiting sync, and reports whether there was one.
@@ -155,7 +159,7 @@ func (m *member) size() int {
 	return memberOverhead + len(m.id) + len(m.clientID) + len(m.clientHost) + len(m.instance.Value) + protocolBytes(m.protocols) + len(m.assignment)
 }
 
-func (p *pendingMember) size() int { return pendingOverhead + len(p.id) }
+func (p *pendingMember) size() int { return pendingOverhead + len(p.id) + len(p.reason) }
 
 // size returns the memory that a new member needs.
 func (r *JoinRequest) size(protocols []Protocol) int {

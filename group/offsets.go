@@ -7,6 +7,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -59,17 +60,21 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 			continue
 		}
 		offsets := g.topicOffsets(t.Name)
+		var move offsetMove
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			if p.Code != wire.None || p.isObsolete {
 				continue
 			}
 			c := offsets[p.Partition]
+			if c == nil && !s.offsets.FitsNew(offsetOverhead+len(p.Metadata.Value)) {
+				p.Code = wire.CoordinatorNotAvailable // clients repeat the request
+				continue
+			}
+			if g.membership.isEmpty() {
+				move.add(g, p.Partition, c, p.Offset)
+			}
 			if c == nil {
-				if !s.offsets.FitsNew(offsetOverhead + len(p.Metadata.Value)) {
-					p.Code = wire.CoordinatorNotAvailable // clients repeat the request
-					continue
-				}
 				c = &committed{}
 				offsets[p.Partition] = c
 				s.offsets.Charge(offsetOverhead)
@@ -88,6 +93,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 			buf = s.emitOffset(g, nil, t.Name, p.Partition, c, buf)
 		}
 		g.tidy(t.Name)
+		move.note(g, t.Name)
 	}
 	if isNew && len(g.offsets)+len(g.unstable) == 0 {
 		s.drop(g) // no offset had room
@@ -242,6 +248,7 @@ func (s *Shard) Delete(now int64, groupID string) wire.Code {
 	case !g.membership.isEmpty():
 		return wire.NonEmptyGroup
 	}
+	g.noteDeletion()
 	for _, topic := range g.topics() {
 		s.forget(g, topic, func(int32, *committed) bool { return true })
 	}
@@ -319,11 +326,14 @@ func (s *Shard) DeleteOffsets(now int64, r *DeleteOffsetsRequest) *DeleteOffsets
 			continue
 		}
 		offsets := g.offsets[t.Name]
+		var deleted []int32
 		for _, p := range t.Partitions {
 			if offsets[p] != nil || g.unstable[t.Name][p] != nil {
 				s.removeOffset(g, t.Name, p)
+				deleted = append(deleted, p)
 			}
 		}
+		g.noteOffsets(t.Name, deleted, Event{Kind: events.OffsetsDeleted, Cause: "deleted"})
 		g.tidy(t.Name)
 	}
 	return resp
@@ -352,11 +362,18 @@ func (s *Shard) expire(now int64, g *group) {
 	left := len(g.offsets)+len(g.unstable) > 0 && !retention.ofOffsets
 	if !left {
 		for _, topic := range g.topics() {
+			var expired []int32
 			if g.membership.wants(topic) || s.forget(g, topic, func(p int32, c *committed) bool {
-				return g.unstable[topic][p] == nil && s.expired(now, retention, c)
+				isOver := g.unstable[topic][p] == nil && s.expired(now, retention, c)
+				if isOver {
+					expired = append(expired, p)
+				}
+				return isOver
 			}) {
 				left = true
 			}
+			g.noteOffsets(topic, expired, Event{Kind: events.OffsetsExpired,
+				Cause: "expired, because no member has used them for the retention time (offsets.retention.minutes)"})
 		}
 	}
 	if !left && retention.ofGroup && g.membership.isEmpty() {

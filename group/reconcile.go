@@ -70,7 +70,9 @@ func (g *epochGroup[D]) reconcile(now int64, m *epochMember[D], owned slots, res
 		return
 	}
 	p.previousEpoch = m.epoch
+	wasRevoking := m.phase == revoking
 	g.writeProgress(m, &p)
+	g.watchProgress(now, m, wasRevoking)
 	if m.classicSessionMs == 0 {
 		g.shard.timers.Cancel(&m.deadline)
 		g.watchRevocation(now, m)

@@ -39,6 +39,11 @@ func (m *member) expire(s *Shard, now int64) {
 		return
 	}
 	g := m.group
+	if m.isNew {
+		s.note(g.id, m.actor(), timedOutEvent("get a response to its first join", newMemberJoinMs))
+	} else {
+		s.note(g.id, m.actor(), sessionExpiredEvent(int64(m.sessionTimeoutMs)))
+	}
 	s.remove(g, m)
 	if g.state == PreparingRebalance {
 		s.completeIfJoined(now, g)
@@ -94,6 +99,7 @@ func (s *Shard) leave(g *classicGroup, l LeavingMember) wire.Code {
 		if !l.Instance.Valid || m == nil {
 			return wire.UnknownMemberID
 		}
+		g.noteLeave(m.actor(), l)
 		s.remove(g, m)
 		return wire.None
 	}
@@ -104,6 +110,8 @@ func (s *Shard) leave(g *classicGroup, l LeavingMember) wire.Code {
 	if code := g.check(l.Member, l.Instance); code != wire.None {
 		return code
 	}
-	s.remove(g, g.byID[l.Member])
+	m := g.byID[l.Member]
+	g.noteLeave(m.actor(), l)
+	s.remove(g, m)
 	return wire.None
 }

@@ -14,6 +14,7 @@ type shareGroup struct {
 	epochGroup[*topicList]
 	topicLists
 	shareStates
+	deleter actor // sender of PrepareDelete, because no request is being decided when Delete follows
 }
 
 type shareMember = epochMember[*topicList]
@@ -59,6 +60,7 @@ func (s *Shard) ShareHeartbeat(now int64, c *Client, r *wire.ShareGroupHeartbeat
 	} else {
 		change, refusal = s.stayInShareGroup(now, c, r, resp)
 	}
+	s.noteRefusal(r.GroupID, r.MemberID, r.MemberEpoch, refusal)
 	resp.ErrorCode, resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
 	return change
 }

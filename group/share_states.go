@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -322,6 +323,8 @@ func (s *Shard) AlterShareOffsets(now int64, groupID string, partitions []ShareP
 	if refusal = g.beginInitialize(now, c); refusal.Code != wire.None {
 		return nil, refusal
 	}
+	g.noteShareChange(c, Event{Kind: events.OffsetsMoved,
+		Cause: fmt.Sprintf("moved while the group had no members (partition %d: to %d)", partitions[0].Partition, partitions[0].Start)})
 	return c, refusal
 }
 
@@ -339,7 +342,11 @@ func (s *Shard) DeleteShareOffsets(now int64, groupID string, topics []wire.UUID
 	for _, id := range topics {
 		wanted[topicSet(id)] = true
 	}
-	return g.beginDelete(now, func(x slot) bool { return wanted[x.set] }), refusal
+	c := g.beginDelete(now, func(x slot) bool { return wanted[x.set] })
+	if c != nil {
+		g.noteShareChange(c, Event{Kind: events.OffsetsDeleted, Cause: "deleted"})
+	}
+	return c, refusal
 }
 
 // PrepareDelete is the step before Delete. For a share group it begins to delete the states. Delete
@@ -352,6 +359,7 @@ func (s *Shard) PrepareDelete(now int64, groupID string) (*ShareChange, wire.Cod
 	if refusal := g.checkIdle(now); refusal.Code != wire.None {
 		return nil, refusal.Code
 	}
+	g.deleter = s.sender()
 	return g.beginDelete(now, func(slot) bool { return true }), wire.None
 }
 

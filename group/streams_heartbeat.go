@@ -113,6 +113,7 @@ func (s *Shard) StreamsHeartbeat(
 	} else {
 		missing, refusal = s.stayInStreamsGroup(now, c, &who, r, resp)
 	}
+	s.noteRefusal(r.GroupID, r.MemberID, r.MemberEpoch, refusal)
 	resp.ErrorCode, resp.ErrorMessage = refusal.Code, wire.StrOrNull(refusal.Message)
 	return missing
 }

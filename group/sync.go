@@ -3,6 +3,7 @@ package group
 import (
 	"bytes"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -73,6 +74,8 @@ func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 		}
 	}
 	if !s.fits(g, g.value()) || !s.members.FitsGrowth(1) {
+		s.note(g.id, g.byID[g.leader].actor(), Event{Kind: events.MemberRefused,
+			Cause: "its assignment is too large for the record of the group or for the memory of the coordinator, so the rebalance begins again"})
 		s.refuseSyncs(now, g, wire.UnknownServerError)
 		s.prepare(now, g)
 		return
@@ -82,6 +85,7 @@ func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 	}
 	s.emitGroup(g.id, g.value()) // with the start time of the generation, as in Kafka
 	g.turn(now, Stable)
+	g.noteRebalanced(now, &g.watch)
 	for _, m := range g.members {
 		if m.sync != nil {
 			m.respondToSync(g.assigned(m))
@@ -107,8 +111,10 @@ func (s *Shard) expireSyncs(now int64, g *classicGroup) {
 	if g.unsynced == 0 {
 		return
 	}
+	timeoutMs := g.rebalanceTimeoutMs()
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.unsynced {
+			s.note(g.id, m.actor(), timedOutEvent("send SyncGroup", timeoutMs))
 			s.remove(g, m)
 		}
 	}

@@ -139,7 +139,9 @@ func (s *Shard) finish(now int64, t *transaction) {
 // producers. Call it every transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func (s *Shard) AbortTimedOut(now int64) {
 	for _, t := range sorted(s.ongoing, func(t *transaction) bool { return now-t.began > int64(t.timeoutMs) }) {
-		s.fence(now, t) // without a free producer id, the next call tries again
+		if s.fence(now, t) == wire.None { // without a free producer id, the next call tries again
+			s.noteTimeout(t)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import "github.com/millrace/millrace/wire"
 func (s *Shard) InitProducerID(now int64, r *InitRequest) ProducerResponse {
 	t := s.ids[r.TransactionalID]
 	code := s.checkInit(t, r)
+	isTakeover := t != nil && (r.ProducerID == -1 || (t.state == Ongoing && r.ProducerEpoch != t.producerEpoch))
 	switch {
 	case code != wire.None:
 	case t == nil:
@@ -15,6 +16,9 @@ func (s *Shard) InitProducerID(now int64, r *InitRequest) ProducerResponse {
 	case t.state == Ongoing:
 		if code = s.fence(now, t); code == wire.None {
 			code = wire.ConcurrentTransactions
+			if isTakeover {
+				s.noteFenced(t, ", whose open transaction is aborted")
+			}
 		}
 	default:
 		code = s.nextProducer(t, r)
@@ -22,6 +26,11 @@ func (s *Shard) InitProducerID(now int64, r *InitRequest) ProducerResponse {
 	if code != wire.None {
 		return refused(code)
 	}
+	if isTakeover && !t.isFenced {
+		s.noteFenced(t, "")
+	}
+	t.isFenced = false
+	t.client = s.options.Sender().Client
 	t.timeoutMs = r.TimeoutMs
 	t.startedAt = -1
 	t.partitions = nil

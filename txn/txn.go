@@ -28,6 +28,7 @@ import (
 	"github.com/millrace/millrace/internal/base/budget"
 	"github.com/millrace/millrace/internal/base/ordered"
 	"github.com/millrace/millrace/internal/base/schedule"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -54,6 +55,11 @@ type Options struct {
 	// MayExpire reports whether Wall can be trusted. If not, no id expires, and the time-outs of loaded
 	// transactions begin anew. nil: it always can.
 	MayExpire func() bool
+	// OnEvent gets the time-outs of transactions and the fenced producers. Like a response, an event is valid
+	// when the records that were emitted before it are durable. nil: events are dropped.
+	OnEvent func(Event)
+	// Sender returns the origin of the request that the shard is deciding, for events. nil: it is unknown.
+	Sender func() Sender
 }
 
 func (o Options) withDefaults() Options {
@@ -65,6 +71,12 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Version == nil {
 		o.Version = func() int16 { return epochPerTransaction }
+	}
+	if o.OnEvent == nil {
+		o.OnEvent = func(Event) {}
+	}
+	if o.Sender == nil {
+		o.Sender = func() Sender { return Sender{} }
 	}
 	return o
 }
@@ -119,10 +131,14 @@ type transaction struct {
 	// be the repetition of a request whose response was lost. -1: no repetition is expected. It
 	// is not in the records.
 	lastEpoch int16
-	writing   *writing  // the markers that are not written yet, in a Prepare state
-	waiters   []*waiter // requests that wait for the end of the transaction
-	bytes     int       // approximate memory
-	began     int64     // startedAt of an open transaction, on the clock of now
+	// isFenced is set from the event that reports a fenced producer until another one gets an epoch.
+	isFenced bool
+	client   *events.Client // sender of the last InitProducerId; nil after a replay
+
+	writing *writing  // the markers that are not written yet, in a Prepare state
+	waiters []*waiter // requests that wait for the end of the transaction
+	bytes   int       // approximate memory
+	began   int64     // startedAt of an open transaction, on the clock of now
 }
 
 // expiryTime is wall for a deletion by time. While the clock is not trusted it is 0, at which nothing

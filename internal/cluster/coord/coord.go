@@ -34,6 +34,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/sleep"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -53,6 +54,9 @@ type Options struct {
 	Log   *slog.Logger
 	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
 	MayExpire func() bool
+	// OnEvent gets each event of a shard when its records are durable. It must not block. nil: the shards
+	// keep no events.
+	OnEvent func(events.Event)
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their
 	// requests. 0: 5,000.

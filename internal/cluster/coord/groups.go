@@ -82,6 +82,7 @@ func (g *Groups) copies() int {
 
 func (g *Groups) newState(s *shard) state {
 	state, o := &groupState{options: &g.options, shard: s}, g.options.Group
+	o.OnEvent, o.Sender = s.keepEvent, s.currentSender
 	if g.options.Go != nil {
 		o.Background = func(work func(), done func(now int64)) {
 			g.options.Go(func() {

@@ -59,6 +59,7 @@ func (s *shard) load() error {
 	s.now = max(s.now, s.runner.o.Now())
 	s.state.Loaded(s.now)
 	s.state.emit(&s.pending)
+	s.emitEvents()
 	s.log.Debug("coordinator loaded", "leaderEpoch", s.epoch, "records", l.records, "offset", l.next, "took", time.Since(l.began))
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -81,6 +82,9 @@ type shard struct {
 	until    time.Time   // end of the turn
 	over     *time.Timer // fires at the end of the turn
 	ack      replica.AckWaiter
+
+	sender events.Sender  // origin of the task that is being decided
+	events []events.Event // events of the state that belong to no round yet
 
 	builder record.Builder
 	scratch []byte
@@ -432,6 +436,7 @@ func (s *shard) advance() {
 	if at := s.state.Deadline(); at >= 0 && at <= s.now {
 		s.state.Advance(s.now)
 		s.state.emit(&s.pending)
+		s.emitEvents()
 	}
 }
 
@@ -452,8 +457,11 @@ func (s *shard) decide(mode roundMode) {
 
 // decideTask decides a task, or one step of a stepped task.
 func (s *shard) decideTask(t *job) {
+	s.sender = *t.sender
 	t.task.decideOn(s.state.machine(), s.now)
+	s.sender = events.Sender{}
 	s.state.emit(&s.pending)
+	s.emitEvents()
 	if t.stepped && !t.ready {
 		s.stepped.push(t)
 		return
@@ -617,6 +625,7 @@ func (s *shard) drop(err error) {
 	}
 	s.state = nil
 	s.scratch = nil
+	s.events = nil
 	s.armed = 0
 }
 

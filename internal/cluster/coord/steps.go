@@ -3,6 +3,7 @@ package coord
 import (
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -70,6 +71,13 @@ func (s *shard) runSteps() {
 // all shards have responded, with one error code for each id. Like Task.Respond, it must leave long
 // work to another goroutine.
 func (c *coordinator[S]) SubmitEach(im *meta.Image, ids []string, bytes int, decide func(s *S, now int64, i int), done func(codes []wire.Code)) {
+	c.SubmitEachFrom(nil, im, ids, bytes, decide, done)
+}
+
+// SubmitEachFrom is SubmitEach for a request whose client may appear in events.
+func (c *coordinator[S]) SubmitEachFrom(
+	client *events.Client, im *meta.Image, ids []string, bytes int, decide func(s *S, now int64, i int), done func(codes []wire.Code),
+) {
 	codes := make([]wire.Code, len(ids))
 	topic := im.TopicByName(c.topic)
 	if topic == nil || len(ids) == 0 {
@@ -99,6 +107,6 @@ func (c *coordinator[S]) SubmitEach(im *meta.Image, ids []string, bytes int, dec
 			if left.Add(-1) == 0 {
 				done(codes)
 			}
-		}))
+		}).From(client))
 	}
 }

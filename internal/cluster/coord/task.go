@@ -2,6 +2,7 @@ package coord
 
 import (
 	"github.com/millrace/millrace/internal/base/list"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -20,6 +21,8 @@ type Task[S any] struct {
 	Quick bool
 	// Bytes is the memory that the request holds until it is decided.
 	Bytes int
+	// Sender is the origin of the request, for the events that its decision causes.
+	Sender events.Sender
 
 	job
 }
@@ -37,12 +40,19 @@ func NewTask[S any](bytes int, decide func(s *S, now int64), respond func(code w
 	return t
 }
 
+// From sets the client of the task's Sender, and returns the task.
+func (t *Task[S]) From(client *events.Client) *Task[S] {
+	t.Sender.Client = client
+	return t
+}
+
 // asJob returns the task in the form in which a shard queues it.
 func (t *Task[S]) asJob() *job {
 	t.task = t
 	t.done = t.Respond
 	t.quick = t.Quick
 	t.bytes = t.Bytes
+	t.sender = &t.Sender
 	return &t.job
 }
 
@@ -57,6 +67,7 @@ type job struct {
 	key   string // the group or the transactional id, if the task came through Submit
 	// stepped means that Decide is called again until the task is ready.
 	stepped bool
+	sender  *events.Sender
 
 	shard *shard
 	own   bool // a task of the broker itself, which is never refused

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/txn"
 	"github.com/millrace/millrace/wire"
@@ -76,6 +77,12 @@ func TxnTask(bytes int, decide func(s *txn.Shard, now int64), respond func(code 
 // repeat the request after each transaction.
 func (t *Transactions) SubmitAfterPending(id string, bytes int, patience time.Duration, decide func(s *txn.Shard, now int64) wire.Code,
 	respond func(code wire.Code)) {
+	t.SubmitAfterPendingFrom(nil, id, bytes, patience, decide, respond)
+}
+
+// SubmitAfterPendingFrom is SubmitAfterPending for a request whose client may appear in events.
+func (t *Transactions) SubmitAfterPendingFrom(client *events.Client, id string, bytes int, patience time.Duration,
+	decide func(s *txn.Shard, now int64) wire.Code, respond func(code wire.Code)) {
 	result := wire.None
 	task := TxnTask(bytes, nil, func(code wire.Code) {
 		respond(cmp.Or(code, result))
@@ -86,11 +93,11 @@ func (t *Transactions) SubmitAfterPending(id string, bytes int, patience time.Du
 			return
 		}
 		s.WhenComplete(now, id, now+patience.Milliseconds(), func(now int64) {
-			result = decide(s, now)
+			task.shard.as(task.Sender, func() { result = decide(s, now) })
 			task.Ready()
 		})
 	}
-	t.Submit(id, task)
+	t.Submit(id, task.From(client))
 }
 
 func (t *Transactions) taken(part int) bool {
@@ -101,7 +108,9 @@ func (t *Transactions) taken(part int) bool {
 func (t *Transactions) copies() int { return t.options.Txn.Memory.Copies() }
 
 func (t *Transactions) newState(s *shard) state {
-	return &txnState{Shard: txn.New(t.options.Txn), all: t, options: &t.options, shard: s}
+	o := t.options.Txn
+	o.OnEvent, o.Sender = s.keepEvent, s.currentSender
+	return &txnState{Shard: txn.New(o), all: t, options: &t.options, shard: s}
 }
 
 // txnState is a txn.Shard that looks for old transactions and ids from time to time, and has its

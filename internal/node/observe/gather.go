@@ -17,6 +17,8 @@ type Cluster struct {
 	Serving   []int32 // the brokers that are asked
 	Down      []int32
 	Upgrading bool // Down has the other nodes, because some do not know the request
+	// Controllers has the nodes with only the controller role. They are asked only for events.
+	Controllers []int32
 	// Ask returns the report of one node. It may return after ctx has ended.
 	Ask func(ctx context.Context, node int32, q *Query) (*Report, error)
 	// Leader returns the leader of a partition, or -1.
@@ -48,6 +50,11 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	if local.Since <= 0 || local.Since > recorder.Remembered {
 		local.Since = recorder.Remembered
 	}
+	if q.Events != nil {
+		local.Events = new(*q.Events)
+		local.Events.User = "" // see Events.finish
+		all.Events = &Events{Silent: slices.Clone(c.Down)}
+	}
 	// Encoding the group names as JSON again can make the query six times as long as the client's.
 	// A node closes the link on a query above MaxQuery, and the queries of other users share that
 	// link. So the nodes are asked for all groups instead, and Select filters them below.
@@ -58,12 +65,27 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 	for _, node := range c.Serving {
 		queries[node] = []*Query{&local}
 	}
-	all.Silent = append(all.Silent, c.askAll(ctx, reportPatience, queries, all.add)...)
+	if q.Events != nil && q.Events.NeedsControllers() {
+		for _, node := range c.Controllers {
+			queries[node] = []*Query{{Events: local.Events}}
+		}
+	}
+	for _, node := range c.askAll(ctx, reportPatience, queries, all.add) {
+		if slices.Contains(c.Serving, node) {
+			all.Silent = append(all.Silent, node)
+		}
+		if all.Events != nil {
+			all.Events.Silent = append(all.Events.Silent, node)
+		}
+	}
 	all.Groups = q.Select(all.Groups)
 	all.joinTelemetry()
 	c.Throttle.Run(func() {
 		all.sort()
 		all.restrict(user)
+		if all.Events != nil {
+			all.Events.finish(q.Events, &user)
+		}
 	})
 	if q.Ages {
 		c.SetAges(ctx, all.Groups)
@@ -73,7 +95,7 @@ func (c *Cluster) Gather(ctx context.Context, q *Query, user Rights) *Report {
 
 // askAll asks the nodes at the same time, and calls take for each report that comes in time. It
 // returns the nodes without a complete response.
-func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries map[int32][]*Query, take func(*Report)) (silent []int32) {
+func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries map[int32][]*Query, take func(node int32, r *Report)) (silent []int32) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	type result struct {
@@ -98,7 +120,7 @@ func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries ma
 		case a := <-results:
 			if a.report != nil {
 				missing[a.node]--
-				take(a.report)
+				take(a.node, a.report)
 			}
 		case <-ctx.Done():
 		}
@@ -111,7 +133,10 @@ func (c *Cluster) askAll(ctx context.Context, patience time.Duration, queries ma
 	return silent
 }
 
-func (r *Report) add(other *Report) {
+func (r *Report) add(node int32, other *Report) {
+	if r.Events != nil {
+		r.Events.add(node, other.Events)
+	}
 	r.Nodes = append(r.Nodes, other.Nodes...)
 	r.Topics = append(r.Topics, other.Topics...)
 	r.Clients = append(r.Clients, other.Clients...)
@@ -170,7 +195,7 @@ func (c *Cluster) timestamps(ctx context.Context, records []Record) (found []Rec
 			queries[leader] = append(queries[leader], &Query{Records: some})
 		}
 	}
-	c.askAll(ctx, RecordPatience, queries, func(r *Report) { found = append(found, r.Records...) })
+	c.askAll(ctx, RecordPatience, queries, func(_ int32, r *Report) { found = append(found, r.Records...) })
 	return found
 }
 

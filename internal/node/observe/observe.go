@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/diagnosis"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -40,6 +41,8 @@ type Query struct {
 	Scrub *ScrubOrder `json:"scrub,omitempty"`
 	// Demote is an order for the controller. The report then has only its result.
 	Demote *DemotionOrder `json:"demote,omitempty"`
+	// Events asks for the events that match a filter.
+	Events *events.Filter `json:"events,omitempty"`
 
 	// Since limits slow requests, pauses, latency and the history of lags. 0: the last hour.
 	Since time.Duration `json:"since_ns,omitempty"`
@@ -94,6 +97,9 @@ type Report struct {
 	Saturated []SaturatedDisk `json:"saturated,omitempty"`
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
+	// Events is set for Query.Events. Releases up to 0.9.0 leave it out, also when they collect the reports
+	// of later ones.
+	Events *Events `json:"events,omitempty"`
 
 	// The report of a node has its verdict.Part if a subscription to the metrics of clients exists.
 	// The report of the cluster has Subscribed and the rows that are made from all parts, the

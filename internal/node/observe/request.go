@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/nodecall"
 )
 
@@ -45,6 +46,9 @@ func DecodeQuery(body []byte) (*Query, error) {
 	}
 	if len(q.Records) > MostRecords {
 		return nil, fmt.Errorf("a query for a report names %d records: the limit is %d", len(q.Records), MostRecords)
+	}
+	if q.Events != nil && !q.Events.Valid() {
+		return nil, fmt.Errorf("a query for events has a name above 32 KiB, or more than %d kinds", events.MostKinds)
 	}
 	return q, nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/node/diagnosis"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -13,12 +14,15 @@ type Rights struct {
 	Cluster      bool
 	Alter        bool // the user may also alter the cluster
 	Topic, Group func(name string) bool
+	Transaction  func(id string) bool
+	// Settings reports whether the user may describe the settings of a topic, of a group, or else of the cluster.
+	Settings func(events.Object) bool
 }
 
 // AllRights are those of a super user, and of every user in a cluster without an authorizer.
 func AllRights() Rights {
 	all := func(string) bool { return true }
-	return Rights{Cluster: true, Alter: true, Topic: all, Group: all}
+	return Rights{Cluster: true, Alter: true, Topic: all, Group: all, Transaction: all, Settings: func(events.Object) bool { return true }}
 }
 
 // restrict removes the parts that the user may not see. The requests and connections of other users

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/demotion"
 	"github.com/millrace/millrace/internal/node/diagnosis"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
 	"github.com/millrace/millrace/internal/nodecall"
@@ -39,6 +40,7 @@ type Options struct {
 	FS       vfs.FS
 	Dirs     engine.Dirs
 	Recorder *recorder.Recorder
+	Events   *events.List
 	Rules    *acl.Authorizer // nil: each client sees everything
 	Throttle *observe.Throttle
 	Call     nodecall.Func
@@ -145,7 +147,18 @@ func (p *Reporter) rightsOf(who *acl.Caller) observe.Rights {
 	}
 	cluster := describes(meta.ACLCluster)(meta.ClusterName)
 	alter, _ := rules.Allowed(im, who, meta.OpAlter, meta.ACLCluster, meta.ClusterName)
-	return observe.Rights{Principal: who.Principal, Cluster: cluster, Alter: alter, Topic: describes(meta.ACLTopic), Group: describes(meta.ACLGroup)}
+	settings := func(of events.Object) bool {
+		on, name := meta.ACLCluster, meta.ClusterName
+		if of.Topic != "" {
+			on, name = meta.ACLTopic, of.Topic
+		} else if of.Group != "" {
+			on, name = meta.ACLGroup, of.Group
+		}
+		ok, _ := rules.Allowed(im, who, meta.OpDescribeConfigs, on, name)
+		return ok
+	}
+	return observe.Rights{Principal: who.Principal, Cluster: cluster, Alter: alter, Topic: describes(meta.ACLTopic), Group: describes(meta.ACLGroup),
+		Transaction: describes(meta.ACLTransactionalID), Settings: settings}
 }
 
 // Gather returns the report of the whole cluster, as a client may see it. nil sees everything.
@@ -206,6 +219,10 @@ func (p *Reporter) cluster() *observe.Cluster {
 		}
 		return true
 	})
+	im.EachController(func(controller *meta.Controller) bool {
+		c.Controllers = append(c.Controllers, controller.ID)
+		return true
+	})
 	return c
 }
 
@@ -230,6 +247,10 @@ func (p *Reporter) ownReport(ctx context.Context, q *observe.Query) *observe.Rep
 	if q.Slow {
 		r.Slow, r.Pauses = p.o.Recorder.Slow(q.Since), p.o.Recorder.Pauses(q.Since)
 		r.Saturated = p.o.Saturated()
+	}
+	if q.Events != nil {
+		r.Events = new(observe.Events)
+		r.Events.List, r.Events.CompleteSince = p.o.Events.Select(q.Events)
 	}
 	if q.Latency {
 		r.Latency = p.o.Recorder.Steps(q.Since)

@@ -193,6 +193,7 @@ var packages = []rule{
 	{0, "internal/metric", ""},
 	{0, "internal/recorder", ""},
 	{0, "internal/node/diagnosis", ""},
+	{0, "internal/node/events", ""},
 	{0, "internal/base/invariant", ""},
 	{0, "internal/vfs", ""},
 	{0, "internal/storage/iosched", ""},

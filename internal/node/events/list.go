@@ -1,0 +1,277 @@
+package events
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A flood must neither fill the log nor hide other events. So each kind has limits of its own, and
+// one object can use only a part of them. Audited kinds are neither merged nor omitted.
+const (
+	// Equal events are merged until the end of the window, which begins with the first event.
+	window = time.Minute
+	// These are the numbers of different events in one window. Further events are only counted.
+	windowPerKind   = 300
+	windowPerObject = 50
+	// These are the numbers of events that stay in memory when a kind is trimmed. They exceed those
+	// of a window, so an event that may still be merged stays.
+	keptPerKind   = 1000
+	keptPerObject = 100
+	trimAt        = keptPerKind + keptPerKind/5
+
+	// maxWaitingLines limits the lines of merged kinds that wait for a log which has stalled.
+	maxWaitingLines = 10_000
+	// logPatience is the longest time for which the log delays a response or the shutdown.
+	logPatience = 100 * time.Millisecond
+)
+
+// List has the newest events of one node, and writes each of them to the log. Any goroutine may call
+// its methods, also an event loop: they take only a leaf lock, and another goroutine writes the
+// lines. A list without recent events has neither a goroutine nor a timer.
+type List struct {
+	node    int32
+	log     *slog.Logger
+	started time.Time
+	jobs    queue // see Later
+	lines   queue
+
+	mu       sync.Mutex
+	sequence int64
+	kept     map[Kind]*history
+
+	// These fields describe the current window.
+	windowEnd time.Time
+	mergeable map[identity]*entry
+	perKind   map[Kind]int
+	perObject map[identity]int // only the kind and the object of the key are set
+	timer     *time.Timer      // logs the repetitions at the end of the window; nil if there are none
+}
+
+// history has the events of one kind, in the order of their first occurrence.
+type history struct {
+	entries []*entry
+	dropped time.Time // latest occurrence of an event that was removed
+}
+
+// entry is an event with the parts of its sums that are in the log already.
+type entry struct {
+	Event
+	loggedCount, loggedRecords int64
+}
+
+// NewList returns the empty list of a node.
+func NewList(node int32, log *slog.Logger) *List {
+	return &List{node: node, log: log, started: time.Now(), kept: map[Kind]*history{}}
+}
+
+// Add records an event. It sets the count and the time unless the event has them. It copies the
+// texts, so they may be views of a request.
+func (l *List) Add(e Event) {
+	now := time.Now()
+	if e.At.IsZero() {
+		e.At = now
+	}
+	e.Last = e.At
+	e.Count = max(e.Count, 1)
+	e = e.withTexts(cut)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e.Kind.isAudited() {
+		l.logLocked(l.keepLocked(&e))
+		return
+	}
+	if !now.Before(l.windowEnd) {
+		l.endWindowLocked()
+		l.windowEnd = now.Add(window)
+		l.mergeable = map[identity]*entry{}
+		l.perKind = map[Kind]int{}
+		l.perObject = map[identity]int{}
+	}
+	x := l.mergeable[e.identity()]
+	if x == nil && l.perObject[identity{kind: e.Kind, object: e.Object}] >= windowPerObject {
+		e = e.omitted(e.Object)
+		x = l.mergeable[e.identity()]
+	}
+	if x == nil && l.perKind[e.Kind] >= windowPerKind {
+		e = e.omitted(Object{})
+		x = l.mergeable[e.identity()]
+	}
+	if x != nil {
+		l.repeatLocked(x, &e, now)
+		return
+	}
+	x = l.keepLocked(&e)
+	l.mergeable[x.identity()] = x
+	l.perKind[x.Kind]++
+	l.perObject[identity{kind: x.Kind, object: x.Object}]++
+	l.logLocked(x)
+}
+
+// omitted returns the event that counts e in its place.
+func (e *Event) omitted(of Object) Event {
+	return Event{At: e.At, Last: e.Last, Count: e.Count, Kind: e.Kind, Object: of, Records: e.Records, Omitted: true,
+		Cause: "further events are only counted, because there were too many different ones within a minute"}
+}
+
+// repeatLocked merges a repetition. It gets a line when the count has grown tenfold, and otherwise at
+// the end of the window.
+func (l *List) repeatLocked(x *entry, e *Event, now time.Time) {
+	x.merge(e)
+	if x.Count >= 10*x.loggedCount {
+		l.logLocked(x)
+	}
+	if l.timer != nil {
+		return
+	}
+	end := l.windowEnd
+	l.timer = time.AfterFunc(end.Sub(now), func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.windowEnd.Equal(end) {
+			l.endWindowLocked()
+		}
+	})
+}
+
+// endWindowLocked logs the repetitions that have no line yet.
+func (l *List) endWindowLocked() {
+	if l.timer != nil {
+		l.timer.Stop()
+		l.timer = nil
+	}
+	var repeated []*entry
+	for _, x := range l.mergeable {
+		if x.Count > x.loggedCount {
+			repeated = append(repeated, x)
+		}
+	}
+	slices.SortFunc(repeated, func(a, b *entry) int { return a.Last.Compare(b.Last) })
+	for _, x := range repeated {
+		l.logLocked(x)
+	}
+	l.windowEnd = time.Time{}
+	l.mergeable = nil
+}
+
+// keepLocked stores a copy of a new event.
+func (l *List) keepLocked(e *Event) *entry {
+	l.sequence++
+	x := &entry{Event: e.Clone()}
+	x.Node, x.Sequence = l.node, l.sequence
+	h := l.kept[x.Kind]
+	if h == nil {
+		h = new(history)
+		l.kept[x.Kind] = h
+	}
+	h.entries = append(h.entries, x)
+	if len(h.entries) >= trimAt {
+		h.trim()
+	}
+	return x
+}
+
+// trim removes the oldest events, first those of the objects that have many.
+func (h *history) trim() {
+	counts := make(map[Object]int, len(h.entries))
+	for _, x := range h.entries {
+		counts[x.Object]++
+	}
+	excess := len(h.entries) - keptPerKind
+	for _, spared := range [...]int{keptPerObject, 0} {
+		h.entries = slices.DeleteFunc(h.entries, func(x *entry) bool {
+			if excess == 0 || counts[x.Object] <= spared {
+				return false
+			}
+			excess--
+			counts[x.Object]--
+			if x.Last.After(h.dropped) {
+				h.dropped = x.Last
+			}
+			return true
+		})
+	}
+}
+
+// logLocked queues a line for the occurrences since the last line of the entry.
+func (l *List) logLocked(x *entry) {
+	if l.lines.length() >= maxWaitingLines && !x.Kind.isAudited() {
+		return
+	}
+	e := x.Event
+	e.Count -= x.loggedCount
+	e.Records -= x.loggedRecords
+	x.loggedCount, x.loggedRecords = x.Count, x.Records
+	l.lines.add(func() { l.write(&e) })
+}
+
+func (l *List) write(e *Event) {
+	args := []any{"event", string(e.Kind)}
+	for _, field := range [...][2]string{
+		{"group", e.Group}, {"topic", e.Topic}, {"transactionalID", e.Transaction}, {"resource", e.Resource}, {"what", e.sentence()},
+		{"reason", e.Reason}, {"clientID", e.ClientID}, {"host", e.Host}, {"principal", e.Principal}, {"member", e.Member},
+	} {
+		if field[1] != "" {
+			args = append(args, field[0], field[1])
+		}
+	}
+	if e.Count > 1 {
+		args = append(args, "count", e.Count)
+	}
+	l.log.Info(e.Kind.info().message, args...)
+}
+
+// Later runs a job that finds events on another goroutine, after the earlier jobs. It is for the
+// quorum's goroutine, which has no time to describe a large change.
+func (l *List) Later(job func()) { l.jobs.add(job) }
+
+// AfterLogged calls done on another goroutine when the events so far are in the log, including those
+// of Later. A log that stalls delays it by at most logPatience.
+func (l *List) AfterLogged(done func()) {
+	timer := time.AfterFunc(logPatience, done)
+	l.jobs.add(func() {
+		l.lines.add(func() {
+			if timer.Stop() {
+				done()
+			}
+		})
+	})
+}
+
+// Flush logs the repetitions that have no line yet, and waits as AfterLogged does. A node calls it when
+// it stops.
+func (l *List) Flush() {
+	l.Later(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.endWindowLocked()
+	})
+	logged := make(chan struct{})
+	l.AfterLogged(func() { close(logged) })
+	<-logged
+}
+
+// Select returns the events that match a filter, in no order. The list has all such events from the
+// time completeSince on.
+func (l *List) Select(f *Filter) (list []Event, completeSince time.Time) {
+	now, completeSince := time.Now(), l.started
+	for _, k := range kinds {
+		if !f.selectsKind(k.kind) {
+			continue
+		}
+		l.mu.Lock() // for one kind at a time, because event loops may wait
+		if h := l.kept[k.kind]; h != nil {
+			for _, x := range h.entries {
+				if (f.Since <= 0 || now.Sub(x.Last) <= f.Since) && f.selectsAmongKind(&x.Event) {
+					list = append(list, x.Event)
+				}
+			}
+			if h.dropped.After(completeSince) {
+				completeSince = h.dropped
+			}
+		}
+		l.mu.Unlock()
+	}
+	return list, completeSince
+}
