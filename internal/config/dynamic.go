@@ -92,6 +92,13 @@ func brokerSetting(name string) (s *Setting, base string) {
 	return nil, name
 }
 
+// IsSensitive reports whether the value of a broker setting must not be shown. That of an unknown
+// setting may be a secret, too.
+func IsSensitive(name string) bool {
+	s, _ := brokerSetting(name)
+	return s == nil || s.Sensitive
+}
+
 // ListSetting returns the default of a broker setting or of a topic setting, and whether it is a
 // list. known is false if there is no such setting.
 func ListSetting(topic bool, name string) (def string, list, known bool) {
