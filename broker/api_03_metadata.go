@@ -59,7 +59,7 @@ func (n *Node) handleMetadata(c *call, req *wire.MetadataRequest) {
 		}
 	}
 	if missing := n.missingTopics(c, req); len(missing) > 0 {
-		n.broker.member.Client.CreateTopics(missing, respond)
+		n.broker.member.Client.CreateTopics(missing, c.sender, respond)
 		return
 	}
 	afterWait := clientSmall // a worker also charges the response to the client's quota

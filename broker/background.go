@@ -88,6 +88,7 @@ func (h *brokerHalf) runBackgroundTasks() {
 			h.wallClock.Store()
 			h.retain()
 		}
+		h.retained.Drain(h.events.Add)
 		switch {
 		case alone && !clients && !h.disks.NeedTicks(h.now()+restingTick.Milliseconds()):
 			wake = h.background.connected
@@ -140,7 +141,12 @@ func (h *brokerHalf) retain() {
 			return true
 		}
 		// The log reports its deletions, and its failure.
-		if _, err := p.Retain(h.now()); err != nil && !isWait(err) && !p.Log().Failed() && !h.stopping.Load() {
+		before := p.LogStart()
+		segments, err := p.Retain(h.now())
+		if _, leads := p.Leads(); leads && segments > 0 && p.LogStart() > before {
+			h.noteRetention(p, p.LogStart()-before, p.Log().Size())
+		}
+		if err != nil && !isWait(err) && !p.Log().Failed() && !h.stopping.Load() {
 			h.log.Error("retention has failed", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 		}
 		return true

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/clusterlink"
 	"github.com/millrace/millrace/internal/node/cordon"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/fetchsession"
 	"github.com/millrace/millrace/internal/node/listen"
 	"github.com/millrace/millrace/internal/node/losses"
@@ -77,6 +78,7 @@ type brokerHalf struct {
 	reporter       *reporter.Reporter
 	lags           *groupLags
 	losses         *losses.Finder
+	retained       events.Tally // records that retention has deleted since the last tick
 
 	background struct {
 		stop chan struct{}

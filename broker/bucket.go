@@ -29,6 +29,7 @@ func (h *brokerHalf) newTier() *tier.Service {
 		Dirs:          h.disks.Data,
 		Commit:        h.member.Client.ChangeRemote,
 		Controls:      h.actsForController,
+		Expired:       h.noteRetention,
 		Now:           h.now,
 		Wall:          h.wall,
 		MayExpire:     h.wallClock.MayExpire,

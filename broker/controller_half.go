@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/cluster/member"
+	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"
@@ -17,6 +18,8 @@ type controllerHalf struct {
 	*common
 	member *member.Member
 	broker brokerHooks // may be replaced before open
+
+	changes *changes.Watcher
 
 	tokenSweeper *delegation.Sweeper // nil without delegation tokens
 }
@@ -40,6 +43,7 @@ func newControllerHalf(n *common) *controllerHalf {
 		frame:  func(_ *netio.Conn, reply *netio.Reply, _ *origin) { reply.Abort(errUnsupported) },
 		closed: func(*netio.Conn, *client) {},
 	}}
+	h.changes = changes.NewWatcher(n.events, n.config)
 	h.member = member.New(member.Options{
 		Config:      h.config,
 		Incarnation: h.incarnation,
@@ -55,7 +59,8 @@ func newControllerHalf(n *common) *controllerHalf {
 		Dirs:        h.disks.Data,
 		Opened:      func(q *quorum.Quorum) { h.quorum = q },
 		NoteImage:   h.listeners.NoteImage,
-		OnImage:     func(old, new *meta.Image) { h.broker.onImage(old, new) },
+		OnImage:     h.onImage,
+		Changes:     h.changes,
 		Clients:     h,
 		Admit:       h.admit,
 		TLS:         h.listeners.TLS,
@@ -69,6 +74,14 @@ func newControllerHalf(n *common) *controllerHalf {
 		RaftHeartbeat:      h.options.raftHeartbeat,
 	})
 	return h
+}
+
+// onImage runs on the quorum's goroutine.
+func (h *controllerHalf) onImage(old, new *meta.Image) {
+	h.broker.onImage(old, new)
+	if h.quorum.Leader() == h.id {
+		h.changes.ImageChanged(old, new)
+	}
 }
 
 // open opens the controller listener and the metadata log, and joins the cluster. That includes the
@@ -118,8 +131,12 @@ func (h *controllerHalf) Frame(conn *netio.Conn, reply *netio.Reply) {
 		h.broker.frame(conn, reply, from)
 		return
 	}
-	switch c := h.newCall(conn, reply, a, &header, body, from); {
-	case c == nil:
+	c := h.newCall(conn, reply, a, &header, body, from)
+	if c == nil {
+		return
+	}
+	c.identifyRemote(from)
+	switch {
 	case from != nil && !h.member.MayDecideForClients():
 		c.respond(func(dst []byte) []byte { return dst }) // undecided: the broker waits for another leader
 	case a.cost.staysOnLoop(c.body):

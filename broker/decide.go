@@ -95,8 +95,10 @@ func (h *controllerHalf) proposeWith(c *call, run proposals, r responder) {
 			return records, err
 		}, done)
 	}
-	run(forward.Once(propose, id, func(err error) []byte { return r.stored(c, err) }), func(err error) {
+	run(forward.Once(h.changes.Watch(propose, c.changeOrigin()), id, func(err error) []byte { return r.stored(c, err) }), func(err error) {
 		switch {
+		case err == nil && inLog.Load(): // a crash right after the response must not lose the line in the log
+			h.events.AfterLogged(func() { h.respondDecided(c, &r, nil) })
 		case isResult(err):
 			h.respondDecided(c, &r, err)
 		case !c.client.node:

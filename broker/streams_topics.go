@@ -47,7 +47,7 @@ func (c *call) createInternalTopics(missing []meta.NewTopic) (problem string) {
 	quota := c.mutationQuota(h.image(), now, 0)
 	topics, failures := h.creations.begin(now, missing, func(t *meta.NewTopic) bool { return quota.Accept(int(t.Partitions)) })
 	if topics != nil {
-		h.member.Client.CreateStreamsTopics(topics, func(refused map[string]string) { h.creations.end(h.now(), topics, refused) })
+		h.member.Client.CreateStreamsTopics(topics, c.sender, func(refused map[string]string) { h.creations.end(h.now(), topics, refused) })
 	}
 	if failures == nil {
 		return ""

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -90,8 +91,8 @@ func (c *Client) askControllerOnce(a *controllerRequest, done func(*controllerRe
 // CreateTopics asks the controller to create missing topics that a client needs, with the default
 // settings. codes has the errors of those that could not be created. done runs when this node has
 // the others.
-func (c *Client) CreateTopics(names []string, done func(codes map[string]wire.Code)) {
-	c.askController(&controllerRequest{Create: names}, func(b *controllerResponse) {
+func (c *Client) CreateTopics(names []string, by *events.Client, done func(codes map[string]wire.Code)) {
+	c.askController(&controllerRequest{Create: names, details: details{Client: by}}, func(b *controllerResponse) {
 		if err := b.err(); err != nil {
 			c.o.Log.Warn("missing topics could not be created", "topics", len(names), "err", err)
 		}
@@ -101,8 +102,8 @@ func (c *Client) CreateTopics(names []string, done func(codes map[string]wire.Co
 
 // CreateStreamsTopics asks the controller to create internal topics of a streams group. refused has
 // the reasons for those that were not created. done runs when this node has the others.
-func (c *Client) CreateStreamsTopics(topics []meta.NewTopic, done func(refused map[string]string)) {
-	c.askController(&controllerRequest{Streams: topics}, func(b *controllerResponse) {
+func (c *Client) CreateStreamsTopics(topics []meta.NewTopic, by *events.Client, done func(refused map[string]string)) {
+	c.askController(&controllerRequest{Streams: topics, details: details{Client: by}}, func(b *controllerResponse) {
 		refused := b.Reasons
 		if b.Code != wire.None {
 			refused = map[string]string{}

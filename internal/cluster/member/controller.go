@@ -230,6 +230,7 @@ func (c *Controller) fence(why string, brokers ...*meta.Broker) {
 	var records []meta.Record // There are none if an earlier proposal has fenced the brokers.
 	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		records = meta.FenceBrokers(im, brokers, c.Rules())
+		c.explainFences(records, why)
 		return records, nil
 	}, func(_ *meta.Image, err error) {
 		for _, r := range records {
@@ -336,7 +337,8 @@ func (c *Controller) decideAdmission(a *controllerRequest, done func(*meta.Image
 func (c *Controller) decideFirstUsers(users []meta.ScramUpsertion, done func(*meta.Image, error)) {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails (crypto/rand)
-	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.FirstScramUsers(im, users, secret) }, done)
+	propose := c.watched(c.quorum.Propose, fromConfiguration)
+	propose(func(im *meta.Image, _ int64) ([]meta.Record, error) { return meta.FirstScramUsers(im, users, secret) }, done)
 }
 
 // UnheardBrokers returns the serving brokers whose heartbeats have not reached this process. Each

@@ -221,7 +221,7 @@ func (c *Controller) proposeOnce(a *controllerRequest, b *controllerResponse) fo
 		// These may be large, and an automatic creation must not pass the client's earlier CreateTopics.
 		propose = c.quorum.ProposeAdministration
 	}
-	once := forward.Once(propose, a.Request, func(err error) []byte {
+	once := forward.Once(c.watched(propose, a.origin()), a.Request, func(err error) []byte {
 		response := b
 		if err != nil {
 			response = refusedResponse(err)

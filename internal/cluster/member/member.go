@@ -45,6 +45,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/wallclock"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
@@ -84,6 +85,8 @@ type Options struct {
 	NoteImage func(*meta.Image)
 	// OnImage receives the new cluster images, except some during the start. See quorum.Options.OnImage.
 	OnImage func(old, new *meta.Image)
+	// Changes reports the decisions of this controller as events. It may be nil.
+	Changes *changes.Watcher
 	// Clients handles the requests of clients that other nodes forward to this one.
 	Clients netio.Handler
 	// Admit handles the frames of a login at the controller listener. It returns true for all other

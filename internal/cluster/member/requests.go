@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/reach"
 	"github.com/millrace/millrace/internal/cluster/walltime"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"
@@ -86,6 +87,8 @@ type details struct {
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.
 	Epoch int64 `json:",omitempty"`
+	// Client has caused Create or Streams. It is only for events, and releases up to 0.9.0 ignore it.
+	Client *events.Client `json:",omitempty"`
 	// Request identifies a request that must take effect once. Nodes know it from level 7 on.
 	Request *forward.ID `json:",omitempty"`
 	// Level is the level of the cluster that the sender of Admit needs.

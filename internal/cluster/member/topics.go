@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -78,7 +79,7 @@ func (c *Controller) decideStreamsTopics(propose forward.Propose, topics []meta.
 }
 
 func (c *Controller) decideOffsetsTopic(done func(*meta.Image, error)) {
-	c.decideInternal(c.quorum.Propose, meta.NewTopic{
+	c.decideInternal(c.watched(c.quorum.Propose, changes.Origin{How: onFirstUse}), meta.NewTopic{
 		Name:              meta.OffsetsTopic,
 		Partitions:        int32(c.o.Config.Int("offsets.topic.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("offsets.topic.replication.factor")),
@@ -95,7 +96,7 @@ func (c *Controller) decideOffsetsTopic(done func(*meta.Image, error)) {
 const leastSegment = 1 << 20
 
 func (c *Controller) decideTransactionsTopic(done func(*meta.Image, error)) {
-	c.decideInternal(c.quorum.Propose, meta.NewTopic{
+	c.decideInternal(c.watched(c.quorum.Propose, changes.Origin{How: onFirstUse}), meta.NewTopic{
 		Name:              meta.TransactionsTopic,
 		Partitions:        int32(c.o.Config.Int("transaction.state.log.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("transaction.state.log.replication.factor")),
@@ -110,7 +111,7 @@ func (c *Controller) decideTransactionsTopic(done func(*meta.Image, error)) {
 }
 
 func (c *Controller) decideShareStateTopic(done func(*meta.Image, error)) {
-	c.decideInternal(c.quorum.Propose, meta.NewTopic{
+	c.decideInternal(c.watched(c.quorum.Propose, changes.Origin{How: onFirstUse}), meta.NewTopic{
 		Name:              meta.ShareStateTopic,
 		Partitions:        int32(c.o.Config.Int("share.coordinator.state.topic.num.partitions")),
 		ReplicationFactor: int16(c.o.Config.Int("share.coordinator.state.topic.replication.factor")),

@@ -14,7 +14,7 @@ func TestNamesThatALinkSelectsAreNotCreatedAutomatically(t *testing.T) {
 	apply(t, m, meta.ClusterLink{Name: "old", Exclude: []string{"own"}})
 	reasons := make(chan map[string]string, 1)
 	topics := []meta.NewTopic{{Name: "changelog", Partitions: 1, ReplicationFactor: 1}, {Name: "own", Partitions: 1, ReplicationFactor: 1}}
-	m.Client.CreateStreamsTopics(topics, func(refused map[string]string) { reasons <- refused })
+	m.Client.CreateStreamsTopics(topics, nil, func(refused map[string]string) { reasons <- refused })
 	if got := <-reasons; len(got) != 1 || !strings.Contains(got["changelog"], "The link old") {
 		t.Errorf("the topics of a streams group are refused with %v", got)
 	}

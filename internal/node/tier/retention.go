@@ -75,7 +75,7 @@ func (r *retention) next() {
 	r.mu.Unlock()
 
 	leaderEpoch, leads := p.Leads()
-	start := int64(-1)
+	start, bytesLeft := int64(-1), int64(0)
 	_, err := p.Retain(r.s.o.Now())
 	c := p.Topic.Config()
 	var local *meta.RemoteChange
@@ -83,7 +83,7 @@ func (r *retention) next() {
 		local, err = r.s.starts.raise(p, c)
 	}
 	if err == nil && total && leads && c.Tiered {
-		if start, err = r.expiredTo(p, c); err == nil {
+		if start, bytesLeft, err = r.expiredTo(p, c); err == nil {
 			err = r.rollOld(p, c)
 		}
 	}
@@ -96,9 +96,14 @@ func (r *retention) next() {
 	// Apply queues the partition again, to delete the local records. After a refusal the next check
 	// tries again.
 	proceed := func(error) { r.s.o.Go(r.next) }
-	switch {
-	case start > p.LogStart():
-		r.s.MoveStart(p, leaderEpoch, start, proceed)
+	switch before := p.LogStart(); {
+	case start > before:
+		r.s.MoveStart(p, leaderEpoch, start, func(err error) {
+			if err == nil && r.s.o.Expired != nil {
+				r.s.o.Expired(p, start-before, bytesLeft)
+			}
+			proceed(err)
+		})
 	case local != nil:
 		r.s.o.Commit(local, proceed)
 	default:
@@ -107,26 +112,30 @@ func (r *retention) next() {
 }
 
 // expiredTo returns the offset below which the total retention keeps no record. The size of the log
-// is that of the list, plus the local bytes above it.
-func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (start int64, err error) {
+// is that of the list, plus the local bytes above it. With a limit of bytes, size is the part of it
+// that remains.
+func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (start, size int64, err error) {
 	log, wall := p.Log(), r.s.retentionTime()
 	segments, l := engine.SegmentsOf(log), p.RemoteList()
 	from, size := max(l.End(), log.LogStart()), l.Bytes()
 	start = p.LogStart()
 	if !c.CleanupDelete || p.Topic.Copy().ReadOnly() {
-		return start, nil
+		return start, size, nil
 	}
 	bySize := c.RetentionBytes >= 0 && size+log.Size() >= c.RetentionBytes
 	if bySize && from < log.LogEnd() {
 		first, after, err := segments.From(from)
 		if err != nil {
-			return start, err
+			return start, size, err
 		}
 		size += first.Bytes + after
 	}
 	expires := func(bytes, timestamp int64) bool {
-		size -= bytes
-		return (bySize && size >= c.RetentionBytes) || (c.RetentionMs >= 0 && timestamp >= 0 && wall-timestamp > c.RetentionMs)
+		isOver := (bySize && size-bytes >= c.RetentionBytes) || (c.RetentionMs >= 0 && timestamp >= 0 && wall-timestamp > c.RetentionMs)
+		if isOver {
+			size -= bytes
+		}
+		return isOver
 	}
 	for i := range l.Len() {
 		s := l.At(i)
@@ -136,21 +145,21 @@ func (r *retention) expiredTo(p *replica.Partition, c *config.TopicConfig) (star
 			continue
 		}
 		if !expires(s.Bytes, s.MaxTimestamp) {
-			return start, nil
+			return start, size, nil
 		}
 		start = s.End
 	}
 	if !bySize && !segments.MayBeOlder(r.s.o.Now(), c.RetentionMs) {
-		return start, nil
+		return start, size, nil
 	}
 	for highWatermark := p.HighWatermark(); from < highWatermark; {
 		s, _, err := segments.From(from)
 		if err != nil || s.End > highWatermark || !expires(s.Bytes, s.LargestTimestamp) {
-			return start, err
+			return start, size, err
 		}
 		start, from = s.End, s.End
 	}
-	return start, nil
+	return start, size, nil
 }
 
 // rollOld closes an active segment that local retention would delete, so that it is uploaded.
