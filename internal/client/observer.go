@@ -29,6 +29,7 @@ type Observer struct {
 	node int32    // the broker of conn
 	// unsupported is set when all brokers have said that they do not know the request.
 	unsupported bool
+	avoided     []int32 // brokers that connect passes over; see Events
 }
 
 // Observer returns an observer, which the caller closes.
@@ -125,6 +126,9 @@ func (o *Observer) connect(ctx context.Context) error {
 	failed := error(ErrNoReports)
 	for range cluster.Brokers {
 		a := <-responses
+		if slices.Contains(o.avoided, a.node) {
+			continue
+		}
 		if a.err == nil {
 			if o.conn, a.err = cmp.Or(o.cl.Security, new(Security)).Connect(ctx, a.address); a.err == nil {
 				o.node = a.node
