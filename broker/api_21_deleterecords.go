@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/cluster/barrier"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -65,6 +66,8 @@ type recordsDeletion struct {
 	parts []deletion
 	next  atomic.Int64 // index in parts of the next partition
 	left  atomic.Int64 // partitions that are not finished
+
+	deleted events.Tally // partitions whose start has moved
 }
 
 // deletion is one partition, with its place in the response and the requested offset.
@@ -80,7 +83,7 @@ func (d *recordsDeletion) one() {
 	rp := &rt.Partitions[at.place]
 	start, err := int64(-1), error(wire.TopicAuthorizationFailed)
 	if d.c.allowed(meta.OpDelete, meta.ACLTopic, rt.Name) {
-		start, err = d.n.deleteRecords(rt.Name, rp.Index, at.offset)
+		start, err = d.deleteAndCount(rt.Name, rp.Index, at.offset)
 	}
 	rp.LowWatermark, rp.ErrorCode = start, codeOf(err)
 	switch left := d.left.Add(-1); {
@@ -91,7 +94,22 @@ func (d *recordsDeletion) one() {
 	}
 }
 
+// deleteAndCount is deleteRecords, and counts the records for the event of the request.
+func (d *recordsDeletion) deleteAndCount(topic string, index int32, offset int64) (start int64, err error) {
+	before := int64(0)
+	if p, err := partitionNamed(d.n.broker.table, topic, index); err == nil {
+		before = p.LogStart()
+	}
+	start, err = d.n.deleteRecords(topic, index, offset)
+	if err == nil && start > before {
+		d.deleted.Add(events.Event{Kind: events.RecordsDeleted, Object: events.Object{Topic: topic}, Records: start - before,
+			Cause: "deleted on request"}, index)
+	}
+	return start, err
+}
+
 func (d *recordsDeletion) respond() {
+	d.deleted.Drain(d.c.note)
 	d.c.respond(func(dst []byte) []byte { return d.resp.Append(d.c.header.Version, dst) })
 }
 

@@ -1,11 +1,13 @@
 package broker
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/node/cordon"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
@@ -38,6 +40,7 @@ func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsR
 	c.resume(adminIO, func() { // a move begins with file work
 		resp := new(wire.AlterReplicaLogDirsResponse)
 		resp.Default()
+		var moves events.Tally
 		for _, t := range requestedDirs(req) {
 			rt := resp.AddResult()
 			rt.TopicName = t.name
@@ -47,8 +50,14 @@ func (n *Node) handleAlterReplicaLogDirs(c *call, req *wire.AlterReplicaLogDirsR
 				if allowed {
 					rp.ErrorCode = codeOf(n.moveReplica(t.name, index, t.paths[index]))
 				}
+				if rp.ErrorCode == wire.None {
+					broker := fmt.Sprint("broker ", n.id) // its paths need the right to describe the cluster
+					moves.Add(events.Event{Kind: events.Reassigned, Object: events.Object{Topic: t.name, Resource: broker},
+						Cause: "moved within " + broker + " to the log directory " + t.paths[index]}, index)
+				}
 			}
 		}
+		moves.Drain(c.note)
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	})
 }

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/storage/objstore/storetest"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -94,6 +96,11 @@ func TestRetentionOfATieredTopicBySize(t *testing.T) {
 	b.alter("t", fmt.Sprint("retention.bytes=", 20*wideBatch))
 	b.wantPlaces("t", "10 20 -1 30")
 	b.c.wantWide("t", 10, 30)
+	wait.For(t, "the event", func() bool {
+		b.node.Tick()
+		list, _ := b.node.events.Select(&events.Filter{Kinds: []string{string(events.Retention)}})
+		return len(list) == 1 && list[0].Cause == "deleted by size" && list[0].Records == 10
+	})
 
 	// The total retention needs no bucket, and passes records that were never uploaded.
 	b.server.Hang()

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/node/diagnosis"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
 	"github.com/millrace/millrace/internal/recorder"
@@ -72,6 +73,16 @@ type (
 	PhaseTimes          = recorder.Phases
 	PhaseCounts         = recorder.Counts
 	LatencyStep         = recorder.Step
+)
+
+// Names for Report.Events.
+type (
+	ReportEvents = observe.Events
+	EventFilter  = events.Filter
+	Event        = events.Event
+	EventKind    = events.Kind
+	EventObject  = events.Object
+	EventClient  = events.Client
 )
 
 // Names for Report.Telemetry and for the result of View.Telemetry.

@@ -13,6 +13,9 @@ import (
 func (s *produce) respond() {
 	c := s.c
 	s.count()
+	if !s.refusedNothing() {
+		s.noteRefusals()
+	}
 	if s.req.Acks == 0 && s.refusedNothing() {
 		s.free()
 		c.drop()

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,6 +22,8 @@ type (
 	Event = events.Event
 	// Sender is the client of a request, with the reason that it has given (KIP-800).
 	Sender = events.Sender
+	// EventClient is the type of Sender.Client.
+	EventClient = events.Client
 )
 
 // actor is a member as events name it.
@@ -83,30 +86,54 @@ func (g *group) someTopics(memberID string) (topics []string) {
 	case *classicGroup:
 		maps.Keys(g.subscribed)(add)
 		if m := g.byID[memberID]; m != nil {
-			slices.Values(g.topicsOf(m.protocols))(add)
+			r := protocolReader{rest: g.encodedTopics(m.protocols)}
+			for n := r.count(2); n > 0 && add(r.string()); {
+				n--
+			}
 		}
 	}
 	return topics
 }
 
-// topicsOf returns the sorted topics in the protocols of a consumer.
-func (g *classicGroup) topicsOf(protocols []Protocol) []string {
-	topics := map[string]struct{}{}
-	if g.protocolType.Value != consumerProtocol || len(protocols) == 0 || !addSubscription(topics, protocols[0].Metadata) {
+// encodedTopics returns the list of topics in the subscription of a consumer, or nil. It allocates
+// nothing, because each member of a cooperative group sends other metadata with each join.
+func (g *classicGroup) encodedTopics(protocols []Protocol) []byte {
+	if g.protocolType.Value != consumerProtocol || len(protocols) == 0 {
 		return nil
 	}
-	return slices.Sorted(maps.Keys(topics))
+	r := protocolReader{rest: protocols[0].Metadata}
+	r.int16()
+	list := r.rest
+	for range r.count(2) {
+		r.take(r.int16())
+	}
+	if r.failed {
+		return nil
+	}
+	return list[:len(list)-len(r.rest)]
 }
+
+// sortedTopics decodes a result of encodedTopics.
+func sortedTopics(encoded []byte) (topics []string) {
+	r := protocolReader{rest: encoded}
+	for range r.count(2) {
+		topics = append(topics, r.string())
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// mostNamed is the number of names that firstFew shows.
+const mostNamed = 5
 
 // firstFew lists names, and counts those beyond the first ones.
 func firstFew(names []string) string {
-	const most = 5
 	var shown []string
-	for _, name := range names[:min(len(names), most)] {
+	for _, name := range names[:min(len(names), mostNamed)] {
 		shown = append(shown, events.Shorten(name))
 	}
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), len(names)-most)
+	if len(names) > mostNamed {
+		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), len(names)-mostNamed)
 	}
 	return strings.Join(shown, ", ")
 }
@@ -147,7 +174,7 @@ func subscriptionEvent(was, is []string) Event {
 		})
 		if len(some) > 0 {
 			changes = append(changes, verb+firstFew(some))
-			changed = append(changed, some...)
+			changed = append(changed, some[:min(len(some), mostNamed)]...)
 		}
 	}
 	describe("added ", is, was)
@@ -175,8 +202,8 @@ func (g *group) noteLeave(who actor, l LeavingMember) {
 // during a rebalance, so that is an event only if the subscription changes.
 func (g *classicGroup) noteRejoin(m *member, protocols []Protocol) {
 	e := Event{Kind: events.Rejoined, Cause: "rejoined, which starts a rebalance"}
-	if !m.matches(protocols) {
-		if was, is := g.topicsOf(m.protocols), g.topicsOf(protocols); !slices.Equal(was, is) {
+	if before, after := g.encodedTopics(m.protocols), g.encodedTopics(protocols); !bytes.Equal(before, after) {
+		if was, is := sortedTopics(before), sortedTopics(after); !slices.Equal(was, is) {
 			e = subscriptionEvent(was, is)
 		}
 	}
@@ -351,6 +378,18 @@ func (g *epochGroup[D]) noteExpiry(m *epochMember[D]) {
 	g.noteCause(m.actor(), e)
 }
 
+// senderHash returns committed.committer for the present request. It allocates nothing.
+func (s *Shard) senderHash() (hash uint16) {
+	client := s.options.Sender().Client
+	if client == nil {
+		return 0
+	}
+	for _, c := range []byte(client.ClientID) {
+		hash = 31*hash + uint16(c)
+	}
+	return max(hash, 1)
+}
+
 // offsetMove collects the changes that a commit without a member makes in one topic.
 type offsetMove struct {
 	partitions []int32
@@ -360,11 +399,12 @@ type offsetMove struct {
 
 // add adds the commit of a partition. was is nil if it has had no offset. A group that has never had
 // members belongs to consumers that assign their partitions themselves. They commit all the time, so
-// only their rewinds count.
-func (v *offsetMove) add(g *group, partition int32, was *committed, offset int64) {
+// only rewinds count there, and the commits of another client.
+func (v *offsetMove) add(g *group, partition int32, was *committed, offset int64, committer uint16) {
 	isRewind := was != nil && offset < was.offset
+	isOtherClient := was != nil && was.committer != 0 && was.committer != committer
 	classic, isClassic := g.membership.(*classicGroup)
-	if (was != nil && was.offset == offset) || (!isRewind && isClassic && !classic.protocolType.Valid) {
+	if (was != nil && was.offset == offset) || (!isRewind && !isOtherClient && isClassic && !classic.protocolType.Valid) {
 		return
 	}
 	v.isRewind = v.isRewind || isRewind

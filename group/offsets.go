@@ -52,6 +52,10 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	if consumers, ok := g.membership.(*consumerGroup); ok {
 		consumers.markObsolete(r)
 	}
+	hasNoMembers, committer := g.membership.isEmpty(), uint16(0)
+	if hasNoMembers {
+		committer = s.senderHash()
+	}
 	buf := make([]byte, 0, size) // the records of a request share one buffer
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -71,8 +75,8 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 				p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 				continue
 			}
-			if g.membership.isEmpty() {
-				move.add(g, p.Partition, c, p.Offset)
+			if hasNoMembers {
+				move.add(g, p.Partition, c, p.Offset, committer)
 			}
 			if c == nil {
 				c = &committed{}
@@ -86,6 +90,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 			}
 			next := committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: metadata, topicID: t.ID, committedAt: wall, expiresAt: expiresAt}
 			next.inheritSource(c)
+			next.committer = committer
 			*c = next
 			if expiresAt != -1 { // the old record format has no place for them
 				c.leaderEpoch, c.topicID = -1, wire.UUID{}

@@ -49,6 +49,9 @@ type committed struct {
 	offset      int64
 	leaderEpoch int32 // -1: unknown
 	linked      bool  // a cluster link has copied it, and may replace it
+	// committer is a hash of the client that has committed it without a membership, or 0. It is not
+	// stored, and only decides about events.
+	committer uint16
 	// sourceEnd is one more than the offset that the group had at the source of a cluster link when it
 	// first committed for the topic here, or 0. See knownSourceEnd, inheritSource and NoteReturned.
 	sourceEnd   int64

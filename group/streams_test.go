@@ -59,6 +59,17 @@ func (a *application) failOver(log []Record) {
 	a.shard.Loaded(a.now)
 }
 
+func TestStreamsGroupsHaveEvents(t *testing.T) {
+	a := newApplication(t, 2, StreamsSettings{InitialDelayMs: -1})
+	var got []string
+	a.shard.options.OnEvent = func(e Event) { got = append(got, string(e.Kind)+" "+e.Name()) }
+	a.beat("a1", "active 0[0 1]")
+	a.shard.Advance(a.now + 60_000)
+	if want := "joined c on h, rebalanced c on h, session-expired c on h"; strings.Join(got, ", ") != want {
+		t.Errorf("got %q, want %s", got, want)
+	}
+}
+
 type streamsEdit = func(r *streamsRequest)
 
 // owns reports active and standby tasks.

@@ -3,10 +3,12 @@ package group
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/testing/trace"
 	"github.com/millrace/millrace/wire"
 )
@@ -31,6 +33,7 @@ import (
 //	record KIND KEY VALUE                  replays made-up bytes, in quotes
 //	reload maxsize=                        all records so far into a new shard, and Loaded
 //	show
+//	options events                         prints events in place of records; each line may have client= and reason=
 //
 // consumer_trace_test.go has the commands of consumer groups, and linked_offsets_test.go those of
 // cluster links.
@@ -41,7 +44,12 @@ func TestTraces(t *testing.T) {
 		return func(lines []string) string {
 			tr.out.Reset()
 			for _, line := range lines {
-				tr.line(parseWords(line))
+				w := parseWords(line)
+				tr.sender = Sender{Reason: w.fields["reason"]}
+				if id, ok := w.fields["client"]; ok {
+					tr.sender.Client = &events.Client{ClientID: id, Host: "h"}
+				}
+				tr.line(w)
 				tr.flush()
 			}
 			return tr.out.String()
@@ -66,6 +74,7 @@ type tracer struct {
 	log      []Record
 	out      strings.Builder
 	cluster  *testCluster
+	sender   Sender
 }
 
 // words are the words of a line: k=v, and others.
@@ -138,6 +147,12 @@ func (tr *tracer) fresh(w *words) {
 		InitialRebalanceDelayMs: tr.number(w, "delay", 0), MinSessionMs: tr.number(w, "minsession", 0), OffsetsRetentionMs: tr.number(w, "retention", 0),
 		NewID: func() string { tr.ids++; return strconv.Itoa(tr.ids) },
 	}
+	if slices.Contains(w.args, "events") {
+		tr.options.Sender = func() Sender { return tr.sender }
+		tr.options.OnEvent = func(e Event) {
+			fmt.Fprintf(&tr.out, "! %s, %s, %s: %s %v\n", e.Kind, e.Object, e.Name(), e.Text(), e.Mentions)
+		}
+	}
 	tr.consumerOptions(w)
 	tr.shard = New(tr.options)
 	tr.shard.Loaded(tr.now)
@@ -164,7 +179,9 @@ func replay(s *Shard, r Record) error {
 // flush prints the records of the last call.
 func (tr *tracer) flush() {
 	for _, r := range tr.shard.TakeRecords() {
-		fmt.Fprintf(&tr.out, "+ %s\n", briefly(r))
+		if tr.options.OnEvent == nil {
+			fmt.Fprintf(&tr.out, "+ %s\n", briefly(r))
+		}
 		tr.log = append(tr.log, r)
 	}
 }

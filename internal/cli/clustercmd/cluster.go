@@ -19,7 +19,7 @@ func New(more ...*cobra.Command) *cobra.Command {
   millrace cluster health
   millrace cluster rebalance --throttle 50MB/s
   millrace cluster decommission 2`,
-	}, status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewPartitions(),
+	}, status.NewInfo(), status.NewHealth(), status.NewSlow(), status.NewEvents(), status.NewPartitions(),
 		newMove(), newRebalance(), newDecommission(), newDemote(), newPromote(), disks.New(), newVoter(), newRestartCheck(), newVerify(),
 		newLosses(), newAcceptLoss(), newElectUnclean())
 	c.AddCommand(more...)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/node/events"
 )
 
 func newDescribe() *cobra.Command {
@@ -33,14 +35,18 @@ func newDescribe() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		recent := make(chan map[string][]events.Event, 1) // both reports may wait for a node that is paused
+		go func() { recent <- groupinfo.LastEvents(c.Context(), cl, names) }()
 		timer := groupinfo.NewTimer(cl)
 		defer timer.Close()
 		noteNoTimes(timer.Add(c.Context(), groups))
+		last := <-recent
 		if *output == "json" {
 			err := cli.PrintJSON(os.Stdout, struct {
-				Schema string                  `json:"schema"`
-				Groups []groupinfo.Description `json:"groups"`
-			}{"millrace.group.describe/v1", groups})
+				Schema string                    `json:"schema"`
+				Groups []groupinfo.Description   `json:"groups"`
+				Events map[string][]events.Event `json:"last_events,omitempty"`
+			}{"millrace.group.describe/v1", groups, last})
 			return cmp.Or(err, incomplete(groups, missing))
 		}
 		for i, g := range groups {
@@ -50,10 +56,21 @@ func newDescribe() *cobra.Command {
 			if err := printDescription(g); err != nil {
 				return err
 			}
+			if list := last[g.Name]; list != nil {
+				fmt.Print("\nLAST EVENTS\n", cli.EventLines(withoutGroup(list)))
+			}
 		}
 		return incomplete(groups, missing)
 	})
 	return c
+}
+
+func withoutGroup(list []events.Event) []events.Event {
+	list = slices.Clone(list)
+	for i := range list {
+		list[i].Group = ""
+	}
+	return list
 }
 
 func printDescription(d groupinfo.Description) error {

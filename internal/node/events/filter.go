@@ -22,14 +22,16 @@ type Filter struct {
 
 // Valid reports whether the filter is short enough to be applied to many events and sent to other nodes.
 func (f *Filter) Valid() bool {
-	const longestName = 1 << 15 // the limit of a string in Kafka's protocol
-	isLong := func(s string) bool { return len(s) > longestName }
+	isLong := func(s string) bool { return len(s) > MaxFilterName }
 	isLongKind := func(s string) bool { return len(s) > MaxName }
 	return len(f.Kinds) <= MostKinds && !slices.ContainsFunc(f.Kinds, isLongKind) && !slices.ContainsFunc([]string{f.Group, f.Topic, f.Client, f.User}, isLong)
 }
 
-// MostKinds is the longest list in Filter.Kinds.
-const MostKinds = 100
+// Limits of a filter.
+const (
+	MostKinds     = 100
+	MaxFilterName = 1 << 15 // bytes; the limit of a string in Kafka's protocol
+)
 
 // Matches applies all fields except Since. An entry for omitted events matches if one of those might.
 func (f *Filter) Matches(e *Event) bool { return f.selectsKind(e.Kind) && f.selectsAmongKind(e) }

@@ -86,7 +86,7 @@ var kinds = [...]kindInfo{
 	{QuotaChanged, OfAdministration, "a quota was changed"},
 	{Reassigned, OfAdministration, "a client has reassigned partitions"},
 	{Elected, OfAdministration, "a client has requested leader elections"},
-	{ClusterChanged, OfAdministration, "the nodes, features or links of the cluster were changed"},
+	{ClusterChanged, OfAdministration, "the nodes or features of the cluster were changed"},
 	{Retention, OfRecords, "retention has deleted records"},
 	{RecordsDeleted, OfRecords, "a client has deleted records"},
 	{BatchRefused, OfProducers, "a batch was refused"},

@@ -23,8 +23,9 @@ const (
 
 	// maxWaitingLines limits the lines of merged kinds that wait for a log which has stalled.
 	maxWaitingLines = 10_000
-	// logPatience is the longest time for which the log delays a response or the shutdown.
-	logPatience = 100 * time.Millisecond
+	// These are the longest times for which the log delays a response and the shutdown.
+	logPatience   = 100 * time.Millisecond
+	flushPatience = 2 * time.Second
 )
 
 // List has the newest events of one node, and writes each of them to the log. Any goroutine may call
@@ -228,8 +229,10 @@ func (l *List) Later(job func()) { l.jobs.add(job) }
 
 // AfterLogged calls done on another goroutine when the events so far are in the log, including those
 // of Later. A log that stalls delays it by at most logPatience.
-func (l *List) AfterLogged(done func()) {
-	timer := time.AfterFunc(logPatience, done)
+func (l *List) AfterLogged(done func()) { l.afterLogged(logPatience, done) }
+
+func (l *List) afterLogged(patience time.Duration, done func()) {
+	timer := time.AfterFunc(patience, done)
 	l.jobs.add(func() {
 		l.lines.add(func() {
 			if timer.Stop() {
@@ -239,8 +242,7 @@ func (l *List) AfterLogged(done func()) {
 	})
 }
 
-// Flush logs the repetitions that have no line yet, and waits as AfterLogged does. A node calls it when
-// it stops.
+// Flush logs the repetitions that have no line yet, and waits for the log. A node calls it when it stops.
 func (l *List) Flush() {
 	l.Later(func() {
 		l.mu.Lock()
@@ -248,7 +250,7 @@ func (l *List) Flush() {
 		l.endWindowLocked()
 	})
 	logged := make(chan struct{})
-	l.AfterLogged(func() { close(logged) })
+	l.afterLogged(flushPatience, func() { close(logged) })
 	<-logged
 }
 

@@ -138,9 +138,9 @@ func TestAUserSeesOnlyWhatItMayDescribe(t *testing.T) {
 		want string
 	}{
 		{AllRights(), "3 of the cluster; topics 2; slow alice/open/d bob/open bob/secret; clients alice[open secret] bob[]; groups open/2 secret/0"},
-		{Rights{"alice", true, false, open, open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
-		{Rights{"alice", false, false, open, open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
-		{Rights{"carol", false, false, open, open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
+		{Rights{Principal: "alice", Cluster: true, Alter: false, Topic: open, Group: open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
+		{Rights{Principal: "alice", Cluster: false, Alter: false, Topic: open, Group: open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
+		{Rights{Principal: "carol", Cluster: false, Alter: false, Topic: open, Group: open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := threeNodes().Gather(t.Context(), &Query{Ages: true}, c.user)

@@ -89,6 +89,7 @@ func (c *Console) routes() http.Handler {
 		"POST reset":         (*call).applyReset,
 		"GET latency":        (*call).latency,
 		"GET clients":        (*call).clients,
+		"GET events":         (*call).events,
 		"GET transactions":   (*call).transactions,
 		"GET access":         (*call).permissions,
 		"GET subjects":       (*call).subjects,

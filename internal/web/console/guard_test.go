@@ -105,7 +105,7 @@ func TestEachCallHasTheRightsOfItsUser(t *testing.T) {
 		check(t, err)
 	}
 
-	reads := []string{"overview", "topics?internal=1", "groups", "latency", "clients", "transactions", "access"}
+	reads := []string{"overview", "topics?internal=1", "groups", "latency", "clients", "events", "transactions", "access"}
 	for _, route := range reads {
 		nobody.expect(401, "log in", route, nil)
 	}

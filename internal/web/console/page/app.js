@@ -3,6 +3,7 @@ import { render } from "./lib/preact.js";
 import { useEffect, useRef, useState } from "./lib/hooks.js";
 import { currentView, link, post, server, useAction, usePoll } from "./api.js";
 import { ClientsPage } from "./clients.js";
+import { EventsPage } from "./events.js";
 import { visible } from "./format.js";
 import { GroupPage, GroupsPage } from "./groups.js";
 import { LatencyPage } from "./latency.js";
@@ -14,10 +15,11 @@ import { TopicPage, TopicsPage } from "./topics.js";
 
 const pages = new Map(/** @type {[string, (props: {params: Params}) => View][]} */ ([
   ["", OverviewPage], ["topics", TopicsPage], ["topic", TopicPage], ["groups", GroupsPage], ["group", GroupPage],
+  ["events", EventsPage],
   ["latency", LatencyPage], ["clients", ClientsPage], ["transactions", TransactionsPage], ["access", AccessPage], ["schemas", SchemasPage], ["schema", SchemaPage],
 ]));
 const menu = [["", "Overview"], ["topics", "Topics"], ["groups", "Groups"], ["schemas", "Schemas"], ["latency", "Latency"], ["clients", "Clients"],
-  ["transactions", "Transactions"], ["access", "Users"]];
+  ["events", "Events"], ["transactions", "Transactions"], ["access", "Users"]];
 
 const focusHeading = () => document.querySelector("h1")?.focus({ preventScroll: true });
 

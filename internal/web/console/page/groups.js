@@ -38,6 +38,7 @@ export function GroupPage({ params: { group = "" } }) {
   return html`
     <${Heading} title=${group} above=${html`<a class="above" href=${link("groups")}>Groups</a>`}>
       ${g && html`${badge("", `${g.type} group`)}${state(g)}${verdict(g.progress)}<button onClick=${() => setResetting(true)}>Reset offsets</button>`}
+      <a href=${link("events", { group })}>Events</a>
     <//>
     <${Alert} problem=${problem} />
     ${g && html`

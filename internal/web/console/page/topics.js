@@ -52,6 +52,7 @@ export function TopicPage({ params }) {
   return html`
     <${Heading} title=${topic} above=${html`<a class="above" href=${link("topics")}>Topics</a>`}>
       <${Tabs} label="Parts of the topic" page="topic" params=${{ topic, tab }} name="tab" tabs=${[["", "Records"], ["partitions", "Partitions"], ["settings", "Settings"]]} />
+      <a href=${link("events", { topic })}>Events</a>
     <//>
     <${tab === "partitions" ? Partitions : tab === "settings" ? Settings : Records} params=${params} />`;
 }

@@ -92,6 +92,11 @@ interface ClientRow {
   latency_ns: number | null; wait_ns: number | null; client_ns: number | null; network_ns: number | null; broker_ns: number | null;
 }
 interface Clients { subscribed: boolean; restricted: boolean; verdicts: Record<string, number>; clients: List<ClientRow> }
+interface EventRow {
+  last: string; count: Int; kind: string; sentence: string; group?: string; topic?: string; transactional_id?: string; resource?: string;
+  client_id?: string; host?: string; principal?: string;
+}
+interface Events { events: List<EventRow>; complete_since: string; restricted: boolean }
 interface Transaction {
   transactional_id: string; state: string; producer_id: Int; producer_epoch: number; age_ms: number | null;
   coordinator: number | null; partitions: Assigned[] | null;

@@ -1,0 +1,206 @@
+package events
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unsafe"
+)
+
+// testLog is a log whose writes wait while stalled is open.
+type testLog struct {
+	mu      sync.Mutex
+	text    bytes.Buffer
+	stalled chan struct{}
+}
+
+func (l *testLog) Write(line []byte) (int, error) {
+	if l.stalled != nil {
+		<-l.stalled
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+// lines returns the lines with a text, and the number of events that they stand for.
+func (l *testLog) lines(with string) (lines, count int) {
+	synctest.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	counted := regexp.MustCompile(` count=(\d+)\n`)
+	for line := range strings.Lines(l.text.String()) {
+		if !strings.Contains(line, with) {
+			continue
+		}
+		n := 1
+		if match := counted.FindStringSubmatch(line); match != nil {
+			n, _ = strconv.Atoi(match[1])
+		}
+		lines++
+		count += n
+	}
+	return lines, count
+}
+
+func withList(t *testing.T, test func(t *testing.T, l *List, log *testLog)) {
+	synctest.Test(t, func(t *testing.T) {
+		log := new(testLog)
+		l := NewList(7, slog.New(slog.NewTextHandler(log, nil)))
+		defer l.Flush()
+		test(t, l, log)
+	})
+}
+
+func joined(group, client string) Event {
+	return Event{Kind: Joined, Object: Object{Group: group}, Client: Client{ClientID: client, Host: "10.0.0.1"}, Cause: "joined"}
+}
+
+func TestRepetitionsAreCounted(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		e := Event{Kind: BatchRefused, Object: Object{Topic: "t"}, Cause: "MESSAGE_TOO_LARGE"}
+		l.Add(e)
+		if lines, _ := log.lines("topic=t"); lines != 1 || l.timer != nil {
+			t.Fatalf("the first event has %d lines, and the timer %v", lines, l.timer)
+		}
+		if n := testing.AllocsPerRun(123_455, func() { l.Add(e) }); n > 0 {
+			t.Errorf("a repetition allocates %v times", n)
+		}
+		time.Sleep(window)
+		if lines, count := log.lines("topic=t"); lines != 7 || count != 123_457 || l.timer != nil {
+			t.Errorf("%d lines count %d events, and the timer is %v", lines, count, l.timer)
+		}
+		l.Add(e)
+		if list, _ := l.Select(&Filter{}); len(list) != 2 || list[0].Count != 123_457 || list[1].Count != 1 {
+			t.Errorf("the list is %+v", list)
+		}
+	})
+}
+
+func TestOnlyEqualEventsMerge(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		changes := []func(*Event){
+			func(*Event) {}, func(e *Event) { e.Kind = Left }, func(e *Event) { e.Group = "h" }, func(e *Event) { e.ClientID = "d" },
+			func(e *Event) { e.Host = "::1" }, func(e *Event) { e.Principal = "User:a" }, func(e *Event) { e.Cause = "c" }, func(e *Event) { e.Reason = "r" },
+		}
+		for _, change := range changes {
+			e := joined("g", "c")
+			change(&e)
+			l.Add(e)
+		}
+		for range 2000 {
+			l.Add(Event{Kind: TopicDeleted, Object: Object{Topic: "t"}})
+		}
+		if lines, _ := log.lines("group="); lines != len(changes) {
+			t.Errorf("%d different events have %d lines", len(changes), lines)
+		}
+		if lines, _ := log.lines("topic=t"); lines != 2000 {
+			t.Errorf("2,000 deletions have %d lines", lines)
+		}
+	})
+}
+
+func TestAFloodHidesNothing(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		started := time.Now()
+		l.Add(Event{Kind: TopicDeleted, Object: Object{Topic: "gone"}})
+		l.Add(joined("early", "c"))
+		const minutes, members = 30, 1000
+		for minute := range minutes {
+			time.Sleep(window)
+			for i := range members {
+				l.Add(joined("storm", fmt.Sprint(minute, "-", i)))
+				l.Add(Event{Kind: BatchRefused, Object: Object{Topic: fmt.Sprint("t", minute, "-", i)}})
+			}
+			l.Add(joined("quiet", "c"))
+		}
+		l.Flush()
+		if lines, count := log.lines("group=storm"); lines > minutes*(windowPerObject+4) || count != minutes*members {
+			t.Errorf("the crash loop has %d lines, which count %d events", lines, count)
+		}
+		if lines, count := log.lines("batch-refused"); lines > minutes*(windowPerKind+4) || count != minutes*members {
+			t.Errorf("the refusals have %d lines, which count %d events", lines, count)
+		}
+		if lines, _ := log.lines("group=quiet"); lines != minutes {
+			t.Errorf("the other group has %d lines", lines)
+		}
+		for _, f := range []Filter{{Group: "early"}, {Topic: "gone", Kinds: []string{OfAdministration}}} {
+			if list, _ := l.Select(&f); len(list) != 1 {
+				t.Errorf("%+v selects %d events", f, len(list))
+			}
+		}
+		if list, since := l.Select(&Filter{}); len(list) > 2*trimAt || !since.After(started) {
+			t.Errorf("the list has %d events, and is complete since %v", len(list), since)
+		}
+		if _, since := l.Select(&Filter{Kinds: []string{string(TopicDeleted)}}); !since.Equal(started) {
+			t.Errorf("the deletions are complete only since %v", since)
+		}
+		if list, _ := l.Select(&Filter{Group: "quiet", Since: 90 * time.Second}); len(list) != 2 {
+			t.Errorf("the last 90 s have %d events", len(list))
+		}
+	})
+}
+
+func TestAStalledLogDelaysNoCaller(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		log.stalled = make(chan struct{})
+		l.Later(func() { l.Add(Event{Kind: TopicDeleted, Object: Object{Topic: "t"}}) })
+		l.Add(joined("g", "c"))
+		began, calls := time.Now(), make(chan time.Time, 2)
+		l.AfterLogged(func() { calls <- time.Now() })
+		if waited := (<-calls).Sub(began); waited != logPatience {
+			t.Errorf("the response has waited for %v", waited)
+		}
+		close(log.stalled)
+		if lines, _ := log.lines("event="); lines != 2 || len(calls) > 0 {
+			t.Errorf("%d lines, and %d further calls", lines, len(calls))
+		}
+	})
+}
+
+func TestTextsAreCopiedCutAndQuoted(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		frame := []byte("evil\n\x1b[2J" + strings.Repeat("é", 20_000))
+		view := unsafe.String(&frame[0], len(frame))
+		e := joined(view, view)
+		e.Reason = view
+		l.Add(e)
+		name := string(frame)
+		clear(frame)
+		list, _ := l.Select(&Filter{Group: name, Client: name})
+		if len(list) != 1 || len(list[0].Reason) > MaxName || !strings.HasSuffix(list[0].Reason, "é…") {
+			t.Fatalf("the list is %+v", list)
+		}
+		lines, _ := log.lines("")
+		if shown := list[0].Text() + list[0].Name() + list[0].Object.String(); lines != 1 || strings.ContainsAny(shown, "\n\x1b") {
+			t.Errorf("%d lines, and the text %q", lines, shown)
+		}
+	})
+}
+
+func TestPartitionsAreSummedUp(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, _ *testLog) {
+		var tally Tally
+		for _, partitions := range [][]int32{{2, 0}, {1, 2}} {
+			for _, p := range partitions {
+				tally.Add(Event{Kind: Retention, Object: Object{Topic: "t"}, Cause: "deleted by age", Records: 500}, p)
+			}
+			tally.Drain(l.Add)
+		}
+		list, _ := l.Select(&Filter{})
+		if len(list) != 1 || list[0].Count != 2 || list[0].Text() != "deleted by age: 2,000 records in 3 partitions (0-2)" {
+			t.Errorf("the list is %+v", list)
+		}
+		if names := KindNames(); len(slices.Compact(slices.Sorted(slices.Values(names)))) != len(names) {
+			t.Errorf("a name is ambiguous: %v", names)
+		}
+	})
+}
