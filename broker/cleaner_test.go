@@ -80,11 +80,22 @@ func TestALogWithoutRoomForCompactionStarvesNoOther(t *testing.T) {
 type smallDisk struct {
 	vfs.FS
 	used, attempts, fills atomic.Int64
+	// staleLooks is the number of looks at the free space that still find the disk full after the
+	// first attempt, as they do while the unfinished file is freed in the background.
+	staleLooks atomic.Int64
+	// others is the space of other files, which are deleted during the first attempt.
+	others atomic.Int64
 }
 
 const smallDiskFree = 4 << 20
 
-func (d *smallDisk) FreeBytes(string) (int64, error)  { return smallDiskFree - d.used.Load(), nil }
+func (d *smallDisk) FreeBytes(string) (int64, error) {
+	if d.attempts.Load() > 0 && d.staleLooks.Add(-1) >= 0 {
+		return 0, nil
+	}
+	return smallDiskFree - d.used.Load() - d.others.Load(), nil
+}
+
 func (d *smallDisk) TotalBytes(string) (int64, error) { return 40 << 20, nil }
 
 func (d *smallDisk) OpenFile(name string, flag int, mode os.FileMode) (vfs.File, error) {
@@ -92,6 +103,7 @@ func (d *smallDisk) OpenFile(name string, flag int, mode os.FileMode) (vfs.File,
 	if err != nil || !strings.HasSuffix(name, ".log.cleaned") {
 		return f, err
 	}
+	d.others.Store(0)
 	return smallDiskFile{f, d}, nil
 }
 
@@ -116,21 +128,33 @@ func (f smallDiskFile) Close() error {
 
 func TestALogWithoutRoomForCompactionFillsTheDiskOnlyOnce(t *testing.T) {
 	t.Parallel()
-	disk := &smallDisk{FS: vfs.OS}
-	n := tryStart(t, Options{DataDir: t.TempDir(), FS: disk}, "log.cleaner.backoff.ms=50", "log.cleaner.io.buffer.size=65536")
-	cl := newClient(t, n, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(64<<10))
-	createTopic(t, n, "large", 1, "cleanup.policy", "compact", "segment.ms", "1000")
-	var records []*kgo.Record
-	for key := range 100 {
-		records = append(records, &kgo.Record{Topic: "large", Key: fmt.Append(nil, key), Value: make([]byte, 50_000), Timestamp: time.UnixMilli(1)})
-	}
-	records[99].Timestamp = time.UnixMilli(1_000_000) // ends the segment
-	if err := cl.ProduceSync(testContext(t), records...).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	wait.For(t, "three attempts", func() bool { return disk.attempts.Load() >= 3 })
-	if got := disk.fills.Load(); got != 1 {
-		t.Errorf("the disk was filled %d times", got)
+	for name, test := range map[string]struct{ staleLooks, others int64 }{
+		"the space returns at once":            {},
+		"the unfinished file is freed later":   {staleLooks: 20},
+		"more space is free, but still little": {others: 3 << 19},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			disk := &smallDisk{FS: vfs.OS}
+			disk.staleLooks.Store(test.staleLooks)
+			disk.others.Store(test.others)
+			n := tryStart(t, Options{DataDir: t.TempDir(), FS: disk}, "log.cleaner.backoff.ms=50", "log.cleaner.io.buffer.size=65536")
+			cl := newClient(t, n, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
+				kgo.ProducerBatchMaxBytes(64<<10))
+			createTopic(t, n, "large", 1, "cleanup.policy", "compact", "segment.ms", "1000")
+			var records []*kgo.Record
+			for key := range 100 {
+				records = append(records, &kgo.Record{Topic: "large", Key: fmt.Append(nil, key), Value: make([]byte, 50_000), Timestamp: time.UnixMilli(1)})
+			}
+			records[99].Timestamp = time.UnixMilli(1_000_000) // ends the segment
+			if err := cl.ProduceSync(testContext(t), records...).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+			wait.For(t, "three attempts", func() bool { return disk.attempts.Load() >= 3 })
+			if got := disk.fills.Load(); got != 1 {
+				t.Errorf("the disk was filled %d times", got)
+			}
+		})
 	}
 }
 

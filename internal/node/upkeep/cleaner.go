@@ -39,6 +39,7 @@ type Cleaner struct {
 	uncleanable map[*replica.Partition]bool // partitions with an error that remains until a restart
 	postponed   map[*replica.Partition]postponement
 	throttle    throttle
+	filledAt    time.Time // the last time that a cleaning has run out of space
 }
 
 // A postponement keeps a log whose cleaning has failed from starving the others. The pause doubles
@@ -51,9 +52,14 @@ type postponement struct {
 	enoughFree int64
 }
 
+// lackedRoom reports whether the log has run out of space since its last successful cleaning.
+func (x postponement) lackedRoom() bool { return x.enoughFree > 0 }
+
 const (
 	longestPostponement = time.Hour
 	spaceCheckBytes     = 256 << 10 // read or written between two checks of the free space
+	// freeingTime is long enough to free the unfinished files of a cleaning on a full disk.
+	freeingTime = 15 * time.Second
 )
 
 type cleaning struct {
@@ -153,7 +159,7 @@ func (c *Cleaner) next() bool {
 	}
 	c.busy[dirOf(dirtiest)] = true
 	options, free := c.NextCleaning(), freeBytes(dirtiest)
-	if free < c.postponed[dirtiest].enoughFree && hasRoomForProducers(dirtiest.Log().Dir()) {
+	if c.postponed[dirtiest].lackedRoom() && hasRoomForProducers(dirtiest.Log().Dir()) {
 		options.Pace = sparingProducers(dirtiest.Log().Dir(), options.Pace)
 	}
 	engineCleaner := engine.NewCleaner(options)
@@ -171,7 +177,8 @@ func hasRoomForProducers(d *engine.Dir) bool {
 }
 
 // sparingProducers returns a pace that ends a cleaning before the disk refuses producers. It is for a
-// log that has filled the disk before, and is likely to do so again.
+// log that has filled the disk before. More free space is no proof that it fits now, not least
+// because a full disk deletes its old segments early, so the failed attempt had their space, too.
 func sparingProducers(d *engine.Dir, pace func(int) error) func(int) error {
 	unchecked := 0
 	return func(bytes int) error {
@@ -217,13 +224,19 @@ func (c *Cleaner) postpone(e cleaning) {
 	next.until = time.Now().Add(next.pause)
 	if errors.Is(e.err, engine.ErrDiskFull) {
 		next.enoughFree = max(next.enoughFree, e.free+max(e.free/4, 1<<20))
+		c.filledAt = time.Now()
 	}
 	c.postponed[e.p] = next
 }
 
 func (c *Cleaner) isPostponed(p *replica.Partition) bool {
-	x, ok := c.postponed[p]
-	return ok && time.Now().Before(x.until) && (x.enoughFree == 0 || freeBytes(p) < x.enoughFree)
+	x := c.postponed[p]
+	// A cleaning may use all space of a disk that refuses producers anyway. But a disk that is full
+	// of the unfinished files of a cleaning is about to accept them again.
+	if x.lackedRoom() && time.Since(c.filledAt) < freeingTime && !hasRoomForProducers(p.Log().Dir()) {
+		return true
+	}
+	return time.Now().Before(x.until) && (!x.lackedRoom() || freeBytes(p) < x.enoughFree)
 }
 
 // freeBytes returns the free space on the disk of a partition, or 0 if that is unknown.

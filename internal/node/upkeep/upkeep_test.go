@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire/record"
@@ -25,6 +26,11 @@ type node struct {
 
 func newNode(t *testing.T, settings string) *node {
 	t.Helper()
+	return newNodeOn(t, vfs.OS, settings)
+}
+
+func newNodeOn(t *testing.T, fs vfs.FS, settings string) *node {
+	t.Helper()
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -36,7 +42,7 @@ func newNode(t *testing.T, settings string) *node {
 	n := &node{dir: t.TempDir()}
 	var jobs sync.WaitGroup
 	run := func(job func()) { jobs.Go(job) }
-	dir, err := engine.OpenDir(engine.DirOptions{Path: n.dir, Go: run})
+	dir, err := engine.OpenDir(engine.DirOptions{Path: n.dir, FS: fs, Go: run})
 	must(err)
 	t.Cleanup(func() {
 		jobs.Wait()
@@ -66,7 +72,7 @@ func newNode(t *testing.T, settings string) *node {
 	n.p = n.Table.Lookup("t", 0)
 	for i := range int64(3) {
 		var b record.Builder
-		b.Add(1_700_000_000_000+1000*i, []byte("key"), []byte("value"))
+		b.Add(1_700_000_000_000+1000*i, []byte("key"), make([]byte, spaceCheckBytes))
 		batch, _, err := b.Build(nil)
 		must(err)
 		committed := make(chan error, 1)
@@ -146,5 +152,28 @@ func TestAFailedCleaningWaitsForAPauseOrForFreeSpace(t *testing.T) {
 	c.postponed[n.p] = x
 	if c.isPostponed(n.p) {
 		t.Error("the log waits although the disk has room")
+	}
+}
+
+// fullDisk has no room for producers.
+type fullDisk struct{ vfs.FS }
+
+func (fullDisk) FreeBytes(string) (int64, error)  { return 100 << 20, nil }
+func (fullDisk) TotalBytes(string) (int64, error) { return 10 << 30, nil }
+
+// Compaction may be the only way to make room on a disk that refuses producers.
+func TestACleaningMayUseADiskThatStaysFull(t *testing.T) {
+	n := newNodeOn(t, fullDisk{vfs.OS}, "log.cleaner.backoff.ms=1")
+	c := newCleaner(n.CleanerOptions)
+	c.finished(cleaning{n.p, engine.ErrDiskFull, 0})
+	if c.next() {
+		t.Fatalf("a cleaning was begun before the files of the last one were freed, and ended with %v", (<-c.ended).err)
+	}
+	c.filledAt = c.filledAt.Add(-freeingTime)
+	if !c.next() {
+		t.Fatal("no cleaning was begun")
+	}
+	if e := <-c.ended; e.err != nil {
+		t.Error(e.err)
 	}
 }
