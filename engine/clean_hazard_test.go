@@ -400,14 +400,21 @@ func TestWhatIsCleanable(t *testing.T) {
 	// An open transaction keeps everything from its segment on.
 	w.mustAppend(l, transactional(7, 0, 0, 1, w.now), 1)
 	segmentOf(3)
-	segmentOf(3)
+	if d := look(l.LogEnd()); d.Held != 0 || d.DueWithHeld {
+		t.Errorf("an open transaction in a segment that is too young: %+v", d)
+	}
 	w.now += 1001
-	if d := look(l.LogEnd()); d.Dirty != second {
+	if d := look(l.LogEnd()); d.Held == 0 || d.DueWithHeld {
+		t.Errorf("an open transaction holds too little back for a cleaning: %+v", d)
+	}
+	segmentOf(10)
+	w.now += 1001
+	if d := look(l.LogEnd()); d.Dirty != second || d.Due || d.Held != l.Size()-first-second || !d.DueWithHeld {
 		t.Errorf("an open transaction: %+v", d)
 	}
 	w.mustAppend(l, marker(7, 0, true, w.now), 1)
 	w.flush(l)
-	if d := look(l.LogEnd()); d.Dirty <= second {
+	if d := look(l.LogEnd()); d.Dirty <= second || d.Held != 0 || d.DueWithHeld {
 		t.Errorf("after its end: %+v", d)
 	}
 	config.Compacted = false

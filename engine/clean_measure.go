@@ -16,6 +16,10 @@ type Dirt struct {
 	// Due means that the dirty share is above the ratio of the topic, or that some dirty records
 	// are older than its largest lag.
 	Due bool
+	// Held is the bytes of the segments that only an open transaction keeps from being cleaned.
+	// DueWithHeld means that there are such bytes, and that the log would be due with them.
+	Held        int64
+	DueWithHeld bool
 
 	// first is the offset of the first dirty record, and bound that of the first segment that
 	// cannot be cleaned.
@@ -113,16 +117,19 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 		d.first = cleanedTo
 	}
 	d.bound = k.active
-	if stable := min(l.LastStable(highWatermark), l.offsets.flushedTo.Load()); stable < d.bound {
+	lastStable := l.LastStable(highWatermark)
+	if stable := min(lastStable, l.offsets.flushedTo.Load()); stable < d.bound {
 		d.bound, k.until = stable, math.MinInt64 // this limit changes all the time
 	}
 	dirty := v.segments[v.findOrFirst(d.first):last]
+	oldEnough := dirty
 	if c.MinCompactionLag > 0 {
 		young, at, err := firstYoung(dirty, now-c.MinCompactionLag)
 		if err != nil {
 			return Dirt{}, l.cleanFailed(err)
 		}
 		if young >= 0 {
+			oldEnough = dirty[:young]
 			d.bound, k.until = min(d.bound, dirty[young].Base()), min(k.until, deadline.After(at, c.MinCompactionLag))
 		}
 	}
@@ -147,9 +154,30 @@ func (l *Log) measure(o *opened, now, highWatermark int64) (d Dirt, err error) {
 			k.until = min(k.until, deadline.After(oldest, deadline.After(c.MaxCompactionLag, 1)))
 		}
 	}
+	if lastStable < min(highWatermark, k.active) {
+		if err := d.addHeld(oldEnough, c, now); err != nil {
+			return Dirt{}, l.cleanFailed(err)
+		}
+	}
 	k.dirt = d
 	l.measured.Store(k)
 	return d, nil
+}
+
+// addHeld counts the dirty segments from the one in which an open transaction begins.
+func (d *Dirt) addHeld(dirty []*segment.Segment, c *Config, now int64) error {
+	for _, s := range dirty {
+		if s.Base() >= d.bound {
+			d.Held += s.Size()
+		}
+	}
+	d.DueWithHeld = d.Held > 0 && Dirt{Clean: d.Clean, Dirty: d.Dirty + d.Held}.Ratio() > c.MinCleanableRatio
+	if d.DueWithHeld || d.Held == 0 || c.MaxCompactionLag == math.MaxInt64 {
+		return nil
+	}
+	oldest, err := oldestFirst(dirty)
+	d.DueWithHeld = oldest < now-c.MaxCompactionLag
+	return err
 }
 
 // firstYoung returns the first segment with a record younger than after, and the timestamp of that
