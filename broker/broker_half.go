@@ -223,6 +223,15 @@ func (h *brokerHalf) accept() {
 	if !config.ControllerOnly(h.config) {
 		h.clusterLinks.Start()
 	}
+	// The cleaner comes first, because reports include its state.
+	h.cleaner = upkeep.StartCleaner(upkeep.CleanerOptions{
+		Table:    h.table,
+		Config:   h.config,
+		Now:      h.now,
+		Log:      h.log,
+		KeyBytes: func() int64 { return h.memoryBudgets().cleanerKeys },
+		Copying:  h.mover.Copying,
+	})
 	h.server.Accept()
 	h.serving.Store(true)
 	h.schemas.accept()
@@ -235,14 +244,6 @@ func (h *brokerHalf) accept() {
 		h.tier.Start(h.table)
 	}
 	go h.runBackgroundTasks()
-	h.cleaner = upkeep.StartCleaner(upkeep.CleanerOptions{
-		Table:    h.table,
-		Config:   h.config,
-		Now:      h.now,
-		Log:      h.log,
-		KeyBytes: func() int64 { return h.memoryBudgets().cleanerKeys },
-		Copying:  h.mover.Copying,
-	})
 	h.scrubber.Start()
 }
 

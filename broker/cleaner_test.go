@@ -3,7 +3,9 @@ package broker
 import (
 	"fmt"
 	"io"
+	"maps"
 	"math/bits"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
@@ -347,4 +350,50 @@ func setTopic(t *testing.T, n *Node, topic, name, value string) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// One log is being cleaned by the only thread, one waits for that thread, and one for a transaction.
+func TestTheReportNamesLogsWhoseCompactionIsStuck(t *testing.T) {
+	t.Parallel()
+	const rate = "log.cleaner.io.max.bytes.per.second"
+	clock := new(settableClock)
+	n := tryStart(t, Options{DataDir: t.TempDir(), Now: clock.now, skipped: clock.step.Load},
+		"log.cleaner.backoff.ms=20", rate+"=1", "transaction.max.timeout.ms=36000000")
+	for _, topic := range []string{"slow", "queued", "held"} {
+		createTopic(t, n, topic, 1, "segment.ms", "1", "cleanup.policy", "compact")
+	}
+	cl := newClient(t, n, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	produceKeyed(t, cl, "slow", 0, 3, 2000)
+	produceKeyed(t, cl, "queued", 0, 3, 2000)
+	txn := newClient(t, n, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Hour))
+	if err := txn.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	produceKeyed(t, txn, "held", 0, 3, 1)
+	report := func() *observe.Compaction {
+		return n.View().Observe(testContext(t), observe.Query{Nodes: true}, "", netip.Addr{}).Nodes[0].Compaction
+	}
+	if c := report(); c.Stuck != nil {
+		t.Errorf("stuck at once: %+v", c)
+	}
+	wait.For(t, "three stuck logs", func() bool {
+		clock.step.Add(time.Minute.Milliseconds())
+		causes := map[string]observe.CompactionCause{}
+		for _, l := range report().Stuck {
+			if l.DirtyBytes > 0 {
+				causes[l.Topic] = l.Cause
+			}
+		}
+		return maps.Equal(causes, map[string]observe.CompactionCause{"slow": "throttled", "queued": "throttled", "held": "transaction"})
+	})
+
+	if err := n.decide(func(*meta.Image, int64) ([]meta.Record, error) {
+		return []meta.Record{meta.ConfigRecord{Resource: meta.Resource{Type: meta.BrokerResource}, Name: rate, Value: "1e12"}}, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if err := newClient(t, n, kgo.TransactionalID("open")).BeginTransaction(); err != nil { // aborts the open one
+		t.Fatal(err)
+	}
+	wait.For(t, "the effect of the remedies", func() bool { c := report(); return c.Stuck == nil && !c.ProgressAt.IsZero() })
 }

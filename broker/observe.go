@@ -107,6 +107,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Level = n.image().Level()
 	node.Links = v.ClusterLinks()
 	node.OldClients = n.oldClients.Report(time.Now())
+	node.Compaction = new(v.Compaction())
 	node.Scrub = new(n.scrubber.Status())
 	for _, f := range n.wallClock.Faults() {
 		node.Clocks = append(node.Clocks, observe.Clock{Node: f.Node, Jumped: f.State == walltime.Jumped, AheadMs: f.AheadMs})
@@ -135,6 +136,9 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	}
 	r.Nodes = []observe.Node{node}
 }
+
+// Compaction returns the state of the log cleaner.
+func (v View) Compaction() observe.Compaction { return v.n.cleaner.Status() }
 
 // mostClients limits the connections in the report of a node.
 const mostClients = 10_000

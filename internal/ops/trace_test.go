@@ -32,6 +32,7 @@ import (
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
+//	stuck BROKER TOPIC CAUSE [error=TEXT]  its compaction has been due for 90 minutes
 //	link BROKER [PROBLEM]...
 //	unconfirmed BROKER TOPIC               its replica waits for a second witness
 //	election BROKER TOPIC REASON awaited=IDS [limited]
@@ -135,6 +136,10 @@ func (c *tracedCluster) apply(words []string) {
 		}
 		s.At = time.Unix(1_800_000_000, 0)
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
+	case "stuck":
+		l := observe.StuckLog{Topic: words[2], Cause: observe.CompactionCause(words[3]), Waited: 90 * time.Minute, Error: options["error"]}
+		state := &observe.Compaction{StuckCount: map[observe.CompactionCause]int{l.Cause: 1}, Stuck: []observe.StuckLog{l}}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Compaction: state})
 	case "unconfirmed":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
 	case "election":

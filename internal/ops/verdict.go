@@ -15,7 +15,7 @@ import (
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkPaths, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkTruncations, checkDifferences, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
-	checkScrub, checkLimits, checkLinks,
+	checkScrub, checkLimits, checkLinks, checkCompaction,
 }
 
 // Severity says how much a finding matters.
@@ -58,6 +58,8 @@ type Finding struct {
 	Headline string `json:"-"`
 
 	hint string // if set, Verdict.Err gives it in place of its general advice
+	// remedyInNote adds the remedy to the note of a weakness.
+	remedyInNote bool
 }
 
 // Result is the outcome of one check.
@@ -126,7 +128,10 @@ func (v *Verdict) Findings() (all []Finding) {
 func (v *Verdict) Notes() (notes []string) {
 	for _, r := range v.Results {
 		for _, f := range r.Findings {
-			if f.Severity == Weak {
+			switch {
+			case f.Severity == Weak && f.remedyInNote:
+				notes = append(notes, f.Text+"; "+f.Remedy)
+			case f.Severity == Weak:
 				notes = append(notes, f.Text)
 			}
 		}

@@ -135,6 +135,8 @@ type Node struct {
 	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
 	// Scrub is nil in releases up to 0.4.0.
 	Scrub *Scrub `json:"scrub,omitempty"`
+	// Compaction is nil in releases up to 0.9.0.
+	Compaction *Compaction `json:"compaction,omitempty"`
 	// Demotions has the demoted nodes in the metadata of this node, which ends at MetadataOffset.
 	Demotions      []Demotion `json:"demotions,omitempty"`
 	MetadataOffset int64      `json:"metadata_offset,omitempty"`

@@ -257,3 +257,13 @@ func TestOnlyAUserWhoMayAlterTheClusterBeginsACheck(t *testing.T) {
 		}
 	}
 }
+
+func TestAStuckCompactionNamesNoHiddenTopic(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	r := &Report{Nodes: []Node{{Compaction: &Compaction{Stuck: []StuckLog{{Topic: "secret", Error: "open secret-0"}, {Topic: "public"}}}}}}
+	r.restrict(user)
+	if stuck := r.Nodes[0].Compaction.Stuck; len(stuck) != 1 || stuck[0].Topic != "public" {
+		t.Errorf("%+v", stuck)
+	}
+}

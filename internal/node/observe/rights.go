@@ -67,6 +67,9 @@ func (r *Report) restrict(user Rights) {
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)
 		}
+		if n.Compaction != nil {
+			n.Compaction.hideTopics(hidden)
+		}
 	}
 	for i := range r.Buckets {
 		r.Buckets[i].hideTopics(hidden)

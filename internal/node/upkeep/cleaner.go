@@ -36,10 +36,11 @@ type Cleaner struct {
 	ended chan cleaning // receives each cleaning when it has finished
 
 	busy        map[partitionDir]bool
-	uncleanable map[*replica.Partition]bool // partitions with an error that remains until a restart
+	uncleanable map[*replica.Partition]error // partitions with an error that remains until a restart
 	postponed   map[*replica.Partition]postponement
 	throttle    throttle
 	filledAt    time.Time // the last time that a cleaning has run out of space
+	progress    progress
 }
 
 // A postponement keeps a log whose cleaning has failed from starving the others. The pause doubles
@@ -47,6 +48,7 @@ type Cleaner struct {
 type postponement struct {
 	pause time.Duration
 	until time.Time
+	err   error // the error of the last attempt
 	// enoughFree is the free space of the disk, in bytes, with which the next attempt begins earlier.
 	// It is 0 unless the disk was full.
 	enoughFree int64
@@ -89,7 +91,7 @@ func StartCleaner(o CleanerOptions) *Cleaner {
 
 func newCleaner(o CleanerOptions) *Cleaner {
 	c := &Cleaner{o: o, stop: make(chan struct{}), done: make(chan struct{}), ended: make(chan cleaning)}
-	c.busy, c.uncleanable = map[partitionDir]bool{}, map[*replica.Partition]bool{}
+	c.busy, c.uncleanable = map[partitionDir]bool{}, map[*replica.Partition]error{}
 	c.postponed = map[*replica.Partition]postponement{}
 	c.throttle.stop = c.stop
 	return c
@@ -120,6 +122,9 @@ func (c *Cleaner) run() {
 			c.finished(e)
 		case <-pause.C:
 		}
+		if len(c.busy) >= c.o.Config.Int("log.cleaner.threads") {
+			c.survey() // Status stays current during a long cleaning
+		}
 		for len(c.busy) < c.o.Config.Int("log.cleaner.threads") && c.next() {
 		}
 		pause.Reset(c.Backoff())
@@ -131,29 +136,58 @@ func (c *Cleaner) Backoff() time.Duration {
 	return max(c.o.Config.Duration("log.cleaner.backoff.ms"), time.Millisecond)
 }
 
-// next starts a cleaning of the dirtiest log that is due. It returns false if there is none.
-func (c *Cleaner) next() bool {
-	var dirtiest *replica.Partition
+// survey measures the compacted logs, also those that cannot be cleaned now, and notes their
+// progress. It returns the dirtiest log that is due and can be cleaned, or nil.
+func (c *Cleaner) survey() (dirtiest *replica.Partition) {
 	var most float64
-	maps.DeleteFunc(c.uncleanable, func(p *replica.Partition, _ bool) bool { return p.Removed() })
+	maps.DeleteFunc(c.uncleanable, func(p *replica.Partition, _ error) bool { return p.Removed() })
 	maps.DeleteFunc(c.postponed, func(p *replica.Partition, _ postponement) bool { return p.Removed() })
+	logs := map[*replica.Partition]logProgress{}
 	c.o.Table.Each(func(p *replica.Partition) bool {
 		select {
 		case <-c.stop:
 			return false
 		default:
 		}
-		if !p.Topic.Config().CleanupCompact || c.busy[dirOf(p)] || c.uncleanable[p] || c.o.Copying(p) || p.Log().Damaged() || c.isPostponed(p) {
+		if !p.Topic.Config().CleanupCompact {
 			return true
 		}
-		dirt, err := p.Cleanable(c.o.Now())
-		if err != nil {
-			c.failed(p, err)
-		} else if dirt.Due && dirt.Ratio() > most {
-			dirtiest, most = p, dirt.Ratio()
+		l, ratio := c.examine(p)
+		if l.dirtyBytes > 0 || l.cause != "" {
+			logs[p] = l
+		}
+		if ratio > most {
+			dirtiest, most = p, ratio
 		}
 		return true
 	})
+	c.progress.replace(logs)
+	return dirtiest
+}
+
+// examine measures a compacted log. ratio is its dirty share if a cleaning should begin, else 0.
+func (c *Cleaner) examine(p *replica.Partition) (l logProgress, ratio float64) {
+	if c.uncleanable[p] != nil || p.Log().Damaged() {
+		return c.progressOfBroken(p), 0
+	}
+	copying := c.o.Copying(p)
+	eligible := !c.busy[dirOf(p)] && !copying && !c.isPostponed(p)
+	dirt, err := p.Cleanable(c.o.Now())
+	if err != nil {
+		if eligible {
+			c.failed(p, err)
+		}
+		return c.progress.last(p), 0
+	}
+	if eligible && dirt.Due {
+		ratio = dirt.Ratio()
+	}
+	return c.progressOf(p, dirt, copying), ratio
+}
+
+// next starts a cleaning of the dirtiest log that is due. It returns false if there is none.
+func (c *Cleaner) next() bool {
+	dirtiest := c.survey()
 	if dirtiest == nil {
 		return false
 	}
@@ -212,6 +246,7 @@ func (c *Cleaner) finished(e cleaning) {
 	delete(c.busy, dirOf(e.p))
 	if e.err == nil {
 		delete(c.postponed, e.p)
+		c.progress.noteCleaned(e.p)
 		return
 	}
 	c.postpone(e)
@@ -221,6 +256,7 @@ func (c *Cleaner) finished(e cleaning) {
 func (c *Cleaner) postpone(e cleaning) {
 	next := c.postponed[e.p]
 	next.pause = max(min(2*next.pause, longestPostponement), c.Backoff())
+	next.err = e.err
 	next.until = time.Now().Add(next.pause)
 	if errors.Is(e.err, engine.ErrDiskFull) {
 		next.enoughFree = max(next.enoughFree, e.free+max(e.free/4, 1<<20))
@@ -256,7 +292,7 @@ func (c *Cleaner) failed(p *replica.Partition, err error) {
 	case p.Log().Damaged() && !p.Log().Failed():
 		c.o.Log.Error("compaction has failed; it waits for the repair of the partition", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	default:
-		c.uncleanable[p] = true
+		c.uncleanable[p] = err
 		c.o.Log.Error("compaction has failed; the partition is not compacted until a restart", "topic", p.Topic.Name, "partition", p.Index, "err", err)
 	}
 }

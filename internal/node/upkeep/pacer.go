@@ -38,6 +38,15 @@ func (p *pacer) pace(bytes int) error {
 	now := time.Now()
 	wait := p.throttle.take(p.bytes, p.rate(), now)
 	p.bytes = 0
+	// A long wait is divided, so that a higher limit takes effect at once.
+	for wait > throttleWindow {
+		if err := p.throttle.sleep(throttleWindow); err != nil {
+			return err
+		}
+		now = time.Now()
+		p.began = now
+		wait = p.throttle.take(0, p.rate(), now)
+	}
 	if wait < shortestWait {
 		wait = 0
 	}
@@ -61,6 +70,8 @@ type throttle struct {
 	mu      sync.Mutex
 	counted int // bytes since began
 	began   time.Time
+	// limitedAt is the last time at which the limit has made a cleaning wait.
+	limitedAt time.Time
 }
 
 // take counts bytes and returns the time to wait after them.
@@ -75,7 +86,18 @@ func (t *throttle) take(bytes int, rate float64, now time.Time) time.Duration {
 		passed = 0
 	}
 	t.counted += bytes
-	return due() - passed
+	wait := due() - passed
+	if wait >= shortestWait {
+		t.limitedAt = now
+	}
+	return wait
+}
+
+// isLimiting reports whether the limit has slowed a cleaning down within the last minute.
+func (t *throttle) isLimiting(now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return now.Sub(t.limitedAt) < time.Minute
 }
 
 // sleep waits. It returns errStopping early when the node stops.

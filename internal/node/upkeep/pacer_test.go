@@ -67,3 +67,19 @@ func TestCleaningLeavesMostOfAProcessor(t *testing.T) {
 		}
 	})
 }
+
+// An operator who raises the limit does not have to wait for the end of a long pause.
+func TestAHigherRateEndsTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		p := pacer{throttle: &throttle{stop: make(chan struct{})}, rate: func() float64 {
+			if time.Since(began) < time.Minute {
+				return 1
+			}
+			return math.MaxFloat64
+		}}
+		if err := p.pace(lookBytes); err != nil || time.Since(began) != time.Minute {
+			t.Errorf("the wait has ended after %v: %v", time.Since(began), err)
+		}
+	})
+}

@@ -113,7 +113,7 @@ var packages = []rule{
 	{5, "internal/node/quotas", "internal/security/quota meta netio"},
 	{5, "internal/node/tier", "replica engine segment meta internal/storage/remote internal/storage/objstore"},
 	{5, "internal/node/scrub", "replica engine meta internal/node/observe"},
-	{5, "internal/node/upkeep", "replica engine"},
+	{5, "internal/node/upkeep", "replica engine internal/node/observe"},
 	{5, "internal/cluster/coord", "replica group share txn engine meta"},
 	{4, "replica", "engine internal/storage/batchcheck internal/storage/filler internal/storage/remote segment index meta internal/peer internal/cluster/demotion internal/cluster/reach"},
 	{4, "quorum", "meta engine internal/peer"},
