@@ -88,6 +88,7 @@ type produceItem struct {
 	config       *config.TopicConfig
 	p            *replica.Partition
 	batch        record.Batch // a view of the frame, unless recompressed is set
+	sentBytes    int          // size of the records in the request
 	recompressed bool         // batch is the worker's copy
 	// needsRecount: the offset deltas of the records are wrong (record.ErrOffsetDeltas), so the
 	// batch has to be written again with its own codec.
@@ -236,6 +237,7 @@ func (s *produce) prepareItem(it *produceItem, index int32, records []byte) {
 		it.err = engine.ErrDiskFull
 		return
 	}
+	it.sentBytes = len(records)
 	if it.batch, it.err = record.Only(records); it.err != nil {
 		return
 	}

@@ -27,7 +27,7 @@ type metrics struct {
 	// Requests for partitions that do not exist.
 	unknownPartitions struct{ produces, fetches, failedProduces, failedFetches atomic.Int64 }
 
-	left, joined atomic.Int64 // see ReplicaChanges
+	left, joined, elected atomic.Int64 // see ReplicaChanges
 }
 
 func newMetrics(r *recorder.Recorder) *metrics {
@@ -82,6 +82,9 @@ func (s *produce) count() {
 		if it.err != nil {
 			code := codeOf(it.err)
 			failed = !expectedOfProduce(code)
+			if it.p != nil && rejectsBatch(code) {
+				it.p.CountRejected(it.sentBytes)
+			}
 			if first == wire.None {
 				first = code
 			}
@@ -136,7 +139,16 @@ func expectedOfProduce(code wire.Code) bool {
 	return false
 }
 
-// expectedOfFetch does the same for fetches.
+// rejectsBatch reports whether an error refuses a batch for its size or its content.
+func rejectsBatch(code wire.Code) bool {
+	switch code {
+	case wire.MessageTooLarge, wire.RecordListTooLarge, wire.CorruptMessage, wire.InvalidRecord, wire.InvalidTimestamp, wire.UnsupportedCompressionType:
+		return true
+	}
+	return false
+}
+
+// expectedOfFetch is expectedOfProduce for fetches.
 func expectedOfFetch(code wire.Code) bool {
 	switch code {
 	case wire.UnknownTopicOrPartition, wire.UnknownTopicID, wire.NotLeaderOrFollower, wire.FencedLeaderEpoch, wire.UnknownLeaderEpoch,

@@ -42,6 +42,9 @@ type (
 	ReportDirectory     = observe.Directory
 	ReportRefusal       = observe.Refusal
 	ReportDemotion      = observe.Demotion
+	ReportCompaction    = observe.Compaction
+	ReportStuckLog      = observe.StuckLog
+	ReportStuckCause    = observe.CompactionCause
 	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder

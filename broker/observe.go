@@ -138,7 +138,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 }
 
 // Compaction returns the state of the log cleaner.
-func (v View) Compaction() observe.Compaction { return v.n.cleaner.Status() }
+func (v View) Compaction() ReportCompaction { return v.n.cleaner.Status() }
 
 // mostClients limits the connections in the report of a node.
 const mostClients = 10_000

@@ -170,7 +170,7 @@ func (v View) Node() NodeStats {
 	n.protocols.addStats(&s)
 	n.flusher.Flushes(&s.Flushes)
 	s.Cache = n.disks.Cache.Stats()
-	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load()}
+	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load(), Elected: n.metrics.elected.Load()}
 	s.Changes.Shrinks, s.Changes.Expands = n.table.ISRChanges()
 	s.AdditionalStreams = n.table.AdditionalStreams()
 	lateness := n.table.Lateness()

@@ -16,6 +16,8 @@ type ReplicaChanges struct {
 	// metrics count the same. They do not include stopped brokers, which the controller removes
 	// from all ISRs by itself.
 	Shrinks, Expands int64
+	// Elected counts the times that this broker has become the leader of an existing partition.
+	Elected int64
 }
 
 // countChanges compares two states of a topic. self is the ID of this broker.
@@ -23,6 +25,9 @@ func (m *metrics) countChanges(was, is *meta.Topic, self int32) {
 	for i := range min(len(was.Partitions), len(is.Partitions)) {
 		a, b := &was.Partitions[i], &is.Partitions[i]
 		if a.PartitionEpoch != b.PartitionEpoch && b.Leader == self {
+			if a.Leader != self {
+				m.elected.Add(1)
+			}
 			m.left.Add(missing(a.ISR, b.ISR))
 			// A leader that returns to the ISR by itself does not count as joined.
 			m.joined.Add(missing(b.ISR, append([]int32{self}, a.ISR...)))

@@ -15,6 +15,7 @@ type metrics struct {
 	bytesIn, recordsIn            atomic.Int64 // totals appended as leader, without duplicates; written under mu
 	bytesOut, produces, fetches   atomic.Int64
 	failedProduces, failedFetches atomic.Int64 // counted by Kafka's rules: see CountProduce
+	bytesRejected                 atomic.Int64
 }
 
 // Counts is the traffic of partitions since the process started. Produces and Fetches count a
@@ -23,6 +24,7 @@ type Counts struct {
 	BytesIn, RecordsIn, BytesOut  int64
 	Produces, Fetches             int64
 	FailedProduces, FailedFetches int64
+	BytesRejected                 int64 // see CountRejected
 }
 
 // Add adds other counts.
@@ -34,12 +36,14 @@ func (c *Counts) Add(o *Counts) {
 	c.Fetches += o.Fetches
 	c.FailedProduces += o.FailedProduces
 	c.FailedFetches += o.FailedFetches
+	c.BytesRejected += o.BytesRejected
 }
 
 // Counts returns the traffic of the partition. Any goroutine may call it.
 func (p *Partition) Counts() Counts {
 	m := &p.metrics
-	return Counts{m.bytesIn.Load(), m.recordsIn.Load(), m.bytesOut.Load(), m.produces.Load(), m.fetches.Load(), m.failedProduces.Load(), m.failedFetches.Load()}
+	return Counts{m.bytesIn.Load(), m.recordsIn.Load(), m.bytesOut.Load(), m.produces.Load(), m.fetches.Load(),
+		m.failedProduces.Load(), m.failedFetches.Load(), m.bytesRejected.Load()}
 }
 
 // CountProduce counts one produce request that named the partition. failed means that the client
@@ -50,6 +54,9 @@ func (p *Partition) CountProduce(failed bool) {
 		p.metrics.failedProduces.Add(1)
 	}
 }
+
+// CountRejected counts the bytes of a batch that was refused for its size or its content.
+func (p *Partition) CountRejected(bytes int) { p.metrics.bytesRejected.Add(int64(bytes)) }
 
 // CountFetch counts one fetch of a client that named the partition, and the bytes that it returned.
 // failed has the meaning of CountProduce.

@@ -244,12 +244,12 @@ func TestSumsOverThreeNodes(t *testing.T) {
 	)
 	c.await("healthy", map[string]float64{offline: 0, controllers: 1, partitions: 18 + 6 + 3, leaders: 12, under: 0, underMinISR: 0, atMinISR: 3 + 3, lostReplicas: 0, brokers: 9,
 		`millrace_partitions{state="offline"}`: 0, `millrace_partitions{state="leader"}`: 12, `kafka_topic_partitions{topic="safe"}`: 6,
-		"millrace_isr_shrinks_total": 0, "millrace_isr_expands_total": 0, "millrace_unclean_elections_total": 0})
+		"millrace_isr_shrinks_total": 0, "millrace_isr_expands_total": 0, "millrace_unclean_elections_total": 0, "millrace_leader_elections_total": 0})
 
 	c.kill(2)
 	c.await("a node is down", map[string]float64{offline: 1, controllers: 1, partitions: 12 + 4 + 2, leaders: 11, under: 6 + 2, underMinISR: 2, atMinISR: 1 + 2, brokers: 4,
 		`millrace_partitions{state="offline"}`: 1, `kafka_topic_partitions{topic="single"}`: 3, "millrace_isr_shrinks_total": 6 + 2,
-		"kafka_server_replicamanager_isrshrinks_total": 0})
+		"kafka_server_replicamanager_isrshrinks_total": 0, "millrace_leader_elections_total": 2 + 1})
 
 	c.start(2)
 	c.await("it is back", map[string]float64{offline: 0, controllers: 1, partitions: 27, leaders: 12, under: 0, underMinISR: 0, brokers: 9,

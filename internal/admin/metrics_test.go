@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/metric"
@@ -87,6 +90,22 @@ func TestDetailAddsUpToTopics(t *testing.T) {
 		if m[`millrace_metrics_reduced{of="topics"}`] != 0 || m[`millrace_metrics_reduced{of="groups"}`] != 0 {
 			t.Error("reduced")
 		}
+	}
+}
+
+func TestRejectedBytesAreCountedByTopic(t *testing.T) {
+	s := show(t, Options{}, "message.max.bytes=1000")
+	s.create("large", 1)
+	s.create("small", 1)
+	s.produce("small", 1)
+	cl := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err := cl.ProduceSync(within(t), &kgo.Record{Topic: "large", Value: make([]byte, 5000)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+		t.Fatal(err)
+	}
+	const name = "kafka_server_brokertopicmetrics_bytesrejected_total"
+	m := s.scrape("/metrics")
+	if got := m[name+`{topic="large"}`]; got < 5000 || got > 5100 || m[name+`{topic=""}`] != got {
+		t.Errorf("%v bytes, and %v in all topics", got, m[name+`{topic=""}`])
 	}
 }
 

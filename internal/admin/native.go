@@ -34,6 +34,8 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 		out.gauge("millrace_damaged_replicas", "Replicas of this broker with damaged or missing records that are not repaired yet.", float64(all.Damaged))
 		out.counter("millrace_isr_shrinks_total", "Times a replica has left the ISR of a partition that this broker leads.", float64(n.Changes.Left))
 		out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
+		out.counter("millrace_leader_elections_total", "Times this broker has become the leader of a partition, apart from new partitions.",
+			float64(n.Changes.Elected))
 		out.gauge("millrace_replication_additional_streams", "Connections that this broker has to its followers because one for each is too slow for the load.",
 			float64(n.AdditionalStreams))
 	}

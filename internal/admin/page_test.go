@@ -116,7 +116,7 @@ var units = []struct {
 	{regexp.MustCompile(`^\S+ 1, with |^go_info `), "always 1"},
 	{regexp.MustCompile(`^\S+_seconds(_total)? `), "seconds"},
 	{regexp.MustCompile(`in milliseconds`), "milliseconds"},
-	{regexp.MustCompile(`^\S+(_bytes(in|out)?(_total)?|_log_size|(copy|fetch|size|lag)bytes(_total)?) `), "bytes"},
+	{regexp.MustCompile(`^\S+(_bytes(in|out|rejected)?(_total)?|_log_size|(copy|fetch|size|lag)bytes(_total)?) `), "bytes"},
 	{regexp.MustCompile(`^\S+ Share of `), "ratio"},
 	{regexp.MustCompile(`^\S+_percent `), "per cent"},
 	{regexp.MustCompile(`^\S+_records_rate `), "records a second"},

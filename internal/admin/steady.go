@@ -19,6 +19,7 @@ func (s *steady) hold(c *broker.Counts) {
 		{&m.Fetches, &c.Fetches},
 		{&m.FailedProduces, &c.FailedProduces},
 		{&m.FailedFetches, &c.FailedFetches},
+		{&m.BytesRejected, &c.BytesRejected},
 	} {
 		*n.most = max(*n.most, *n.now)
 		*n.now = *n.most

@@ -47,6 +47,11 @@ func compatible(out *sink, topic string, c *broker.Counts) {
 	} {
 		out.counter("kafka_server_brokertopicmetrics_"+m.name+"_total", m.help, float64(m.value), "topic", topic)
 	}
+	// Few topics ever reject a batch, so this series is not counted in seriesOfTopic.
+	if topic == "" || c.BytesRejected > 0 {
+		out.counter("kafka_server_brokertopicmetrics_bytesrejected_total", "Bytes of batches that were refused for their size, as in Kafka, "+
+			"or for their content. A topic has this series from its first such batch.", float64(c.BytesRejected), "topic", topic)
+	}
 }
 
 // partition writes the series of a partition or, if index is "", of a whole topic. The leader
