@@ -49,6 +49,9 @@ func (s *Shard) note(groupID string, who actor, e Event) {
 	e.Group = groupID
 	e.Client = who.client
 	e.Member = who.member
+	if g := s.groups[groupID]; g != nil {
+		e.GroupType, e.GroupSize = g.membership.kind().String(), g.membership.count()
+	}
 	s.options.OnEvent(e)
 }
 

@@ -52,6 +52,11 @@ type Event struct {
 	Partitions []int32 `json:"partitions,omitempty"`
 	// Omitted marks an entry that only counts events, because there were too many different ones.
 	Omitted bool `json:"omitted,omitempty"`
+
+	// GroupType and GroupSize describe the group for the coordinator's own node. The size still counts a
+	// member that is departing.
+	GroupType string `json:"-"`
+	GroupSize int    `json:"-"`
 }
 
 // Object is what an event is about. An event about the offsets of a group has a group and a topic.
