@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/node/churn"
 	"github.com/millrace/millrace/internal/node/clusterlink"
 	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
@@ -53,6 +54,7 @@ type brokerHalf struct {
 	solo         *solo.Thread  // does all work of a light load; nil if the process has other work
 	groups       *coord.Groups
 	protocols    groupProtocols
+	churn        *churn.Watch
 	creations    topicCreations
 	applied      atomic.Pointer[meta.Image] // see appliedImage
 

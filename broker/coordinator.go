@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/node/churn"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -26,9 +27,15 @@ var (
 
 // newGroups creates the group coordinator. It starts no goroutine before its first use.
 func (h *brokerHalf) newGroups() *coord.Groups {
+	h.churn = churn.New(h.now)
 	o := h.groupOptions()
 	h.protocols.configure(h.config, &o.Group)
 	return coord.NewGroups(o)
+}
+
+func (h *brokerHalf) onGroupEvent(e group.Event) {
+	h.churn.Observe(e)
+	h.events.Add(e)
 }
 
 func (h *brokerHalf) groupOptions() coord.GroupOptions {
@@ -39,7 +46,7 @@ func (h *brokerHalf) groupOptions() coord.GroupOptions {
 			Now:       h.now,
 			Wall:      h.wall,
 			MayExpire: h.wallClock.MayExpire,
-			OnEvent:   h.events.Add,
+			OnEvent:   h.onGroupEvent,
 			Log:       h.log.With("topic", meta.OffsetsTopic),
 			CommitMs:  c.Int64("offsets.commit.timeout.ms"),
 			LoadBytes: c.Int("offsets.load.buffer.size"),

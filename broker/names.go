@@ -45,6 +45,7 @@ type (
 	ReportCompaction    = observe.Compaction
 	ReportStuckLog      = observe.StuckLog
 	ReportStuckCause    = observe.CompactionCause
+	ReportRebalancing   = observe.RebalancingGroup
 	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder

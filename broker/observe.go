@@ -108,6 +108,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Links = v.ClusterLinks()
 	node.OldClients = n.oldClients.Report(time.Now())
 	node.Compaction = new(v.Compaction())
+	node.Rebalancing = n.churn.Rebalancing()
 	node.Scrub = new(n.scrubber.Status())
 	for _, f := range n.wallClock.Faults() {
 		node.Clocks = append(node.Clocks, observe.Clock{Node: f.Node, Jumped: f.State == walltime.Jumped, AheadMs: f.AheadMs})

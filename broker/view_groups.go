@@ -68,6 +68,23 @@ func (p *groupProtocols) addStats(s *NodeStats) {
 	s.GroupMemory, s.OffsetMemory = MemoryStats{p.members.Used(), p.members.Max}, MemoryStats{p.offsets.Used(), p.offsets.Max}
 }
 
+// GroupActivity has the rebalances and expiries of the groups that a broker coordinates.
+type GroupActivity struct {
+	Rebalances     map[string]int64 // completed rebalances since the start, by the type of the group
+	ExpiredOffsets int64            // committed offsets that have expired since the start
+	Rebalancing    []string         // up to 100 groups that keep rebalancing
+}
+
+// GroupActivity returns the current counters.
+func (v View) GroupActivity() GroupActivity {
+	totals := v.n.churn.Totals()
+	a := GroupActivity{Rebalances: totals.Rebalances, ExpiredOffsets: totals.ExpiredOffsets}
+	for _, g := range v.n.churn.Rebalancing() {
+		a.Rebalancing = append(a.Rebalancing, g.Last.Group)
+	}
+	return a
+}
+
 // Limits of a call to Groups.
 const (
 	// groupPatience is the time for all shards together.
@@ -87,6 +104,20 @@ type GroupList struct {
 	// Silent counts the partitions of __consumer_offsets whose coordinator has not responded, for
 	// example because it is loading. Their groups are missing.
 	Silent int
+
+	counts groupCounts
+}
+
+// groupCounts counts groups by type and state.
+type groupCounts [group.Streams + 1][group.NotReady + 1]int
+
+// Count returns the number of groups with a type and a state. It includes those that Groups lacks
+// because of LeftOut or Exceeded.
+func (l *GroupList) Count(kind group.Kind, state group.State) int {
+	if int(kind) >= len(l.counts) || int(state) >= len(l.counts[kind]) {
+		return 0
+	}
+	return l.counts[kind][state]
 }
 
 // ListGroups returns the groups that this broker coordinates. Topics and partitions count towards
@@ -138,13 +169,18 @@ func (gl *groupLags) list(ctx context.Context, names []string, partitions bool, 
 		l.Groups = append(l.Groups, got.groups...)
 		l.LeftOut = l.LeftOut + got.leftOut
 		most = got.most
-		switch {
-		case most < 0:
-			l.Exceeded = true
-			return l
-		case code != wire.None && code != wire.NotCoordinator: // another broker has the groups
+		for kind := range got.counts {
+			for state, n := range got.counts[kind] {
+				l.counts[kind][state] += n
+			}
+		}
+		if code != wire.None && code != wire.NotCoordinator { // another broker has the groups
 			l.Silent++
 		}
+	}
+	if most < 0 {
+		l.Exceeded = true
+		return l
 	}
 	slices.SortFunc(l.Groups, func(a, b GroupStats) int { return strings.Compare(a.Name, b.Name) })
 	gl.findProgress(ctx, l.Groups)
@@ -162,7 +198,8 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, names []string, 
 	from, atEnd := "", false
 	step := func(s *group.Shard, _ int64) (more bool) {
 		if len(listed) > 0 {
-			if _, named := slices.BinarySearch(names, listed[0].Group); named || len(names) == 0 {
+			got.counts[listed[0].Kind][listed[0].State]++
+			if _, named := slices.BinarySearch(names, listed[0].Group); (named || len(names) == 0) && got.most >= 0 {
 				got.take(s, listed[:1], partitions)
 			}
 			listed = listed[1:]
@@ -170,7 +207,7 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, names []string, 
 			from = s.ListFrom(filter, from, &listed)
 			atEnd = from == ""
 		}
-		return (len(listed) > 0 || !atEnd) && got.most >= 0
+		return len(listed) > 0 || !atEnd
 	}
 	result := make(chan wire.Code, 1)
 	gl.groups.SubmitTo(shard, coord.NewSteppedTask(0, step, func(code wire.Code) { result <- code }))
@@ -188,6 +225,7 @@ func (gl *groupLags) groupsOf(ctx context.Context, shard int32, names []string, 
 // groupLook collects the groups of a shard.
 type groupLook struct {
 	groups  []GroupStats
+	counts  groupCounts
 	leftOut int
 	most    int // remaining number of topics and partitions
 }

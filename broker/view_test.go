@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/group"
@@ -243,4 +244,17 @@ func TestChangesOfISRsAreCountedOnce(t *testing.T) {
 			t.Errorf("broker %d: %+v, want %+v", self, got, want)
 		}
 	}
+}
+
+func TestExpiredOffsetsAreCounted(t *testing.T) {
+	t.Parallel()
+	n, clock := startWithClock(t, "offsets.retention.minutes=1", "offsets.retention.check.interval.ms=10")
+	createTopic(t, n, "two", 2)
+	var offsets kadm.Offsets
+	offsets.AddOffset("two", 0, 0, -1)
+	offsets.AddOffset("two", 1, 0, -1)
+	admin := kadm.NewClient(newClient(t, n))
+	wait.ForNoError(t, "the commit", func() error { return admin.CommitAllOffsets(testContext(t), "gone", offsets) })
+	clock.set(time.Hour)
+	wait.For(t, "two expired offsets", func() bool { return n.View().GroupActivity().ExpiredOffsets == 2 })
 }

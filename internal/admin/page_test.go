@@ -64,7 +64,7 @@ func (c catalogue) add(text string) {
 // and a controller. Further nodes and transactions add values, but no metrics.
 func scrapeEverything(t *testing.T) catalogue {
 	t.Setenv("KRB5_CONFIG", os.DevNull)
-	plain := show(t, Options{}, "millrace.bucket=file://"+t.TempDir())
+	plain := show(t, Options{}, "millrace.bucket=file://"+t.TempDir(), noInitialDelay)
 	plain.createTiered("orders")
 	plain.produce("orders", 1)
 	consumer := plain.client(kgo.ConsumeTopics("orders"))
@@ -88,6 +88,8 @@ func scrapeEverything(t *testing.T) catalogue {
 
 	controller := listen(t, io.Discard, Options{})
 	controller.Show(startController(t).View())
+
+	plain.restartConsumer("restarting", "orders")
 
 	c := catalogue{}
 	// A scrape leaves a group out if its coordinator answers late.

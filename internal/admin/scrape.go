@@ -57,7 +57,10 @@ func (s *scrape) collect(out *sink, detail bool) {
 	slow(out, s.view.SlowCounts())
 	mbeans(out, &node, &all, &from, &now)
 	cluster(out, &node)
-	s.groups(out, detail)
+	groups := s.groups(out, detail)
+	if node.IsBroker() {
+		groupActivity(out, groups, s.view.GroupActivity())
+	}
 	s.clients(out, node.ID)
 	schemaRegistry(out, s.view.Schemas())
 	for _, l := range s.view.ClusterLinks() {
@@ -117,8 +120,8 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, tiering backlogs, det
 	return all
 }
 
-// groups writes the series of groups, as far as the limit allows.
-func (s *scrape) groups(out *sink, detail bool) {
+// groups writes the series of groups, as far as the limit allows, and returns their list.
+func (s *scrape) groups(out *sink, detail bool) *broker.GroupList {
 	show := byTopic
 	if detail {
 		show = byPartition
@@ -147,6 +150,7 @@ func (s *scrape) groups(out *sink, detail bool) {
 		float64(list.Silent))
 	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders respond.", age.Seconds())
 	s.leftOut(out, "groups", detail, show, "groups", len(list.Groups))
+	return &list
 }
 
 // leftOut reports that a response has less detail than requested. The response itself has a metric

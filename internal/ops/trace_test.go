@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/cluster/walltime"
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/testing/trace"
@@ -33,6 +34,7 @@ import (
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
 //	stuck BROKER TOPIC CAUSE [error=TEXT]  its compaction has been due for 90 minutes
+//	rebalancing BROKER GROUP KIND [reason=TEXT]   the user may not describe the group "hidden"
 //	link BROKER [PROBLEM]...
 //	unconfirmed BROKER TOPIC               its replica waits for a second witness
 //	election BROKER TOPIC REASON awaited=IDS [limited]
@@ -140,6 +142,13 @@ func (c *tracedCluster) apply(words []string) {
 		l := observe.StuckLog{Topic: words[2], Cause: observe.CompactionCause(words[3]), Waited: 90 * time.Minute, Error: options["error"]}
 		state := &observe.Compaction{StuckCount: map[observe.CompactionCause]int{l.Cause: 1}, Stuck: []observe.StuckLog{l}}
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Compaction: state})
+	case "rebalancing":
+		g := observe.RebalancingGroup{Times: 4, Within: 3 * time.Minute}
+		if !has("hidden") {
+			g.Last = &events.Event{Kind: events.Kind(words[3]), Object: events.Object{Group: words[2]}, Cause: words[3], Reason: options["reason"],
+				Client: events.Client{ClientID: "app", Host: "10.0.3.17"}}
+		}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Rebalancing: []observe.RebalancingGroup{g}})
 	case "unconfirmed":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
 	case "election":

@@ -143,6 +143,8 @@ type Node struct {
 	Scrub *Scrub `json:"scrub,omitempty"`
 	// Compaction is nil in releases up to 0.9.0.
 	Compaction *Compaction `json:"compaction,omitempty"`
+	// Rebalancing has the groups that keep rebalancing. Releases up to 0.9.0 leave it out.
+	Rebalancing []RebalancingGroup `json:"rebalancing,omitempty"`
 	// Demotions has the demoted nodes in the metadata of this node, which ends at MetadataOffset.
 	Demotions      []Demotion `json:"demotions,omitempty"`
 	MetadataOffset int64      `json:"metadata_offset,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -265,5 +266,20 @@ func TestAStuckCompactionNamesNoHiddenTopic(t *testing.T) {
 	r.restrict(user)
 	if stuck := r.Nodes[0].Compaction.Stuck; len(stuck) != 1 || stuck[0].Topic != "public" {
 		t.Errorf("%+v", stuck)
+	}
+}
+
+func TestARebalancingGroupShowsOnlyWhatTheUserMayDescribe(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	user.Group = user.Topic
+	shared := &events.Event{Kind: events.Rejoined, Object: events.Object{Group: "public"}, Reason: "secret has changed", Mentions: []string{"secret"}}
+	r := &Report{Nodes: []Node{{Rebalancing: []RebalancingGroup{{Last: shared}, {Last: &events.Event{Object: events.Object{Group: "secret"}}}}}}}
+	r.restrict(user)
+	if g := r.Nodes[0].Rebalancing; g[0].Last.Group != "public" || strings.Contains(fmt.Sprint(*g[0].Last), "secret") || g[1].Last != nil {
+		t.Errorf("%+v and %+v", g[0].Last, g[1].Last)
+	}
+	if shared.Reason == "" {
+		t.Error("the event of the node was changed")
 	}
 }

@@ -74,6 +74,9 @@ func (r *Report) restrict(user Rights) {
 		if n.Compaction != nil {
 			n.Compaction.hideTopics(hidden)
 		}
+		for j := range n.Rebalancing {
+			n.Rebalancing[j].restrict(&user)
+		}
 	}
 	for i := range r.Buckets {
 		r.Buckets[i].hideTopics(hidden)
