@@ -160,6 +160,23 @@ groups:
           summary: "Group {{ $labels.consumergroup }} commits nothing, and {{ $value }} records of {{ $labels.topic }} wait."
           description: Check its consumers with `millrace group lag`, or delete the group if it is no longer used.
 
+      - alert: MillraceGroupKeepsRebalancing
+        expr: max by (job, consumergroup) (millrace_group_keeps_rebalancing) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} of {{ $labels.job }} keeps rebalancing, which pauses its consumers."
+          description: Run `millrace cluster health` for the client, the cause and the remedy.
+
+      - alert: MillraceCompactionStuck
+        # The cause of a partition may change while it waits, so it is no label of the alert.
+        expr: sum by (job, instance) (millrace_compaction_stuck_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not compact {{ $value }} partitions, so they keep growing."
+          description: Run `millrace cluster health` for the partitions, the cause and the remedy.
+
       - alert: MillraceBucketFailing
         expr: millrace_bucket_failing == 1
         for: 5m

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -153,6 +154,16 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 		must(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(-time.Hour)}).FirstErr())
 	}, "TransactionHanging")
 
+	expect(func() {
+		for i := range 5 { // the last consumer stays
+			cl := c.access().client(kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("restarting"), kgo.DisableAutoCommit())
+			must(t, cl.PollRecords(t.Context(), 1).Err())
+			if i < 4 {
+				cl.Close()
+			}
+		}
+	}, "GroupKeepsRebalancing")
+
 	expect(func() { c.kill("millrace-3") }, "BrokerDown", "ScrapeFailing", "PartitionsOffline", "UnderMinISR", "UnderReplicated")
 
 	expect(func() {
@@ -206,9 +217,10 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	}, "CertificateExpiring")
 
 	for _, name := range regexp.MustCompile(`alert: Millrace(\w+)`).FindAllStringSubmatch(readText(t, deployFolder, "alerts.yaml"), -1) {
-		// This cluster has no bucket, link, separate controllers or slow node. testdata/alerts.yaml
-		// has the cases of their alerts.
-		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && !strings.HasPrefix(name[1], "Link") && name[1] != "ControllerDown" && name[1] != "NodeDemoted" {
+		// This cluster has no bucket, link, separate controllers or slow node, and a compaction is
+		// stuck only after an hour. testdata/alerts.yaml has the cases of these alerts.
+		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && !strings.HasPrefix(name[1], "Link") &&
+			!slices.Contains([]string{"ControllerDown", "NodeDemoted", "CompactionStuck"}, name[1]) {
 			t.Errorf("no fault has fired %s", name[1])
 		}
 	}

@@ -223,3 +223,20 @@ tests:
       - expr: count by (alertname, id) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{alertname="MillraceControllerDown", id="9001"}', value: 1}]
+
+  - name: a group keeps rebalancing at two coordinators in turn, and a stuck compaction changes its cause
+    interval: 1m
+    input_series:
+      - {series: 'millrace_group_keeps_rebalancing{job="millrace", instance="n0", consumergroup="billing"}', values: 1+0x3 stale}
+      - {series: 'millrace_group_keeps_rebalancing{job="millrace", instance="n1", consumergroup="billing"}', values: _x3 1+0x9}
+      - {series: 'millrace_group_keeps_rebalancing{job="millrace", instance="n1", consumergroup="fixed"}', values: 1+0x2 stale}
+      - {series: 'millrace_compaction_stuck_partitions{job="millrace", instance="n0", cause="busy"}', values: 2+0x2 0+0x9}
+      - {series: 'millrace_compaction_stuck_partitions{job="millrace", instance="n0", cause="no_room"}', values: 0+0x2 2+0x9}
+      - {series: 'millrace_compaction_stuck_partitions{job="millrace", instance="n1", cause="no_room"}', values: 0+0x12}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: count by (alertname, consumergroup, instance) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="MillraceGroupKeepsRebalancing", consumergroup="billing"}', value: 1}
+          - {labels: '{alertname="MillraceCompactionStuck", instance="n0"}', value: 1}
