@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/node/telemetry"
@@ -23,6 +24,8 @@ type metrics struct {
 	unknown atomic.Int64
 
 	produceErrors, fetchErrors codeCounts // responses with an error, by the first error code
+
+	rejectedBytes [len(rejections)]atomic.Int64
 
 	// Requests for partitions that do not exist.
 	unknownPartitions struct{ produces, fetches, failedProduces, failedFetches atomic.Int64 }
@@ -82,9 +85,7 @@ func (s *produce) count() {
 		if it.err != nil {
 			code := codeOf(it.err)
 			failed = !expectedOfProduce(code)
-			if it.p != nil && rejectsBatch(code) {
-				it.p.CountRejected(it.sentBytes)
-			}
+			m.countRejected(it, code)
 			if first == wire.None {
 				first = code
 			}
@@ -139,13 +140,29 @@ func expectedOfProduce(code wire.Code) bool {
 	return false
 }
 
-// rejectsBatch reports whether an error refuses a batch for its size or its content.
-func rejectsBatch(code wire.Code) bool {
-	switch code {
-	case wire.MessageTooLarge, wire.RecordListTooLarge, wire.CorruptMessage, wire.InvalidRecord, wire.InvalidTimestamp, wire.UnsupportedCompressionType:
-		return true
+// rejections has the errors that refuse a batch for its size or its content.
+var rejections = [...]wire.Code{
+	wire.MessageTooLarge, wire.RecordListTooLarge, wire.CorruptMessage, wire.InvalidRecord, wire.InvalidTimestamp, wire.UnsupportedCompressionType,
+}
+
+// countRejected counts the bytes of an item with an error. Like Kafka, a partition counts only the
+// batches above max.message.bytes.
+func (m *metrics) countRejected(it *produceItem, code wire.Code) {
+	if i := slices.Index(rejections[:], code); i >= 0 {
+		m.rejectedBytes[i].Add(int64(it.sentBytes))
 	}
-	return false
+	if code == wire.MessageTooLarge && it.p != nil {
+		it.p.CountRejected(it.sentBytes)
+	}
+}
+
+// rejectedByName returns the bytes of rejected batches by the name of the error.
+func (m *metrics) rejectedByName() map[string]int64 {
+	bytes := map[string]int64{}
+	for i, code := range rejections {
+		bytes[code.String()] = m.rejectedBytes[i].Load()
+	}
+	return bytes
 }
 
 // expectedOfFetch is expectedOfProduce for fetches.

@@ -98,6 +98,8 @@ type NodeStats struct {
 	GroupKinds []GroupKindStats
 	// GroupMemory is the memory of groups and their members, and OffsetMemory that of their offsets.
 	GroupMemory, OffsetMemory MemoryStats
+	// RejectedBytes has the batches that were refused for their size or content, by the name of the error.
+	RejectedBytes map[string]int64
 	// FailedVerifications counts partitions that the transaction coordinator has not confirmed when
 	// a producer wrote to them.
 	FailedVerifications int64
@@ -172,6 +174,7 @@ func (v View) Node() NodeStats {
 	s.Cache = n.disks.Cache.Stats()
 	s.Changes = ReplicaChanges{Left: n.metrics.left.Load(), Joined: n.metrics.joined.Load(), Elected: n.metrics.elected.Load()}
 	s.Changes.Shrinks, s.Changes.Expands = n.table.ISRChanges()
+	s.RejectedBytes = n.metrics.rejectedByName()
 	s.AdditionalStreams = n.table.AdditionalStreams()
 	lateness := n.table.Lateness()
 	for _, dir := range n.disks.All {

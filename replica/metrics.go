@@ -55,7 +55,7 @@ func (p *Partition) CountProduce(failed bool) {
 	}
 }
 
-// CountRejected counts the bytes of a batch that was refused for its size or its content.
+// CountRejected counts the bytes of a batch that was refused because it exceeds max.message.bytes.
 func (p *Partition) CountRejected(bytes int) { p.metrics.bytesRejected.Add(int64(bytes)) }
 
 // CountFetch counts one fetch of a client that named the partition, and the bytes that it returned.

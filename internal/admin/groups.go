@@ -17,7 +17,8 @@ var groupStates = map[group.Kind][]group.State{
 func groupActivity(out *sink, list *broker.GroupList, a broker.GroupActivity) {
 	for kind, states := range groupStates {
 		for _, state := range states {
-			out.gauge("millrace_groups", "Groups that this broker coordinates.", float64(list.Count(kind, state)), "type", kind.String(), "state", state.String())
+			out.gauge("millrace_groups", "Groups that this broker coordinates.", float64(list.Count(kind, state)),
+				"type", kind.String(), "state", state.String())
 		}
 		out.counter("millrace_group_rebalances_total", "Rebalances that groups have completed at this broker.",
 			float64(a.Rebalances[kind.String()]), "type", kind.String())

@@ -102,10 +102,19 @@ func TestRejectedBytesAreCountedByTopic(t *testing.T) {
 	if err := cl.ProduceSync(within(t), &kgo.Record{Topic: "large", Value: make([]byte, 5000)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Fatal(err)
 	}
+	tooLate := &kgo.Record{Topic: "small", Value: make([]byte, 500), Timestamp: time.Now().Add(24 * time.Hour)}
+	if err := cl.ProduceSync(within(t), tooLate).FirstErr(); !errors.Is(err, kerr.InvalidTimestamp) {
+		t.Fatal(err)
+	}
 	const name = "kafka_server_brokertopicmetrics_bytesrejected_total"
 	m := s.scrape("/metrics")
 	if got := m[name+`{topic="large"}`]; got < 5000 || got > 5100 || m[name+`{topic=""}`] != got {
 		t.Errorf("%v bytes, and %v in all topics", got, m[name+`{topic=""}`])
+	}
+	for code, least := range map[string]float64{"MESSAGE_TOO_LARGE": 5000, "INVALID_TIMESTAMP": 500} {
+		if got := m[`millrace_rejected_bytes_total{error="`+code+`"}`]; got < least || got > least+100 {
+			t.Errorf("%v bytes with %s", got, code)
+		}
 	}
 }
 

@@ -36,6 +36,9 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 		out.counter("millrace_isr_expands_total", "Times a replica has joined the ISR of a partition that this broker leads.", float64(n.Changes.Joined))
 		out.counter("millrace_leader_elections_total", "Times this broker has become the leader of a partition, apart from new partitions.",
 			float64(n.Changes.Elected))
+		for code, bytes := range n.RejectedBytes {
+			out.counter("millrace_rejected_bytes_total", "Bytes of batches that were refused for their size or their content.", float64(bytes), "error", code)
+		}
 		out.gauge("millrace_replication_additional_streams", "Connections that this broker has to its followers because one for each is too slow for the load.",
 			float64(n.AdditionalStreams))
 	}

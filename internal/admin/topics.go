@@ -49,8 +49,8 @@ func compatible(out *sink, topic string, c *broker.Counts) {
 	}
 	// Few topics ever reject a batch, so this series is not counted in seriesOfTopic.
 	if topic == "" || c.BytesRejected > 0 {
-		out.counter("kafka_server_brokertopicmetrics_bytesrejected_total", "Bytes of batches that were refused for their size, as in Kafka, "+
-			"or for their content. A topic has this series from its first such batch.", float64(c.BytesRejected), "topic", topic)
+		out.counter("kafka_server_brokertopicmetrics_bytesrejected_total", "Bytes of batches that were refused for exceeding max.message.bytes. "+
+			"A topic has this series from its first such batch.", float64(c.BytesRejected), "topic", topic)
 	}
 }
 
