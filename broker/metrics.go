@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/node/telemetry"
@@ -24,10 +25,12 @@ type metrics struct {
 
 	produceErrors, fetchErrors codeCounts // responses with an error, by the first error code
 
+	rejectedBytes [len(rejections)]atomic.Int64
+
 	// Requests for partitions that do not exist.
 	unknownPartitions struct{ produces, fetches, failedProduces, failedFetches atomic.Int64 }
 
-	left, joined atomic.Int64 // see ReplicaChanges
+	left, joined, elected atomic.Int64 // see ReplicaChanges
 }
 
 func newMetrics(r *recorder.Recorder) *metrics {
@@ -82,6 +85,7 @@ func (s *produce) count() {
 		if it.err != nil {
 			code := codeOf(it.err)
 			failed = !expectedOfProduce(code)
+			m.countRejected(it, code)
 			if first == wire.None {
 				first = code
 			}
@@ -136,7 +140,32 @@ func expectedOfProduce(code wire.Code) bool {
 	return false
 }
 
-// expectedOfFetch does the same for fetches.
+// rejections has the errors that refuse a batch for its size or its content.
+var rejections = [...]wire.Code{
+	wire.MessageTooLarge, wire.RecordListTooLarge, wire.CorruptMessage, wire.InvalidRecord, wire.InvalidTimestamp, wire.UnsupportedCompressionType,
+}
+
+// countRejected counts the bytes of an item with an error. Like Kafka, a partition counts only the
+// batches above max.message.bytes.
+func (m *metrics) countRejected(it *produceItem, code wire.Code) {
+	if i := slices.Index(rejections[:], code); i >= 0 {
+		m.rejectedBytes[i].Add(int64(it.sentBytes))
+	}
+	if code == wire.MessageTooLarge && it.p != nil {
+		it.p.CountRejected(it.sentBytes)
+	}
+}
+
+// rejectedByName returns the bytes of rejected batches by the name of the error.
+func (m *metrics) rejectedByName() map[string]int64 {
+	bytes := map[string]int64{}
+	for i, code := range rejections {
+		bytes[code.String()] = m.rejectedBytes[i].Load()
+	}
+	return bytes
+}
+
+// expectedOfFetch is expectedOfProduce for fetches.
 func expectedOfFetch(code wire.Code) bool {
 	switch code {
 	case wire.UnknownTopicOrPartition, wire.UnknownTopicID, wire.NotLeaderOrFollower, wire.FencedLeaderEpoch, wire.UnknownLeaderEpoch,

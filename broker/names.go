@@ -43,6 +43,10 @@ type (
 	ReportDirectory     = observe.Directory
 	ReportRefusal       = observe.Refusal
 	ReportDemotion      = observe.Demotion
+	ReportCompaction    = observe.Compaction
+	ReportStuckLog      = observe.StuckLog
+	ReportStuckCause    = observe.CompactionCause
+	ReportRebalancing   = observe.RebalancingGroup
 	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -255,5 +256,30 @@ func TestOnlyAUserWhoMayAlterTheClusterBeginsACheck(t *testing.T) {
 		if found := fmt.Sprint(r.Nodes[0].Scrub.Findings); ordered != alter || r.ScrubDenied == alter || strings.Contains(found, "secret") {
 			t.Errorf("alter=%v: ordered=%v, denied=%v, findings %s", alter, ordered, r.ScrubDenied, found)
 		}
+	}
+}
+
+func TestAStuckCompactionNamesNoHiddenTopic(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	r := &Report{Nodes: []Node{{Compaction: &Compaction{Stuck: []StuckLog{{Topic: "secret", Error: "open secret-0"}, {Topic: "public"}}}}}}
+	r.restrict(user)
+	if stuck := r.Nodes[0].Compaction.Stuck; len(stuck) != 1 || stuck[0].Topic != "public" {
+		t.Errorf("%+v", stuck)
+	}
+}
+
+func TestARebalancingGroupShowsOnlyWhatTheUserMayDescribe(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	user.Group = user.Topic
+	shared := &events.Event{Kind: events.Rejoined, Object: events.Object{Group: "public"}, Reason: "secret has changed", Mentions: []string{"secret"}}
+	r := &Report{Nodes: []Node{{Rebalancing: []RebalancingGroup{{Last: shared}, {Last: &events.Event{Object: events.Object{Group: "secret"}}}}}}}
+	r.restrict(user)
+	if g := r.Nodes[0].Rebalancing; g[0].Last.Group != "public" || strings.Contains(fmt.Sprint(*g[0].Last), "secret") || g[1].Last != nil {
+		t.Errorf("%+v and %+v", g[0].Last, g[1].Last)
+	}
+	if shared.Reason == "" {
+		t.Error("the event of the node was changed")
 	}
 }

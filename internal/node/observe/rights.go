@@ -71,6 +71,12 @@ func (r *Report) restrict(user Rights) {
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)
 		}
+		if n.Compaction != nil {
+			n.Compaction.hideTopics(hidden)
+		}
+		for j := range n.Rebalancing {
+			n.Rebalancing[j].restrict(&user)
+		}
 	}
 	for i := range r.Buckets {
 		r.Buckets[i].hideTopics(hidden)
