@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/cluster/barrier"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"

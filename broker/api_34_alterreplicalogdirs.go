@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/cordon"
-	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/mover"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"

@@ -1,8 +1,8 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/cluster/member"
-	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/internal/node/login"
 	"github.com/millrace/millrace/internal/security/delegation"
 	"github.com/millrace/millrace/meta"

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/millrace/millrace/internal/node/changes"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/cluster/changes"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 )

@@ -2,8 +2,8 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
-	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
 	"github.com/millrace/millrace/internal/recorder"

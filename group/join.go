@@ -3,7 +3,7 @@ package group
 import (
 	"strings"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/millrace/millrace/internal/base/deadline"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

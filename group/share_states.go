@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"

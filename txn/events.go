@@ -3,7 +3,7 @@ package txn
 import (
 	"fmt"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 )
 
 type (

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -28,7 +28,7 @@ import (
 	"github.com/millrace/millrace/internal/base/budget"
 	"github.com/millrace/millrace/internal/base/ordered"
 	"github.com/millrace/millrace/internal/base/schedule"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/internal/client"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 )
 
 // shownEvents is the number of events at the end of a description.

@@ -3,7 +3,7 @@ package coord
 import (
 	"sync/atomic"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

@@ -2,7 +2,7 @@ package coord
 
 import (
 	"github.com/millrace/millrace/internal/base/list"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 

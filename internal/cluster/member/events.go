@@ -1,8 +1,8 @@
 package member
 
 import (
+	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/cluster/forward"
-	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/meta"
 )
 

@@ -42,10 +42,10 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/machine"
+	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/wallclock"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/cluster/reach"
 	"github.com/millrace/millrace/internal/cluster/walltime"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/peer"
 	"github.com/millrace/millrace/meta"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/cluster/forward"
-	"github.com/millrace/millrace/internal/node/changes"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )

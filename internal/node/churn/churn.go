@@ -19,7 +19,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/observe"
 )
 

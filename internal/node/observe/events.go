@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 )
 
 // Events has the events that match Query.Events.

@@ -13,9 +13,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/diagnosis"
-	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 

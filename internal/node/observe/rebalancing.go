@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 )
 
 // RebalancingGroup is a group that keeps rebalancing: its members have departed or rejoined at least

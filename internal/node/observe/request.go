@@ -8,7 +8,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/nodecall"
 )
 

@@ -3,8 +3,8 @@ package observe
 import (
 	"slices"
 
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
-	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 

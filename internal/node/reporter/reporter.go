@@ -10,8 +10,8 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/cluster/demotion"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
-	"github.com/millrace/millrace/internal/node/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/timestamps"
 	"github.com/millrace/millrace/internal/nodecall"

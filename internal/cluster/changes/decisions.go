@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/security/sasl"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"

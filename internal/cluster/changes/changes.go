@@ -13,7 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/forward"
 	"github.com/millrace/millrace/internal/config"
-	"github.com/millrace/millrace/internal/node/events"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 )
