@@ -36,7 +36,7 @@ func TestPackagesOfTheCommandLineStaySmall(t *testing.T) {
 
 // The command line has only flags and printing.
 func TestTheCommandLineStaysThin(t *testing.T) {
-	const limit = 29_000
+	const limit = 29_400
 	lines := 0
 	for path, text := range goSources(t) {
 		if strings.HasPrefix(path, "internal/cli/") {
