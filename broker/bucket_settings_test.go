@@ -97,8 +97,8 @@ func TestRetentionOfATieredTopicBySize(t *testing.T) {
 	b.wantPlaces("t", "10 20 -1 30")
 	b.c.wantWide("t", 10, 30)
 	wait.For(t, "the event", func() bool {
-		b.node.Tick()
-		list, _ := b.node.events.Select(&events.Filter{Kinds: []string{string(events.Retention)}})
+		b.Tick()
+		list, _ := b.events.Select(&events.Filter{Kinds: []string{string(events.Retention)}})
 		return len(list) == 1 && list[0].Cause == "deleted by size" && list[0].Records == 10
 	})
 

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// This file makes the events of requests and of retention. Those of groups and transactions come from
-// their coordinators, and those of the metadata from package changes.
+// This file makes the events of requests and of retention. Those of groups and transactions come
+// from their coordinators, and those of the metadata from package changes.
 
 // note records an event that the client of the request has caused.
 func (c *call) note(e events.Event) {
@@ -43,11 +43,12 @@ func (c *call) changeOrigin() changes.Origin {
 	return o
 }
 
-// maxRefusalEvents limits the work of an event loop for one request. Further batches are only counted.
+// maxRefusalEvents limits the work of an event loop for one request. Further batches are only
+// counted.
 const maxRefusalEvents = 64
 
-// noteRefusals records the refused batches of a request. Neighbours with the same topic and error code
-// are one event.
+// noteRefusals records the refused batches of a request. Neighbours with the same topic and error
+// code are one event.
 func (s *produce) noteRefusals() {
 	var e events.Event
 	var last wire.Code
@@ -93,7 +94,8 @@ func (s *produce) noteRefusals() {
 	}
 }
 
-// isRefusal is false for the codes that only redirect or delay a producer, or leave the result open.
+// isRefusal is false for the codes that only redirect or delay a producer, or leave the result
+// open.
 func isRefusal(code wire.Code) bool {
 	switch code {
 	case wire.None, wire.NotLeaderOrFollower, wire.ConcurrentTransactions, wire.NetworkException, wire.RequestTimedOut, wire.NotEnoughReplicasAfterAppend:
@@ -102,8 +104,9 @@ func isRefusal(code wire.Code) bool {
 	return true
 }
 
-// noteRetention adds the records that retention has deleted from a partition of this leader to the sums
-// of the topics. Retention by size stops at the limit, so the age was the cause if fewer bytes remain.
+// noteRetention adds the records that retention has deleted from a partition of this leader to the
+// sums of the topics. Retention by size stops at the limit, so the age was the cause if fewer bytes
+// remain.
 func (h *brokerHalf) noteRetention(p *replica.Partition, records, bytesLeft int64) {
 	c := p.Topic.Config()
 	e := events.Event{Kind: events.Retention, Object: events.Object{Topic: p.Topic.Name}, Records: records,

@@ -32,8 +32,8 @@ type actor struct {
 	member string
 }
 
-// actorOf prefers the client that this coordinator has seen, which may be nil. The record of a member
-// has no principal, and that of a classic static member keeps its first client.
+// actorOf prefers the client that this coordinator has seen, which may be nil. The record of a
+// member has no principal, and that of a classic static member keeps its first client.
 func actorOf(seen *events.Client, clientID, clientHost, member string) actor {
 	if seen != nil {
 		return actor{*seen, member}
@@ -74,8 +74,8 @@ func (g *group) noteWithReason(who actor, e Event) {
 	g.shard.note(g.id, who, e)
 }
 
-// someTopics returns the subscribed topics of the group and of a member that is joining it. It stops
-// when there are too many for an event.
+// someTopics returns the subscribed topics of the group and of a member that is joining it. It
+// stops when there are too many for an event.
 func (g *group) someTopics(memberID string) (topics []string) {
 	add := func(name string) bool {
 		if !slices.Contains(topics, name) {
@@ -155,7 +155,8 @@ func joinedEvent(instance wire.NullString) Event {
 }
 
 func replacedEvent(instance string, old actor) Event {
-	return Event{Kind: events.Replaced, Affected: old.client.ClientID, Cause: "took over the static instance " + quoted(instance) + " from " + old.client.Name()}
+	return Event{Kind: events.Replaced, Affected: old.client.ClientID,
+		Cause: "took over the static instance " + quoted(instance) + " from " + old.client.Name()}
 }
 
 func sessionExpiredEvent(timeoutMs int64) Event {
@@ -235,7 +236,8 @@ func (s *Shard) refuseJoin(r *JoinRequest, member string, code wire.Code) *JoinR
 	return refusedJoin(member, code)
 }
 
-// explainProtocols compares the assignors of a join with those that all members of the group support.
+// explainProtocols compares the assignors of a join with those that all members of the group
+// support.
 func (s *Shard) explainProtocols(r *JoinRequest) string {
 	var offered, common []string
 	for i := range r.Protocols {
@@ -264,7 +266,8 @@ func (s *Shard) explainProtocols(r *JoinRequest) string {
 	return offer + ", but the members share only [" + firstFew(common) + "] of " + quoted(protocolType)
 }
 
-// noteRefusal notes a refused heartbeat of a group with epochs, unless the client recovers by itself.
+// noteRefusal notes a refused heartbeat of a group with epochs, unless the client recovers by
+// itself.
 func (s *Shard) noteRefusal(groupID, member string, epoch int32, r Refusal) {
 	isRoutine := r.Code == wire.UnknownMemberID || (r.Code == wire.GroupIDNotFound && epoch != joinEpoch)
 	if r.Code == wire.None || isRoutine || r.Code == wire.UnreleasedInstanceID { // admit has noted the last one with both clients
@@ -279,7 +282,8 @@ func (s *Shard) noteRefusal(groupID, member string, epoch int32, r Refusal) {
 type rebalanceWatch struct {
 	running bool
 	began   int64
-	// awaited is the member for which the rebalance has waited longest so far, and step says for what.
+	// awaited is the member for which the rebalance has waited longest so far, and step says for
+	// what.
 	awaited actor
 	step    string
 }
@@ -342,8 +346,8 @@ func (g *epochGroup[D]) watchEpoch(now int64) {
 	g.watch.begin(now)
 }
 
-// watchProgress is called after a step of a member. The members that wait for revoked partitions finish
-// last, so the rebalance has waited longest for the last revocation.
+// watchProgress is called after a step of a member. The members that wait for revoked partitions
+// finish last, so the rebalance has waited longest for the last revocation.
 func (g *epochGroup[D]) watchProgress(now int64, m *epochMember[D], wasRevoking bool) {
 	w := &g.watch
 	if !w.running {
@@ -366,7 +370,8 @@ const (
 	missedJoinStep = "join, which it never did"
 )
 
-// noteExpiry notes why a member is about to be removed. The timer that has fired is no longer planned.
+// noteExpiry notes why a member is about to be removed. The timer that has fired is no longer
+// planned.
 func (g *epochGroup[D]) noteExpiry(m *epochMember[D]) {
 	e := timedOutEvent(revokeStep, int64(m.rebalanceTimeoutMs))
 	switch {
@@ -400,9 +405,9 @@ type offsetMove struct {
 	isRewind   bool
 }
 
-// add adds the commit of a partition. was is nil if it has had no offset. A group that has never had
-// members belongs to consumers that assign their partitions themselves. They commit all the time, so
-// only rewinds count there, and the commits of another client.
+// add adds the commit of a partition. was is nil if it has had no offset. A group that has never
+// had members belongs to consumers that assign their partitions themselves. They commit all the
+// time, so only rewinds count there, and the commits of another client.
 func (v *offsetMove) add(g *group, partition int32, was *committed, offset int64, committer uint16) {
 	isRewind := was != nil && offset < was.offset
 	isOtherClient := was != nil && was.committer != 0 && was.committer != committer

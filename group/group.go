@@ -61,10 +61,11 @@ type Options struct {
 	Background func(work func(), done func(now int64))
 	// Counters counts members and assignments. Shards may share it. nil: the shard has its own.
 	Counters *Counters
-	// OnEvent gets the events of the groups. Like a response, an event is valid when the records that were
-	// emitted before the end of the call are durable. nil: events are dropped.
+	// OnEvent gets the events of the groups. Like a response, an event is valid when the records
+	// that were emitted before the end of the call are durable. nil: events are dropped.
 	OnEvent func(Event)
-	// Sender returns the origin of the request that the shard is deciding, for events. nil: it is unknown.
+	// Sender returns the origin of the request that the shard is deciding, for events. nil: it is
+	// unknown.
 	Sender func() Sender
 
 	// NewID returns a random UUID as text of 36 characters, for member ids. It is required.

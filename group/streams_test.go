@@ -60,10 +60,10 @@ func (a *application) failOver(log []Record) {
 }
 
 func TestStreamsGroupsHaveEvents(t *testing.T) {
-	a := newApplication(t, 2, StreamsSettings{InitialDelayMs: -1})
+	a := newApplication(t, 2, StreamsSettings{})
 	var got []string
 	a.shard.options.OnEvent = func(e Event) { got = append(got, string(e.Kind)+" "+e.Name()) }
-	a.beat("a1", "active 0[0 1]")
+	a.beat("a", "active [0 1] standby []")
 	a.shard.Advance(a.now + 60_000)
 	if want := "joined c on h, rebalanced c on h, session-expired c on h"; strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %s", got, want)

@@ -7,7 +7,8 @@ import (
 )
 
 type (
-	// Event says why a producer has lost its transactional id. Events are not stored, and a replay makes none.
+	// Event says why a producer has lost its transactional id. Events are not stored, and a replay
+	// makes none.
 	Event = events.Event
 	// Sender is the client of a request.
 	Sender = events.Sender

@@ -55,10 +55,12 @@ type Options struct {
 	// MayExpire reports whether Wall can be trusted. If not, no id expires, and the time-outs of loaded
 	// transactions begin anew. nil: it always can.
 	MayExpire func() bool
-	// OnEvent gets the time-outs of transactions and the fenced producers. Like a response, an event is valid
-	// when the records that were emitted before it are durable. nil: events are dropped.
+	// OnEvent gets the time-outs of transactions and the fenced producers. Like a response, an
+	// event is valid when the records that were emitted before it are durable. nil: events are
+	// dropped.
 	OnEvent func(Event)
-	// Sender returns the origin of the request that the shard is deciding, for events. nil: it is unknown.
+	// Sender returns the origin of the request that the shard is deciding, for events. nil: it is
+	// unknown.
 	Sender func() Sender
 }
 
@@ -131,7 +133,8 @@ type transaction struct {
 	// be the repetition of a request whose response was lost. -1: no repetition is expected. It
 	// is not in the records.
 	lastEpoch int16
-	// isFenced is set from the event that reports a fenced producer until another one gets an epoch.
+	// isFenced is set from the event that reports a fenced producer until another one gets an
+	// epoch.
 	isFenced bool
 	client   *events.Client // sender of the last InitProducerId; nil after a replay
 

@@ -17,8 +17,8 @@ func EventTime(at time.Time) string {
 	return at.Format(time.DateTime)
 }
 
-// EventLines returns one line for each event: its time, kind, object, client and cause. The lines are
-// not wrapped, so that grep finds a whole event.
+// EventLines returns one line for each event: its time, kind, object, client and cause. The lines
+// are not wrapped, so that grep finds a whole event.
 func EventLines(list []events.Event) string {
 	var rows [][]string
 	for i := range list {

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
-// Events returns the events of all nodes that match a filter. A broker of an earlier release drops the
-// events of the others, so the observer tries the brokers until one knows them.
+// Events returns the events of all nodes that match a filter. A broker of an earlier release drops
+// the events of the others, so the observer tries the brokers until one knows them.
 func (o *Observer) Events(ctx context.Context, f events.Filter) (*observe.Events, error) {
 	defer func() { o.avoided = nil }()
 	for {
@@ -45,8 +45,8 @@ type eventID struct {
 	sequence, at int64 // the time tells the starts of a node apart
 }
 
-// feedOverlap is the time by which the queries of a feed overlap. It exceeds the time between an event
-// and its arrival in the list of its node, plus that of a query.
+// feedOverlap is the time by which the queries of a feed overlap. It exceeds the time between an
+// event and its arrival in the list of its node, plus that of a query.
 const feedOverlap = 30 * time.Second
 
 // EventFeed returns a feed that has asked nothing yet.
@@ -54,8 +54,8 @@ func (o *Observer) EventFeed(f events.Filter) *EventFeed {
 	return &EventFeed{observer: o, filter: f, began: time.Now(), seen: map[eventID]int64{}}
 }
 
-// Next asks the nodes. The list of its result lacks the events that an earlier call has returned with
-// the same count.
+// Next asks the nodes. The list of its result lacks the events that an earlier call has returned
+// with the same count.
 func (f *EventFeed) Next(ctx context.Context) (*observe.Events, error) {
 	filter, now := f.filter, time.Now()
 	if filter.Since > 0 {

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/internal/base/text"
 )
 
-// Event is one incident, or several equal ones within a minute. Nodes and commands exchange events as
-// JSON, so the names of the fields must stay.
+// Event is one incident, or several equal ones within a minute. Nodes and commands exchange events
+// as JSON, so the names of the fields must stay.
 type Event struct {
 	At    time.Time `json:"at"`   // time of the first occurrence
 	Last  time.Time `json:"last"` // time of the latest occurrence
@@ -36,19 +36,20 @@ type Event struct {
 	// Affected is the ID of a second client, which Client has replaced, fenced or removed.
 	Affected string `json:"affected_client_id,omitempty"`
 
-	// Cause says what has happened and why. Detail continues that sentence with the figures of the latest
-	// occurrence. Neither contains a principal of a client or a secret.
+	// Cause says what has happened and why. Detail continues that sentence with the figures of the
+	// latest occurrence. Neither contains a principal of a client or a secret.
 	Cause  string `json:"cause"`
 	Detail string `json:"detail,omitempty"`
 	// Reason is the client's own explanation of a join or a departure (KIP-800).
 	Reason string `json:"reason,omitempty"`
-	// Mentions has the topics that Detail and Reason may name. Only a user who may describe them all
-	// gets these two fields. The slice is never changed.
+	// Mentions has the topics that Detail and Reason may name. Only a user who may describe them
+	// all gets these two fields. The slice is never changed.
 	Mentions []string `json:"mentions,omitempty"`
 
 	// Records is the number of deleted offsets in all occurrences.
 	Records int64 `json:"records,omitempty"`
-	// Partitions has the partitions of Topic in all occurrences, sorted. The slice is never changed.
+	// Partitions has the partitions of Topic in all occurrences, sorted. The slice is never
+	// changed.
 	Partitions []int32 `json:"partitions,omitempty"`
 	// Omitted marks an entry that only counts events, because there were too many different ones.
 	Omitted bool `json:"omitted,omitempty"`
@@ -83,8 +84,8 @@ func (o Object) String() string {
 	return text.Printable(o.Resource)
 }
 
-// Client identifies a client. Unknown fields are empty. Only the principal is authenticated, because
-// a client chooses its own ID.
+// Client identifies a client. Unknown fields are empty. Only the principal is authenticated,
+// because a client chooses its own ID.
 type Client struct {
 	ClientID  string `json:"client_id,omitempty"`
 	Host      string `json:"host,omitempty"`
@@ -170,7 +171,8 @@ func (e Event) withTexts(f func(s string, limit int) string) Event {
 	return e
 }
 
-// Clone returns the event with copies of its texts, which may be views of a request, within their limits.
+// Clone returns the event with copies of its texts, which may be views of a request, within their
+// limits.
 func (e *Event) Clone() Event {
 	return e.withTexts(func(s string, limit int) string { return strings.Clone(cut(s, limit)) })
 }
@@ -217,8 +219,8 @@ func union[T cmp.Ordered](sorted, more []T) []T {
 // MostMentions is the longest list of topics in Event.Mentions.
 const MostMentions = 20
 
-// Mention returns Event.Mentions for a sorted list of topics. A long list is replaced by the wildcard
-// of ACLs, and so is a list with a name that no topic can have.
+// Mention returns Event.Mentions for a sorted list of topics. A long list is replaced by the
+// wildcard of ACLs, and so is a list with a name that no topic can have.
 func Mention(topics []string) []string {
 	if len(topics) > MostMentions || slices.ContainsFunc(topics, func(name string) bool { return len(name) > MaxName }) {
 		return []string{"*"}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Filter selects events. An empty field selects all. Nodes and commands exchange filters as JSON, so
-// the names of the fields must stay.
+// Filter selects events. An empty field selects all. Nodes and commands exchange filters as JSON,
+// so the names of the fields must stay.
 type Filter struct {
 	Group string `json:"group,omitempty"`
 	Topic string `json:"topic,omitempty"`
@@ -20,7 +20,8 @@ type Filter struct {
 	Since time.Duration `json:"since_ns,omitempty"`
 }
 
-// Valid reports whether the filter is short enough to be applied to many events and sent to other nodes.
+// Valid reports whether the filter is short enough to be applied to many events and sent to other
+// nodes.
 func (f *Filter) Valid() bool {
 	isLong := func(s string) bool { return len(s) > MaxFilterName }
 	isLongKind := func(s string) bool { return len(s) > MaxName }
@@ -33,7 +34,8 @@ const (
 	MaxFilterName = 1 << 15 // bytes; the limit of a string in Kafka's protocol
 )
 
-// Matches applies all fields except Since. An entry for omitted events matches if one of those might.
+// Matches applies all fields except Since. An entry for omitted events matches if one of those
+// might.
 func (f *Filter) Matches(e *Event) bool { return f.selectsKind(e.Kind) && f.selectsAmongKind(e) }
 
 func (f *Filter) selectsAmongKind(e *Event) bool {

@@ -28,9 +28,9 @@ const (
 	flushPatience = 2 * time.Second
 )
 
-// List has the newest events of one node, and writes each of them to the log. Any goroutine may call
-// its methods, also an event loop: they take only a leaf lock, and another goroutine writes the
-// lines. A list without recent events has neither a goroutine nor a timer.
+// List has the newest events of one node, and writes each of them to the log. Any goroutine may
+// call its methods, also an event loop: they take only a leaf lock, and another goroutine writes
+// the lines. A list without recent events has neither a goroutine nor a timer.
 type List struct {
 	node    int32
 	log     *slog.Logger
@@ -116,8 +116,8 @@ func (e *Event) omitted(of Object) Event {
 		Cause: "further events are only counted, because there were too many different ones within a minute"}
 }
 
-// repeatLocked merges a repetition. It gets a line when the count has grown tenfold, and otherwise at
-// the end of the window.
+// repeatLocked merges a repetition. It gets a line when the count has grown tenfold, and otherwise
+// at the end of the window.
 func (l *List) repeatLocked(x *entry, e *Event, now time.Time) {
 	x.merge(e)
 	if x.Count >= 10*x.loggedCount {
@@ -227,8 +227,8 @@ func (l *List) write(e *Event) {
 // quorum's goroutine, which has no time to describe a large change.
 func (l *List) Later(job func()) { l.jobs.add(job) }
 
-// AfterLogged calls done on another goroutine when the events so far are in the log, including those
-// of Later. A log that stalls delays it by at most logPatience.
+// AfterLogged calls done on another goroutine when the events so far are in the log, including
+// those of Later. A log that stalls delays it by at most logPatience.
 func (l *List) AfterLogged(done func()) { l.afterLogged(logPatience, done) }
 
 func (l *List) afterLogged(patience time.Duration, done func()) {
@@ -242,7 +242,8 @@ func (l *List) afterLogged(patience time.Duration, done func()) {
 	})
 }
 
-// Flush logs the repetitions that have no line yet, and waits for the log. A node calls it when it stops.
+// Flush logs the repetitions that have no line yet, and waits for the log. A node calls it when it
+// stops.
 func (l *List) Flush() {
 	l.Later(func() {
 		l.mu.Lock()

@@ -1,9 +1,9 @@
-// Package changes turns changes of the cluster's metadata into events. The active controller reports
-// the decisions that clients have requested (decisions.go), and the state of brokers and partitions
-// (cluster.go).
+// Package changes turns changes of the cluster's metadata into events. The active controller
+// reports the decisions that clients have requested (decisions.go), and the state of brokers and
+// partitions (cluster.go).
 //
-// Both arrive on the quorum's goroutine, which only passes on the immutable images and records. Another
-// goroutine describes them.
+// Both arrive on the quorum's goroutine, which only passes on the immutable images and records.
+// Another goroutine describes them.
 package changes
 
 import (
@@ -41,8 +41,8 @@ type Origin struct {
 	Moves events.Kind
 }
 
-// Watch returns a Propose that reports its decisions when they are durable. A repeated request has no
-// records, so it is reported once.
+// Watch returns a Propose that reports its decisions when they are durable. A repeated request has
+// no records, so it is reported once.
 func (w *Watcher) Watch(propose forward.Propose, from Origin) forward.Propose {
 	return func(decide func(*meta.Image, int64) ([]meta.Record, error), done func(*meta.Image, error)) {
 		d := &decision{config: w.config, from: from}
@@ -80,8 +80,8 @@ func (w *Watcher) takeFencing(broker int32) string {
 	return why
 }
 
-// ImageChanged reports the changes of brokers, leaders and in-sync replicas. Only the active controller
-// calls it. A single node has no such changes except its own starts and stops.
+// ImageChanged reports the changes of brokers, leaders and in-sync replicas. Only the active
+// controller calls it. A single node has no such changes except its own starts and stops.
 func (w *Watcher) ImageChanged(old, new *meta.Image) {
 	if old.NodeCount() <= 1 {
 		return

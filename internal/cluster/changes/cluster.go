@@ -75,7 +75,8 @@ func describePartitions(old, new *meta.Image, add func(events.Event)) {
 	})
 }
 
-// leaderCause does not name the new leader, so that all partitions of a failed broker are one event.
+// leaderCause does not name the new leader, so that all partitions of a failed broker are one
+// event.
 func leaderCause(old, new *meta.Image, was, is *meta.Partition) string {
 	switch {
 	case is.LastUncleanEpoch != was.LastUncleanEpoch:

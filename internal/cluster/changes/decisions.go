@@ -170,7 +170,8 @@ func (d *decision) settingEvent(r *meta.ConfigRecord) events.Event {
 	return e
 }
 
-// defaultOf returns the value of a setting without the override. That of a broker depends on its file.
+// defaultOf returns the value of a setting without the override. That of a broker depends on its
+// file.
 func (d *decision) defaultOf(r *meta.ConfigRecord) string {
 	if r.Resource.Type == meta.TopicResource {
 		if d.topicDefaults == nil {
@@ -191,8 +192,8 @@ func shownValue(value string) string {
 	return events.Shorten(value)
 }
 
-// eventOf returns the event of a record that needs no other record. It has no kind for the records of
-// the cluster's own bookkeeping. Credentials, and the IDs of tokens, stay out of events.
+// eventOf returns the event of a record that needs no other record. It has no kind for the records
+// of the cluster's own bookkeeping. Credentials, and the IDs of tokens, stay out of events.
 func (d *decision) eventOf(r meta.Record) events.Event {
 	about := func(kind events.Kind, resource, cause string) events.Event {
 		return events.Event{Kind: kind, Object: events.Object{Resource: resource}, Cause: cause}

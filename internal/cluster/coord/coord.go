@@ -54,8 +54,8 @@ type Options struct {
 	Log   *slog.Logger
 	// MayExpire reports whether Wall can be trusted for deletions. nil: it always can.
 	MayExpire func() bool
-	// OnEvent gets each event of a shard when its records are durable. It must not block. nil: the shards
-	// keep no events.
+	// OnEvent gets each event of a shard when its records are durable. It must not block. nil: the
+	// shards keep no events.
 	OnEvent func(events.Event)
 
 	// CommitMs is how long records wait for their replicas before clients are told to repeat their

@@ -33,7 +33,8 @@ func (s *shard) emitEvents() {
 	})
 }
 
-// as calls decide as a part of a client's request, inside the decision of another task or of a timer.
+// as calls decide as a part of a client's request, inside the decision of another task or of a
+// timer.
 func (s *shard) as(sender events.Sender, decide func()) {
 	outer := s.sender
 	s.sender = sender

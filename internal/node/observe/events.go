@@ -10,14 +10,15 @@ import (
 // Events has the events that match Query.Events.
 type Events struct {
 	List []events.Event `json:"list"` // events, the oldest first
-	// CompleteSince is the time from which the nodes that have responded have all such events. A node
-	// forgets its events when it restarts, and old ones when it has too many.
+	// CompleteSince is the time from which the nodes that have responded have all such events. A
+	// node forgets its events when it restarts, and old ones when it has too many.
 	CompleteSince time.Time `json:"complete_since"`
-	// Silent has the brokers and controllers that are down or have not responded in time. Unable has
-	// those of releases up to 0.9.0, which record no events.
+	// Silent has the brokers and controllers that are down or have not responded in time. Unable
+	// has those of releases up to 0.9.0, which record no events.
 	Silent []int32 `json:"silent,omitempty"`
 	Unable []int32 `json:"unable,omitempty"`
-	// Denied reports that the list may lack events, because the user may not describe their objects.
+	// Denied reports that the list may lack events, because the user may not describe their
+	// objects.
 	Denied bool `json:"denied,omitempty"`
 }
 

@@ -97,8 +97,8 @@ type Report struct {
 	Saturated []SaturatedDisk `json:"saturated,omitempty"`
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
-	// Events is set for Query.Events. Releases up to 0.9.0 leave it out, also when they collect the reports
-	// of later ones.
+	// Events is set for Query.Events. Releases up to 0.9.0 leave it out, also when they collect the
+	// reports of later ones.
 	Events *Events `json:"events,omitempty"`
 
 	// The report of a node has its verdict.Part if a subscription to the metrics of clients exists.

@@ -15,7 +15,8 @@ type Rights struct {
 	Alter        bool // the user may also alter the cluster
 	Topic, Group func(name string) bool
 	Transaction  func(id string) bool
-	// Settings reports whether the user may describe the settings of a topic, of a group, or else of the cluster.
+	// Settings reports whether the user may describe the settings of a topic, of a group, or else
+	// of the cluster.
 	Settings func(events.Object) bool
 }
 

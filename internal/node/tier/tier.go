@@ -44,8 +44,9 @@ type Options struct {
 	Commit func(c *meta.RemoteChange, done func(error))
 	// Controls reports whether this node is the controller.
 	Controls func() bool
-	// Expired is called when the total retention has deleted records of a partition that this node leads.
-	// bytesLeft counts the segments in the bucket and the local ones after them. It may be nil.
+	// Expired is called when the total retention has deleted records of a partition that this node
+	// leads. bytesLeft counts the segments in the bucket and the local ones after them. It may be
+	// nil.
 	Expired func(p *replica.Partition, records, bytesLeft int64)
 	// Go runs a job that may wait for the bucket or the disk. After runs one after a time in ms.
 	// Neither runs the job in the caller.

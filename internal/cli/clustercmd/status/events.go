@@ -188,7 +188,8 @@ func (e *eventsCommand) follow(ctx context.Context, feed *client.EventFeed, watc
 		if ctx.Err() != nil {
 			return nil
 		}
-		if problem = err; err != nil {
+		if err != nil {
+			problem = err
 			continue
 		}
 		problem = incompleteEvents(got)
@@ -201,7 +202,8 @@ func (e *eventsCommand) follow(ctx context.Context, feed *client.EventFeed, watc
 	return problem
 }
 
-// incompleteEvents returns the error for a list that lacks the events of some nodes or objects, or nil.
+// incompleteEvents returns the error for a list that lacks the events of some nodes or objects, or
+// nil.
 func incompleteEvents(got *observe.Events) error {
 	gaps := client.EventGaps(got)
 	exit, hint := cli.ExitFailed, "millrace cluster health shows the state of the nodes, and their logs have their events"
