@@ -113,11 +113,12 @@ func (n *common) image() *meta.Image { return n.quorum.Image() }
 
 // release comes after both halves have closed. clean marks the log directories as clean.
 func (n *common) release(clean bool) error {
+	n.events.Flush() // responses that wait for the log still need the workers
 	n.fetchTimers.Stop()
 	n.produceTimers.Stop()
 	n.listeners.Close()
 	n.workers.Stop()
-	n.events.Flush()
+	n.events.Flush() // the workers may have added events
 	if clean {
 		n.wallClock.StoreAtStop()
 	}

@@ -295,9 +295,15 @@ func (w *rebalanceWatch) begin(now int64) {
 	}
 }
 
+// slowRebalanceMs is the duration from which a rebalance has another cause. A merged event keeps
+// only the latest duration, so a quick rebalance would otherwise hide a slow one.
+const slowRebalanceMs = 5000
+
 func (g *group) noteRebalanced(now int64, w *rebalanceWatch) {
-	e := Event{Kind: events.Rebalanced, Cause: "rebalanced",
-		Detail: "in " + milliseconds(now-w.began) + ", " + text.Counted(g.membership.count(), "member")}
+	e := Event{Kind: events.Rebalanced, Cause: text.Counted(g.membership.count(), "member") + " rebalanced", Detail: "in " + milliseconds(now-w.began)}
+	if now-w.began >= slowRebalanceMs {
+		e.Cause += " slowly"
+	}
 	if w.step != "" {
 		e.Detail += "; waited longest for " + w.awaited.client.Name() + " to " + w.step
 	}

@@ -230,9 +230,9 @@ func TestEventsOfRecordsAndProducers(t *testing.T) {
 func TestEventsKeepSecrets(t *testing.T) {
 	t.Parallel()
 	const module = "org.apache.kafka.common.security.plain.PlainLoginModule required "
-	b := newBroker(t, "--data-dir", t.TempDir()).Set("listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN",
-		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+module+`user_admin="hunter1" user_alice="hunter2";`,
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin").StartAndAwait()
+	const jaas, users = "listener.name.sasl_plaintext.plain.sasl.jaas.config", module + `user_admin="hunter1" user_alice="hunter2"`
+	b := newBroker(t, "--data-dir", t.TempDir()).Set("millrace.admin.listener=off", "listeners=SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN",
+		jaas+"="+users+";", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:admin").StartAndAwait()
 	as := func(user, password string) brokertest.Tool {
 		return commands(t, "-b", b.Kafka, "--command-config", testfile.Temp(t, "client.properties", fmt.Sprintf(
 			"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=%susername=%q password=%q;\n", module, user, password)))
@@ -249,12 +249,12 @@ func TestEventsKeepSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.expect("user-changed", "bob", "terraform", "User:admin")
-	secret := []kadm.AlterConfig{{Name: "listener.name.sasl_plaintext.ssl.key.password", Value: new("hunter4")}}
+	secret := []kadm.AlterConfig{{Name: jaas, Value: new(users + ` user_carol="hunter4";`)}}
 	if r, err := admin.AlterBrokerConfigs(bounded(t), secret, 1); err != nil || r[0].Err != nil {
 		t.Fatal(r, err)
 	}
-	w.expect("setting-changed", "broker 1", "ssl.key.password", "terraform")
-	if all := w.tool.Must(0, "cluster events --user admin -o json", "ssl.key.password") + b.Log(); strings.Contains(all, "hunter") {
+	w.expect("setting-changed", "broker 1", jaas, "terraform")
+	if all := w.tool.Must(0, "cluster events --user admin -o json", jaas) + b.Log(); strings.Contains(all, "hunter") {
 		t.Errorf("a secret is shown: %q", linesWith(all, "hunter"))
 	}
 
