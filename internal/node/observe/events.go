@@ -45,11 +45,11 @@ func (e *Events) finish(f *events.Filter, user *Rights) {
 	default:
 		e.Denied = !user.Cluster
 	}
-	e.Denied = e.Denied || (!user.Cluster && !f.SelectsUser(user.Principal))
+	e.Denied = e.Denied || (!user.Cluster && (!f.SelectsUser(user.Principal) || (f.Client != "" && f.Group == "")))
 	shown := e.List[:0]
 	for _, x := range e.List {
 		if !user.Cluster && x.Principal != user.Principal {
-			x.Principal = ""
+			hideClient(&x)
 		}
 		switch {
 		case !f.Matches(&x):
@@ -62,6 +62,15 @@ func (e *Events) finish(f *events.Filter, user *Rights) {
 	}
 	e.List = shown
 	events.Sort(e.List)
+}
+
+// hideClient removes another user's client from an event. The IDs and hosts of members stay, as in
+// DescribeGroups, and so do those of the producers of a transactional ID.
+func hideClient(e *events.Event) {
+	e.Principal = ""
+	if e.Kind.Subject() != events.OfGroups && e.Transaction == "" {
+		e.Client = events.Client{}
+	}
 }
 
 // maySee reports whether the user may describe the objects of an event.

@@ -41,12 +41,13 @@ func TestEventsOfAllNodes(t *testing.T) {
 }
 
 func TestRightsForEvents(t *testing.T) {
-	bob := events.Client{ClientID: "c", Principal: "User:bob"}
+	bob := events.Client{ClientID: "@bob", Principal: "User:bob"}
 	all := []events.Event{
 		{Kind: events.Left, Object: events.Object{Group: "mine"}, Client: bob, Cause: "a", Reason: "r", Mentions: []string{"mine"}},
 		{Kind: events.Left, Object: events.Object{Group: "mine"}, Cause: "b", Reason: "secret", Mentions: []string{"mine", "secret"}},
 		{Kind: events.SettingChanged, Object: events.Object{Topic: "mine"}, Client: events.Client{Principal: "User:alice"}, Cause: "c", Detail: "secret"},
 		{Kind: events.ProducerFenced, Object: events.Object{Transaction: "mine"}, Cause: "d"},
+		{Kind: events.TopicDeleted, Object: events.Object{Topic: "old"}, Client: bob, Cause: "e"},
 		{Kind: events.Left, Object: events.Object{Group: "secret"}},
 		{Kind: events.OffsetsMoved, Object: events.Object{Group: "shared", Topic: "secret"}},
 		{Kind: events.TopicDeleted, Object: events.Object{Topic: "secret"}},
@@ -64,9 +65,10 @@ func TestRightsForEvents(t *testing.T) {
 		want   string
 		denied bool
 	}{
-		{events.Filter{}, `a: "r"; b; cUser:alice; d`, true},
-		{events.Filter{Group: "mine"}, `a: "r"; b`, false},
+		{events.Filter{}, `a: "r"@bob; b; cUser:alice; d; e`, true},
+		{events.Filter{Group: "mine"}, `a: "r"@bob; b`, false},
 		{events.Filter{Topic: "mine"}, "cUser:alice", false},
+		{events.Filter{Topic: "old", Client: "@bob"}, "", true},
 		{events.Filter{Group: "shared"}, "", true},
 		{events.Filter{Group: "secret"}, "", true},
 		{events.Filter{Group: "mine", User: "bob"}, "", true},
@@ -76,7 +78,7 @@ func TestRightsForEvents(t *testing.T) {
 		got.finish(&test.filter, &alice)
 		var shown []string
 		for _, e := range got.List {
-			shown = append(shown, e.Text()+e.Principal+strings.Join(e.Mentions, ","))
+			shown = append(shown, e.Text()+e.ClientID+e.Principal+strings.Join(e.Mentions, ","))
 		}
 		if text := strings.Join(shown, "; "); text != test.want || got.Denied != test.denied {
 			t.Errorf("%+v: got %s and %t, want %s and %t", test.filter, text, got.Denied, test.want, test.denied)
