@@ -20,7 +20,7 @@ func (o *Observer) Events(ctx context.Context, f events.Filter) (*observe.Events
 		switch {
 		case errors.Is(err, ErrNoReports) && o.avoided != nil:
 			o.unsupported = false // they know other reports
-			return nil, NewError(NoReports, "unsupported", unableToReport(o.avoided))
+			return nil, NewError(NoReports, "unsupported", "%s", unableToReport(o.avoided))
 		case err != nil:
 			return nil, err
 		case report.Events != nil:
