@@ -15,6 +15,8 @@ import (
 	"github.com/millrace/millrace/internal/cluster/member"
 	"github.com/millrace/millrace/internal/cluster/txnlink"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/events"
+	"github.com/millrace/millrace/internal/node/churn"
 	"github.com/millrace/millrace/internal/node/clusterlink"
 	"github.com/millrace/millrace/internal/node/cordon"
 	"github.com/millrace/millrace/internal/node/fetchsession"
@@ -53,6 +55,7 @@ type brokerHalf struct {
 	solo         *solo.Thread  // does all work of a light load; nil if the process has other work
 	groups       *coord.Groups
 	protocols    groupProtocols
+	churn        *churn.Watch
 	creations    topicCreations
 	applied      atomic.Pointer[meta.Image] // see appliedImage
 
@@ -79,6 +82,7 @@ type brokerHalf struct {
 	reporter           *reporter.Reporter
 	lags               *groupLags
 	losses             *losses.Finder
+	retained           events.Tally // records that retention has deleted since the last tick
 
 	background struct {
 		stop chan struct{}
@@ -227,6 +231,15 @@ func (h *brokerHalf) accept() {
 	if !config.ControllerOnly(h.config) {
 		h.clusterLinks.Start()
 	}
+	// The cleaner comes first, because reports include its state.
+	h.cleaner = upkeep.StartCleaner(upkeep.CleanerOptions{
+		Table:    h.table,
+		Config:   h.config,
+		Now:      h.now,
+		Log:      h.log,
+		KeyBytes: func() int64 { return h.memoryBudgets().cleanerKeys },
+		Copying:  h.mover.Copying,
+	})
 	h.server.Accept()
 	h.serving.Store(true)
 	h.schemas.accept()
@@ -239,14 +252,6 @@ func (h *brokerHalf) accept() {
 		h.tier.Start(h.table)
 	}
 	go h.runBackgroundTasks()
-	h.cleaner = upkeep.StartCleaner(upkeep.CleanerOptions{
-		Table:    h.table,
-		Config:   h.config,
-		Now:      h.now,
-		Log:      h.log,
-		KeyBytes: func() int64 { return h.memoryBudgets().cleanerKeys },
-		Copying:  h.mover.Copying,
-	})
 	h.scrubber.Start()
 }
 

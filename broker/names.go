@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/node/telemetry"
@@ -42,6 +43,10 @@ type (
 	ReportDirectory     = observe.Directory
 	ReportRefusal       = observe.Refusal
 	ReportDemotion      = observe.Demotion
+	ReportCompaction    = observe.Compaction
+	ReportStuckLog      = observe.StuckLog
+	ReportStuckCause    = observe.CompactionCause
+	ReportRebalancing   = observe.RebalancingGroup
 	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder
@@ -72,6 +77,16 @@ type (
 	PhaseTimes          = recorder.Phases
 	PhaseCounts         = recorder.Counts
 	LatencyStep         = recorder.Step
+)
+
+// Names for Report.Events.
+type (
+	ReportEvents = observe.Events
+	EventFilter  = events.Filter
+	Event        = events.Event
+	EventKind    = events.Kind
+	EventObject  = events.Object
+	EventClient  = events.Client
 )
 
 // Names for Report.Telemetry and for the result of View.Telemetry.

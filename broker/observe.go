@@ -35,7 +35,7 @@ func (h *brokerHalf) openReports() {
 		Saturated: h.saturatedDisks,
 		Throttle:  throttle,
 		FS:        h.options.FS, Dirs: h.disks.All,
-		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Rules: h.permissions.rules,
+		NodeID: h.id, Image: h.image, Table: h.table, Recorder: h.recorder, Events: h.events, Rules: h.permissions.rules,
 		Call:        h.member.Links.Call,
 		Invalid:     func() { h.metrics.unknown.Add(1) },
 		Scrub:       h.scrubber.Begin,
@@ -108,6 +108,8 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Level = n.image().Level()
 	node.Links = v.ClusterLinks()
 	node.OldClients = n.oldClients.Report(time.Now())
+	node.Compaction = new(v.Compaction())
+	node.Rebalancing = n.churn.Rebalancing()
 	node.Scrub = new(n.scrubber.Status())
 	for _, f := range n.wallClock.Faults() {
 		node.Clocks = append(node.Clocks, observe.Clock{Node: f.Node, Jumped: f.State == walltime.Jumped, AheadMs: f.AheadMs})
@@ -136,6 +138,9 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	}
 	r.Nodes = []observe.Node{node}
 }
+
+// Compaction returns the state of the log cleaner.
+func (v View) Compaction() ReportCompaction { return v.n.cleaner.Status() }
 
 // mostClients limits the connections in the report of a node.
 const mostClients = 10_000

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/metric"
@@ -86,6 +89,31 @@ func TestDetailAddsUpToTopics(t *testing.T) {
 	for _, m := range []map[string]float64{byTopic, detail} {
 		if m[`millrace_metrics_reduced{of="topics"}`] != 0 || m[`millrace_metrics_reduced{of="groups"}`] != 0 {
 			t.Error("reduced")
+		}
+	}
+}
+
+func TestRejectedBytesAreCountedByTopic(t *testing.T) {
+	s := show(t, Options{}, "message.max.bytes=1000")
+	s.create("large", 1)
+	s.create("small", 1)
+	s.produce("small", 1)
+	cl := s.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err := cl.ProduceSync(within(t), &kgo.Record{Topic: "large", Value: make([]byte, 5000)}).FirstErr(); !errors.Is(err, kerr.MessageTooLarge) {
+		t.Fatal(err)
+	}
+	tooLate := &kgo.Record{Topic: "small", Value: make([]byte, 500), Timestamp: time.Now().Add(24 * time.Hour)}
+	if err := cl.ProduceSync(within(t), tooLate).FirstErr(); !errors.Is(err, kerr.InvalidTimestamp) {
+		t.Fatal(err)
+	}
+	const name = "kafka_server_brokertopicmetrics_bytesrejected_total"
+	m := s.scrape("/metrics")
+	if got := m[name+`{topic="large"}`]; got < 5000 || got > 5100 || m[name+`{topic=""}`] != got {
+		t.Errorf("%v bytes, and %v in all topics", got, m[name+`{topic=""}`])
+	}
+	for code, least := range map[string]float64{"MESSAGE_TOO_LARGE": 5000, "INVALID_TIMESTAMP": 500} {
+		if got := m[`millrace_rejected_bytes_total{error="`+code+`"}`]; got < least || got > least+100 {
+			t.Errorf("%v bytes with %s", got, code)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/cluster/walltime"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/ops/problem"
 	"github.com/millrace/millrace/internal/testing/trace"
@@ -32,6 +33,8 @@ import (
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
+//	stuck BROKER TOPIC CAUSE [error=TEXT]  its compaction has been due for 90 minutes
+//	rebalancing BROKER GROUP KIND [reason=TEXT]   the user may not describe the group "hidden"
 //	link BROKER [PROBLEM]...
 //	unconfirmed BROKER TOPIC               its replica waits for a second witness
 //	short BROKER TOPIC                     its replica has lost records
@@ -136,6 +139,17 @@ func (c *tracedCluster) apply(words []string) {
 		}
 		s.At = time.Unix(1_800_000_000, 0)
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
+	case "stuck":
+		l := observe.StuckLog{Topic: words[2], Cause: observe.CompactionCause(words[3]), Waited: 90 * time.Minute, Error: options["error"]}
+		state := &observe.Compaction{StuckCount: map[observe.CompactionCause]int{l.Cause: 1}, Stuck: []observe.StuckLog{l}}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Compaction: state})
+	case "rebalancing":
+		g := observe.RebalancingGroup{Times: 4, Within: 3 * time.Minute}
+		if !has("hidden") {
+			g.Last = &events.Event{Kind: events.Kind(words[3]), Object: events.Object{Group: words[2]}, Cause: words[3], Reason: options["reason"],
+				Client: events.Client{ClientID: "app", Host: "10.0.3.17"}}
+		}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Rebalancing: []observe.RebalancingGroup{g}})
 	case "unconfirmed":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
 	case "short":

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/recorder"
 )
 
@@ -138,9 +139,9 @@ func TestAUserSeesOnlyWhatItMayDescribe(t *testing.T) {
 		want string
 	}{
 		{AllRights(), "3 of the cluster; topics 2; slow alice/open/d bob/open bob/secret; clients alice[open secret] bob[]; groups open/2 secret/0"},
-		{Rights{"alice", true, false, open, open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
-		{Rights{"alice", false, false, open, open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
-		{Rights{"carol", false, false, open, open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
+		{Rights{Principal: "alice", Cluster: true, Alter: false, Topic: open, Group: open}, "3 of the cluster; topics 1; slow alice/open/d bob/open; clients alice[open] bob[]; groups open/1"},
+		{Rights{Principal: "alice", Cluster: false, Alter: false, Topic: open, Group: open}, "0 of the cluster; topics 1; slow alice/open; clients alice[open]; groups open/1"},
+		{Rights{Principal: "carol", Cluster: false, Alter: false, Topic: open, Group: open}, "0 of the cluster; topics 1; slow; clients; groups open/1"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := threeNodes().Gather(t.Context(), &Query{Ages: true}, c.user)
@@ -255,5 +256,30 @@ func TestOnlyAUserWhoMayAlterTheClusterBeginsACheck(t *testing.T) {
 		if found := fmt.Sprint(r.Nodes[0].Scrub.Findings); ordered != alter || r.ScrubDenied == alter || strings.Contains(found, "secret") {
 			t.Errorf("alter=%v: ordered=%v, denied=%v, findings %s", alter, ordered, r.ScrubDenied, found)
 		}
+	}
+}
+
+func TestAStuckCompactionNamesNoHiddenTopic(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	r := &Report{Nodes: []Node{{Compaction: &Compaction{Stuck: []StuckLog{{Topic: "secret", Error: "open secret-0"}, {Topic: "public"}}}}}}
+	r.restrict(user)
+	if stuck := r.Nodes[0].Compaction.Stuck; len(stuck) != 1 || stuck[0].Topic != "public" {
+		t.Errorf("%+v", stuck)
+	}
+}
+
+func TestARebalancingGroupShowsOnlyWhatTheUserMayDescribe(t *testing.T) {
+	user := AllRights()
+	user.Topic = func(name string) bool { return name != "secret" }
+	user.Group = user.Topic
+	shared := &events.Event{Kind: events.Rejoined, Object: events.Object{Group: "public"}, Reason: "secret has changed", Mentions: []string{"secret"}}
+	r := &Report{Nodes: []Node{{Rebalancing: []RebalancingGroup{{Last: shared}, {Last: &events.Event{Object: events.Object{Group: "secret"}}}}}}}
+	r.restrict(user)
+	if g := r.Nodes[0].Rebalancing; g[0].Last.Group != "public" || strings.Contains(fmt.Sprint(*g[0].Last), "secret") || g[1].Last != nil {
+		t.Errorf("%+v and %+v", g[0].Last, g[1].Last)
+	}
+	if shared.Reason == "" {
+		t.Error("the event of the node was changed")
 	}
 }

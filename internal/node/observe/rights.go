@@ -3,6 +3,7 @@ package observe
 import (
 	"slices"
 
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
 	"github.com/millrace/millrace/internal/recorder"
 )
@@ -13,12 +14,16 @@ type Rights struct {
 	Cluster      bool
 	Alter        bool // the user may also alter the cluster
 	Topic, Group func(name string) bool
+	Transaction  func(id string) bool
+	// Settings reports whether the user may describe the settings of a topic, of a group, or else
+	// of the cluster.
+	Settings func(events.Object) bool
 }
 
 // AllRights are those of a super user, and of every user in a cluster without an authorizer.
 func AllRights() Rights {
 	all := func(string) bool { return true }
-	return Rights{Cluster: true, Alter: true, Topic: all, Group: all}
+	return Rights{Cluster: true, Alter: true, Topic: all, Group: all, Transaction: all, Settings: func(events.Object) bool { return true }}
 }
 
 // restrict removes the parts that the user may not see. The requests and connections of other users
@@ -67,6 +72,12 @@ func (r *Report) restrict(user Rights) {
 		hideTruncatedTopics(n.Truncations, hidden)
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)
+		}
+		if n.Compaction != nil {
+			n.Compaction.hideTopics(hidden)
+		}
+		for j := range n.Rebalancing {
+			n.Rebalancing[j].restrict(&user)
 		}
 	}
 	for i := range r.Buckets {
