@@ -117,6 +117,8 @@ func (e *edit) apply(r Record, offset int64, rest []Record) error {
 		e.raiseLeaderEpochs(r.Broker)
 	case DurableRecord:
 		e.durableSince = cmp.Or(r.Since, offset)
+	case TopicDurableRecord:
+		return e.setTopicDurable(r, offset)
 	case ScramCredentialRecord:
 		e.setScram(r)
 	case RemoveScramCredentialRecord:

@@ -57,7 +57,7 @@ const (
 func (k kind) newest() byte {
 	switch k {
 	case kindPartition, kindPartitionChange:
-		return 6
+		return 7
 	case kindBrokerRegistration:
 		return 2
 	case kindTopicCopy:
@@ -257,6 +257,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 		dst = binary.AppendVarint(dst, int64(r.Broker))
 	case DurableRecord:
 		dst = binary.AppendVarint(dst, r.Since)
+	case TopicDurableRecord:
+		dst = r.append(dst)
 	case NodeRecord:
 		m := &r.Node
 		dst = binary.AppendVarint(dst, int64(m.ID))

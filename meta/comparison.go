@@ -13,6 +13,9 @@ const comparisonLevel int16 = 7
 // and a Comparison has the fields that follow Substitute.
 const bestCopyLevel int16 = 8
 
+// outdatedLevel is the level from which a partition has Comparison.Outdated.
+const outdatedLevel int16 = 12
+
 // Comparison is the state of a partition whose replicas cannot all be trusted after restarts. A log
 // may have lost its end while its broker was stopped, and the broker may not know that.
 //
@@ -44,11 +47,14 @@ type Comparison struct {
 	// Those of the others were not committed, unless all witnesses have lost them without noticing.
 	AtRisk []int32
 	// Suspects lists the members of Doubted that may have lost committed records in a crash, because
-	// they were allowed to flush late. It needs LateReplicaLevel.
+	// they were allowed to flush late. It needs LateReplicaLevel. With min.insync.replicas=1 it has
+	// those that may lead only beside a second witness (see unheard.go).
 	Suspects []int32 `json:",omitempty"`
 	// Intact lists the replicas that have left the ISR while one was allowed to be late, and have lost
 	// nothing from their disks since. Any other one may have, as all may below intactLevel.
 	Intact []int32 `json:",omitempty"`
+	// Outdated lists the replicas that have not been in the ISR since the last unclean election.
+	Outdated []int32 `json:",omitempty"`
 }
 
 // comparison returns the state of the comparison, or an empty one.
@@ -64,7 +70,7 @@ func (x Comparison) equal(other Comparison) bool {
 		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute &&
 		x.RefusesProducers == other.RefusesProducers && x.Unclean == other.Unclean &&
 		slices.Equal(x.PassedOver, other.PassedOver) && slices.Equal(x.AtRisk, other.AtRisk) &&
-		slices.Equal(x.Suspects, other.Suspects) && slices.Equal(x.Intact, other.Intact)
+		slices.Equal(x.Suspects, other.Suspects) && slices.Equal(x.Intact, other.Intact) && slices.Equal(x.Outdated, other.Outdated)
 }
 
 // withoutBestCopy returns the fields that a cluster below bestCopyLevel has.
@@ -77,6 +83,8 @@ func (x *Comparison) version() byte {
 	switch {
 	case x == nil:
 		return 0
+	case len(x.Outdated) > 0:
+		return 7
 	case len(x.Intact) > 0:
 		return 6
 	case len(x.Suspects) > 0:
@@ -95,6 +103,9 @@ func (x Comparison) text() string {
 	if x.version() >= 5 {
 		text += fmt.Sprintf(" suspects=%v intact=%v", x.Suspects, x.Intact)
 	}
+	if x.version() >= 7 {
+		text += fmt.Sprintf(" outdated=%v", x.Outdated)
+	}
 	return text
 }
 
@@ -110,6 +121,9 @@ func (x Comparison) append(dst []byte, version byte) []byte {
 	}
 	if version >= 6 {
 		dst = appendIDs(dst, x.Intact)
+	}
+	if version >= 7 {
+		dst = appendIDs(dst, x.Outdated)
 	}
 	return dst
 }
@@ -128,6 +142,9 @@ func (d *decoder) comparison(version byte) *Comparison {
 	if version >= 6 {
 		x.Intact = nilIfEmpty(d.ids())
 	}
+	if version >= 7 {
+		x.Outdated = nilIfEmpty(d.ids())
+	}
 	if d.err == nil && (x.Unclean < 0 || x.Unclean > UncleanByRequest) {
 		d.err = fmt.Errorf("meta: an unclean election has the unknown cause %d", x.Unclean)
 	}
@@ -143,7 +160,18 @@ func (s *listPool) shareComparison(x *Comparison) *Comparison {
 	shared.Doubted, shared.Pending = s.share(x.Doubted), s.share(x.Pending)
 	shared.PassedOver, shared.AtRisk = s.share(x.PassedOver), s.share(x.AtRisk)
 	shared.Suspects, shared.Intact = s.share(x.Suspects), s.share(x.Intact)
+	shared.Outdated = s.share(x.Outdated)
 	return &shared
+}
+
+// EpochBeforeLoss returns the last leader epoch that is known to have kept the committed records of
+// a replica whose broker has just registered. If the replica has lost some of them, a record of a
+// later epoch at their offsets proves that the partition has gone on without them.
+func (p *Partition) EpochBeforeLoss(broker int32) int32 {
+	if contains(p.comparison().Outdated, broker) {
+		return p.LastUncleanEpoch - 1
+	}
+	return p.LeaderEpoch
 }
 
 // AwaitsLogEnd reports whether the controller needs the LogEnd of the broker's replica.
@@ -190,7 +218,7 @@ func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 	x.Unclean = c.uncleanCause(leader)
 	x.Intact = c.intact()
 	if dirty {
-		x = Comparison{PassedOver: c.replicas, AtRisk: c.replicas}
+		x = Comparison{PassedOver: c.replicas, AtRisk: c.replicas, Outdated: c.replicas}
 	}
 	if c.was.Comparison == nil && x.equal(Comparison{}) {
 		return nil
@@ -214,6 +242,7 @@ func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 	x.RefusesProducers = x.RefusesProducers && overlap(x.Pending, c.elr)
 	x.PassedOver = pick(c.replicas, func(id int32) bool { return contains(x.PassedOver, id) && !contains(c.isr, id) })
 	x.AtRisk = pick(x.PassedOver, func(id int32) bool { return contains(x.AtRisk, id) })
+	x.Outdated = pick(x.PassedOver, func(id int32) bool { return contains(x.Outdated, id) && c.im.Level() >= outdatedLevel })
 	if len(c.isr) >= c.minISR() || len(c.was.ISR) >= c.was.MinISR(c.rules.MinISR) {
 		x.UncountedFrom = 0
 	}

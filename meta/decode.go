@@ -113,6 +113,8 @@ func (d *decoder) record(k kind, version byte) Record {
 		return UnregisterBrokerRecord{ID: d.int32(), Epoch: d.int64()}
 	case kindDurable:
 		return DurableRecord{Since: d.int64()}
+	case kindTopicDurable:
+		return TopicDurableRecord{d.uuid(), d.int64()}
 	case kindNode:
 		return NodeRecord{Node{ID: d.int32(), Raft: uint64(d.int64()), Directory: d.uuid(), Host: d.string(), Port: int(d.int32()), Votes: d.flag()}}
 	case kindRemoveNode:

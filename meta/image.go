@@ -41,8 +41,8 @@ type Image struct {
 	grants         sorted[grant, struct{}] // the ACLs of the field acls that allow, by principal
 	quotas         sorted[QuotaEntity, map[string]float64]
 	nextProducerID int64
-	// durableSince is the offset of the last DurableRecord. All topics that are durable now have
-	// been durable since that offset or longer.
+	// durableSince is the offset of the last DurableRecord. It is a lower limit for the value of
+	// each topic, because that record does not say which topics have switched to fsync.
 	durableSince int64
 	partitions   int                               // number of partitions of all topics
 	scram        sorted[string, []ScramCredential] // credentials by user
@@ -70,6 +70,8 @@ type Topic struct {
 	Partitions []Partition // partitions by partition number
 	// Copy is nil unless a cluster link has created the topic.
 	Copy *TopicCopy `json:",omitempty"`
+
+	durableSince int64 // offset of its last TopicDurableRecord, or 0
 }
 
 // Partition is the state of one partition. It is immutable. Partitions with the same replicas share

@@ -21,7 +21,7 @@ import "github.com/millrace/millrace/wire"
 //	9  several replication streams between two nodes, the missed offsets of cluster links
 //	10 commits without the flush of one replica, the log starts of followers
 //	11 the list of replicas that have left the ISR intact
-//	12 the point from which each topic has been durable
+//	12 the switch to fsync of each topic, the list of replicas that have missed an unclean election
 //
 // Level 11 is that of release 0.9.0, and is frozen like the levels before it. New records and new
 // frames between nodes belong to level 12.

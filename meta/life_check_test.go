@@ -244,7 +244,7 @@ func (l *life) checkRecords(id partitionID, p *Partition, of TopicRules) {
 	committed := l.committed[id]
 	for _, m := range slices.Concat(p.ISR, p.ELR) {
 		n := l.nodes[m-1]
-		if n.damage == noDisk || (n.damage == tail && !(of.Fsync && l.im.Broker(m).Epoch > l.im.durableSince)) {
+		if n.damage == noDisk || (n.damage == tail && !(of.Fsync && l.im.Broker(m).Epoch > max(l.im.durableSince, l.im.TopicByID(id.topic).durableSince))) {
 			continue // the controller will receive the report before that node may lead
 		}
 		if have := common(n.logs[id], committed); have < len(committed) {

@@ -25,7 +25,7 @@ type LogEnd struct {
 	// LostEnd is true if the replica knows that it may lack records which it has acknowledged.
 	LostEnd bool `json:",omitempty"`
 	// CommittedTo is the last high watermark that a log stored before it became unreadable or lost its end.
-	// A suspect also reports one that was ahead of its flush.
+	// A log that a recovery has found shorter than its stored high watermark reports that, too.
 	CommittedTo int64 `json:",omitempty"`
 	// LastKnownEnd is the end that an unreadable log has had. It is -1 if its disk has failed, because the
 	// files may then be whole.
@@ -164,6 +164,9 @@ func (e *LogEnds) compare(c *change, b *ballot) bool {
 	v := b.decide()
 	switch {
 	case v.leader == nil:
+		if v.reason == WitnessMayBeLate && c.minISR() == 1 { // these suspects were never late: see unheard.go
+			v.reason = NoEligibleReplica
+		}
 		e.waits = append(e.waits, ElectionWait{c.topic.ID, c.number, v.reason, v.awaited, v.isLimited})
 	case v.unclean:
 		c.uncleanWinner = v.leader

@@ -77,6 +77,8 @@ func Describe(r Record) string {
 			return fmt.Sprintf("durable since=%d", r.Since)
 		}
 		return "durable"
+	case TopicDurableRecord:
+		return r.text()
 	case ControllerRegistrationRecord:
 		return fmt.Sprintf("register %s", &r.Controller)
 	case UnregisterControllerRecord:
@@ -179,6 +181,9 @@ func (im *Image) String() string {
 	})
 	im.EachTopic(func(t *Topic) bool {
 		fmt.Fprintf(&b, "topic %s id=%s%s\n", t.Name, t.ID, settings(t.Config))
+		if t.durableSince > 0 {
+			fmt.Fprintf(&b, "  durable since %d\n", t.durableSince)
+		}
 		for i := range t.Partitions {
 			fmt.Fprintf(&b, "  %d %s\n", i, t.Partitions[i])
 		}

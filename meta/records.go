@@ -95,7 +95,8 @@ type TailLostRecord struct {
 }
 
 // DurableRecord states that topics have become durable. Records that they acknowledge from here on
-// are synced. Earlier acknowledged records may not be.
+// are synced. Earlier acknowledged records may not be. From level 12 on, TopicDurableRecord takes
+// its place.
 type DurableRecord struct {
 	Since int64 // offset of the change; 0 stands for the offset of this record
 }

@@ -102,8 +102,7 @@ func BrokerRegistration(im *Image, s *Sessions, r *Registration, now int64, rule
 	b.Epoch = 0
 	b.Fenced = true
 	b.ShutdownOffset = 0
-	alive := func(id int32) bool { return im.Broker(id) != nil && s.live(im.Broker(id), now) }
-	return slices.Concat(first, changesOnReturn(im, was, r, rules, alive), []Record{BrokerRegistrationRecord{b}}), nil
+	return slices.Concat(first, changesOnReturn(im, s, r, now, rules), []Record{BrokerRegistrationRecord{b}}), nil
 }
 
 // CheckNoOtherProcess returns an error if the broker with that id runs in another incarnation. A copy
@@ -163,8 +162,9 @@ func checkDirectories(im *Image, b *Broker) error {
 // A replica that was allowed to flush late stays eligible after a crash, but as a suspect.
 //
 // If the directory of a replica is unknown, all directories of the broker must still be there.
-func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules, alive func(id int32) bool) []Record {
-	b := &r.Broker
+func changesOnReturn(im *Image, s *Sessions, r *Registration, now int64, rules *Rules) []Record {
+	b, was := &r.Broker, im.Broker(r.Broker.ID)
+	alive := func(id int32) bool { return im.Broker(id) != nil && s.live(im.Broker(id), now) }
 	same := was != nil && r.PreviousEpoch == was.Epoch
 	gone := func(dir wire.UUID) bool { return !slices.Contains(b.Directories, dir) }
 	someGone := was != nil && slices.ContainsFunc(was.Directories, gone)
@@ -186,13 +186,14 @@ func changesOnReturn(im *Image, was *Broker, r *Registration, rules *Rules, aliv
 			}
 		}
 		doubted := r.Copied && len(minus(c.was.ISR, b.ID))+len(minus(c.was.ELR, b.ID)) > 0
-		if c.wiped || !same || doubted || (!r.Intact && !(c.rules.Fsync && was.Epoch > im.durableSince)) {
+		if c.wiped || !same || doubted || (!r.Intact && !c.wasDurableDuring(was)) {
 			c.lost = b.ID
 		}
 		if c.lost == b.ID || r.Copied {
 			c.forgot = b.ID
 		}
 		c.doubtRestarted(b.ID, alive)
+		c.keepEligible([]int32{b.ID}, s)
 		if !r.StoppedCleanly {
 			c.suspectCrashed(b.ID)
 		}

@@ -17,9 +17,7 @@ const (
 // outside the ISR. They are then no longer eligible. Kafka forgets them after every change of the
 // setting.
 //
-// If a topic becomes durable, a power cut no longer takes records that replicas acknowledge from
-// then on. It may still take records acknowledged earlier. So the image remembers the offset of
-// that change, and compares it with the registration of a broker that returns after a power cut.
+// If a topic switches to fsync, the image remembers the offset of that change (see durable.go).
 func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	if !slices.ContainsFunc(settings, changesMinISROrDurability) {
 		return nil
@@ -29,10 +27,12 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 		return nil
 	}
 	before, after := rules.topics(im), rules.topics(next)
-	durable := false
+	var switched []*Topic
 	for _, t := range affectedTopics(im, settings) {
 		is := after(next.TopicByID(t.ID))
-		durable = durable || (is.Fsync && !before(t).Fsync)
+		if is.Fsync && !before(t).Fsync {
+			switched = append(switched, t)
+		}
 		for i := range t.Partitions {
 			if len(t.Partitions[i].ELR) == 0 && t.Partitions[i].Comparison == nil {
 				continue
@@ -42,10 +42,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 			}
 		}
 	}
-	if durable {
-		rs = append(rs, DurableRecord{})
-	}
-	return rs
+	return append(rs, durableRecords(im, switched)...)
 }
 
 // affectedTopics returns the topics whose rules the settings may change, ordered by name.

@@ -25,7 +25,7 @@ type sharedSilence struct {
 	firstReturn int64
 }
 
-// AllExpired returns the brokers that should be fenced now, with one call of FenceBrokers. Unlike
+// AllExpired returns the brokers that should be fenced now, with one call of Fence. Unlike
 // Expired, it extends the sessions to 9 s when most brokers go silent at once.
 func (s *Sessions) AllExpired(im *Image, now int64) (expired []*Broker) {
 	s.excuseOwnPause(now)
@@ -86,6 +86,16 @@ func (s *Sessions) noteSharedSilence(im *Image, now int64) {
 // FenceBrokers fences several brokers in one decision, so that none of them inherits the leaderships
 // of another. It skips those that are fenced or have registered again.
 func FenceBrokers(im *Image, brokers []*Broker, rules *Rules) []Record {
+	return fenceBrokers(im, brokers, rules, func(*change, []int32) {})
+}
+
+// Fence is FenceBrokers for a controller that knows which other brokers it has heard. After a crash
+// of all nodes it keeps the members of an ISR eligible, also with min.insync.replicas=1.
+func (s *Sessions) Fence(im *Image, brokers []*Broker, rules *Rules) []Record {
+	return fenceBrokers(im, brokers, rules, func(c *change, ids []int32) { c.keepEligible(ids, s) })
+}
+
+func fenceBrokers(im *Image, brokers []*Broker, rules *Rules, adjust func(c *change, ids []int32)) []Record {
 	var ids []int32
 	var fences []Record
 	for _, was := range brokers {
@@ -99,9 +109,13 @@ func FenceBrokers(im *Image, brokers []*Broker, rules *Rules) []Record {
 	}
 	fenced := func(id int32) bool { return contains(ids, id) }
 	mayLead := func(id int32) bool { return !fenced(id) && im.active(id) }
-	rs := im.sweep(rules, noLimit, func(p *Partition) bool { return slices.ContainsFunc(p.ISR, fenced) }, func(c *change) {
+	concerns := func(p *Partition) bool {
+		return overlap(p.ISR, ids) || (len(p.ISR) == 0 && len(p.comparison().Suspects) > 0 && overlap(p.ELR, ids))
+	}
+	rs := im.sweep(rules, noLimit, concerns, func(c *change) {
 		c.isr = minus(c.isr, ids...)
 		c.mayLead = mayLead
+		adjust(c, ids)
 	})
 	return append(rs, fences...)
 }

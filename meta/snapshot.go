@@ -96,6 +96,9 @@ func (im *Image) eachRecord(f func(Record)) {
 		for i := range t.Partitions {
 			f(PartitionRecord{t.ID, int32(i), t.Partitions[i]})
 		}
+		if t.durableSince > 0 {
+			f(TopicDurableRecord{t.ID, t.durableSince})
+		}
 		return true
 	})
 	im.EachACL(func(a *ACL) bool {

@@ -229,7 +229,9 @@ func (c *Controller) initialDefaults(initialVoters []meta.Node) (rs []meta.Recor
 func (c *Controller) fence(why string, brokers ...*meta.Broker) {
 	var records []meta.Record // There are none if an earlier proposal has fenced the brokers.
 	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
-		records = meta.FenceBrokers(im, brokers, c.Rules())
+		c.sessions.Lock()
+		defer c.sessions.Unlock()
+		records = c.sessions.Fence(im, brokers, c.Rules())
 		return records, nil
 	}, func(_ *meta.Image, err error) {
 		for _, r := range records {

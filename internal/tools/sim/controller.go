@@ -273,7 +273,7 @@ func (c *controller) fenceAll(brokers ...*meta.Broker) {
 	for _, b := range brokers {
 		what = append(what, fmt.Sprintf("broker %d is fenced", b.ID))
 	}
-	c.commit(strings.Join(what, ", "), meta.FenceBrokers(c.newest(), brokers, &c.rules)...)
+	c.commit(strings.Join(what, ", "), c.sessions.Fence(c.newest(), brokers, &c.rules)...)
 }
 
 func (c *controller) gone() (id int32, ok bool) {
