@@ -171,6 +171,7 @@ func (s *shape) image() (*meta.Image, error) {
 	for _, r := range old.Records() {
 		switch r := r.(type) {
 		case meta.ClusterRecord, meta.ProducerIDsRecord, meta.BrokerRegistrationRecord, meta.ControllerRegistrationRecord, meta.NodeRecord, meta.DurableRecord:
+		case meta.TopicDurableRecord: // its offset is one of the old metadata log
 		case meta.ForwardedRecord: // no process of the restored cluster repeats these requests
 		case meta.Demotion: // the restored cluster has other nodes
 		case meta.RemoteListRecord, meta.BucketMarkRecord: // withLists adds those that the backup needs
