@@ -352,9 +352,9 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
-	if committedTo, found := l.files.dir.lostEnds.take(l.files.replicaID()); found {
-		l.files.removeLostEndMarker(committedTo)
-	}
+	_, lostName := l.files.dir.lostEnds.take(l.files.replicaID())
+	_, loweredName := l.files.dir.lowered.take(l.files.replicaID())
+	l.files.dir.removeMarkers(lostName, loweredName)
 	keep := l.mu.keepsFiles()
 	if keep {
 		// The journal and the buffers forget the log. After a failure the files stay as they are.

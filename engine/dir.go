@@ -69,7 +69,7 @@ type Dir struct {
 	cleaned           cleanOffsets
 	space             space
 	losses            lossFile
-	lostEnds          lostEnds
+	lostEnds, lowered endMarkers
 	kept              keptList
 	journal           *journal.Journal[*Log, taken]
 	journalFiles      journal.Dir

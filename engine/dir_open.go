@@ -45,6 +45,7 @@ func OpenDir(o DirOptions) (*Dir, error) {
 		return nil, fmt.Errorf("log directory %s: %w", o.Path, err)
 	}
 	d := &Dir{o: o, fs: o.FS, lock: lock}
+	d.lostEnds.format, d.lowered.format = lostEndFormat, loweredFormat
 	if o.ReserveBytes > 0 {
 		d.fs = renamingFS{o.FS, d}
 	}
@@ -186,6 +187,7 @@ func (d *Dir) addEntry(e fs.DirEntry) {
 	link := vfs.IsLink(e)
 	if !e.IsDir() && !link {
 		d.lostEnds.addFile(name)
+		d.lowered.addFile(name)
 	} else if strings.HasSuffix(name, strayDirSuffix) {
 		d.readKeptNote(name)
 	}

@@ -317,7 +317,10 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.checkEpochsOfMissing()
 	r.LogStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.Durable, r.Written = min(l.offsets.syncedTo.Load(), end), end
-	lowered := l.lowerHighWatermark(end)
+	lowered, err := l.lowerHighWatermark(end)
+	if err != nil {
+		return err
+	}
 	r.DropTail()
 	if gaps {
 		r.SetTail(end)

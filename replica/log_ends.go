@@ -52,9 +52,20 @@ func (t *Table) noteComparison(p *Partition, m *meta.Partition) {
 // noteInSync ends the doubts about a log whose replica is in the ISR. It runs before the replica takes
 // its role, so a new leader has appended nothing yet. The caller holds mu.
 func (t *Table) noteInSync(p *Partition, m *meta.Partition) {
-	if slices.Contains(m.ISR, t.o.NodeID) {
+	epoch, found := t.epochsBeforeLoss[p]
+	if !found {
+		epoch = m.EpochBeforeLoss(t.o.NodeID)
+	}
+	switch {
+	case slices.Contains(m.ISR, t.o.NodeID):
 		p.wasInSync = true
-		p.Log().ClearLostEnd()
+		p.Log().ClearLostEndAfter(epoch)
+		delete(t.epochsBeforeLoss, p)
+	case !p.wasInSync:
+		if t.epochsBeforeLoss == nil {
+			t.epochsBeforeLoss = map[*Partition]int32{}
+		}
+		t.epochsBeforeLoss[p] = epoch
 	}
 }
 
@@ -101,9 +112,7 @@ func (p *Partition) logEnd(im *meta.Image) (end meta.LogEnd, ok bool) {
 		})
 	}
 	end.CommittedTo, end.LostEnd = p.Log().LostEnd()
-	if slices.Contains(m.Comparison.Suspects, p.table.o.NodeID) {
-		end.CommittedTo = max(end.CommittedTo, p.Log().LoweredFrom())
-	}
+	end.CommittedTo = max(end.CommittedTo, p.Log().LoweredFrom())
 	if err != nil {
 		end = meta.LogEnd{Unreadable: true, CommittedTo: max(end.CommittedTo, p.Log().HighWatermark()), LastKnownEnd: -1}
 		if p.Log().Damaged() {

@@ -112,6 +112,10 @@ type Table struct {
 
 	compared []*Partition // partitions that may have a meta.Comparison; guarded by mu
 	compares atomic.Bool  // compared is not empty
+
+	// epochsBeforeLoss has meta.Partition.EpochBeforeLoss as of the registration, for the replicas
+	// that have not been in sync since. It is guarded by mu.
+	epochsBeforeLoss map[*Partition]int32
 }
 
 // shards is the number of maps that hold the topics. A change copies one map, so that creating a
@@ -535,6 +539,7 @@ func (t *Table) unlist(p *Partition) {
 		p.listed = false
 		t.unlisted++
 	}
+	delete(t.epochsBeforeLoss, p)
 	t.gone.add(p)
 }
 

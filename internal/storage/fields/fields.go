@@ -96,7 +96,8 @@ func KindOf(path string) Kind {
 	switch {
 	case strings.HasPrefix(name, "millrace-secure-"):
 		return Secret
-	case strings.HasPrefix(name, "millrace-reserve-"), strings.HasPrefix(name, "millrace-needed-"), strings.HasPrefix(name, "millrace-lost-end-"):
+	case strings.HasPrefix(name, "millrace-reserve-"), strings.HasPrefix(name, "millrace-needed-"), strings.HasPrefix(name, "millrace-lost-end-"),
+		strings.HasPrefix(name, "millrace-lowered-"):
 		return Space
 	case strings.HasSuffix(name, "-offset-checkpoint"):
 		return Text

@@ -132,7 +132,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"false"},
 	{"late: a recovery lowers the high watermark", "engine TestARecoveryLowersAHighWatermarkAboveTheEnd", "engine/open.go",
 		"l.lowerHighWatermark(end)",
-		"false"},
+		"false, error(nil)"},
 	{"fillers: a new copy of a backup takes none in place of records", "test/losses TestCluster -story ^restored-and-lost$", "internal/tools/backup/fillers.go",
 		"if !s.mustKeep(r.earlier, b) {",
 		"if true {"},

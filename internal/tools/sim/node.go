@@ -231,8 +231,8 @@ func (n *node) leads() (epoch int32, ok bool) {
 // view returns the partition in the broker's image.
 func (n *node) view() *meta.Partition { return n.known.TopicByName(topicName).Partition(0) }
 
-// alarm reports an error in a broker's log as a violation. Apart from failures of the disk, no
-// fault here should need a human.
+// alarm reports an error in a broker's log as a violation. Apart from failures of the disk and
+// the loss in an unclean election, no fault here should need a human.
 type alarm struct{ n *node }
 
 func (a *alarm) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelError }
@@ -242,6 +242,10 @@ func (a *alarm) Handle(_ context.Context, r slog.Record) error {
 	text := r.Message
 	r.Attrs(func(x slog.Attr) bool { text += " " + x.String(); return true })
 	if a.n.tier != nil && a.n.tier.metDeleted && strings.Contains(text, objstore.ErrNotFound.Error()) {
+		a.n.w.tell("broker %d says: %s", a.n.id, text)
+		return nil
+	}
+	if a.n.w.check.unclean && strings.HasPrefix(text, "the partition continues without committed records") {
 		a.n.w.tell("broker %d says: %s", a.n.id, text)
 		return nil
 	}
