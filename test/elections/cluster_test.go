@@ -1,8 +1,8 @@
 // Package elections drives the real controller through histories of one partition, and checks the
 // guarantees that depend on its elections. The replicas are a model: a log is a list of record numbers.
 //
-// The tests use only those names of package meta that release 0.8.0 has, so that they also run against
-// the controller of that release (release_test.go).
+// The tests use only those names of package meta that release 0.9.0 has, so that they also run
+// against the controller of that release (release_test.go).
 package elections
 
 import (
@@ -21,13 +21,20 @@ const mostNodes = 6
 
 var topicID = wire.UUID{1}
 
+// isRelease is true in the source of release 0.9.0. The model then has the replicas of that
+// release, too.
+const isRelease = meta.NewestLevel < 12
+
+const durability = "millrace.durability"
+
 // node is a broker with its replica.
 type node struct {
 	runs       bool
 	recovering bool // it has registered, but its log is not open yet
 	crashed    bool // it has not registered since a crash
-	// The next registration shows a new directory or a power cut outside fsync mode.
+	// The next registration shows a new directory or a power cut.
 	wiped, lostPageCache bool
+	unsynced             bool // it has run outside fsync mode since its start
 	harmed               bool // it has had the fault, and has not been in the ISR since
 
 	log      []int
@@ -39,6 +46,9 @@ type node struct {
 	highWatermark, stored, loweredFrom int
 	lostEnd                            bool
 	committedTo                        int
+	// knownEpoch is the last leader epoch that cannot have replaced records which this replica has
+	// lost.
+	knownEpoch int32
 
 	// The leader's view of this follower in the present leader epoch. It is -1 before the first response.
 	ackedLog, ackedFlush int
@@ -66,7 +76,9 @@ type cluster struct {
 func newCluster(s setup, story *[]string) *cluster {
 	c := &cluster{setup: s, im: meta.Empty(), sessions: meta.NewSessions(1<<40, 0), ends: meta.NewLogEnds(patience), leaderEpoch: -1}
 	c.rules.Topics = func(*meta.Image) func(*meta.Topic) meta.TopicRules {
-		return func(*meta.Topic) meta.TopicRules { return meta.TopicRules{MinISR: s.minISR, Fsync: s.mode != cached} }
+		return func(t *meta.Topic) meta.TopicRules {
+			return meta.TopicRules{MinISR: s.minISR, Fsync: t.Config[durability] != "os"}
+		}
 	}
 	c.decided(append(meta.Bootstrap("c"), meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: min(s.level, meta.NewestLevel)}), nil)
 	for _, id := range c.ids() {
@@ -78,8 +90,26 @@ func newCluster(s setup, story *[]string) *cluster {
 		meta.TopicRecord{Name: "t", ID: topicID},
 		meta.PartitionRecord{TopicID: topicID, Partition: meta.Partition{Replicas: all, ISR: all, Leader: 1}},
 	}, nil)
+	if s.mode == cached {
+		c.setDurability("t", "os")
+	}
 	c.tick()
 	return c
+}
+
+func (c *cluster) setDurability(topic, value string) {
+	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: topic}, Changes: []meta.ConfigChange{{Name: durability, Value: value}}}
+	rs, _ := meta.AlterConfigs(c.im, []meta.ResourceChange{change}, 1, &c.rules)
+	c.decided(rs, nil)
+}
+
+// switchOtherTopic creates a topic, takes it to os and back to fsync, and deletes it.
+func (c *cluster) switchOtherTopic() {
+	id := wire.UUID{2}
+	c.decided([]meta.Record{meta.TopicRecord{Name: "other", ID: id}}, nil)
+	c.setDurability("other", "os")
+	c.setDurability("other", "fsync")
+	c.decided([]meta.Record{meta.RemoveTopicRecord{ID: id}}, nil)
 }
 
 var allIDs = []int32{1, 2, 3, 4, 5, 6}
@@ -152,14 +182,31 @@ func (c *cluster) decided(rs []meta.Record, err error) {
 			c.noteInSync(n)
 		}
 	}
-	c.Finding = c.Finding || p.LastUncleanEpoch > 0
+	c.noteLoneCandidate()
 	if p.Leader > 0 && c.nodes[p.Leader].runs && c.lackedBy(c.nodes[p.Leader].log) > 0 {
 		c.ShortLeader = true
 	}
 }
 
+// noteLoneCandidate notes that the controller relies on the harmed replica alone.
+func (c *cluster) noteLoneCandidate() {
+	p := c.partition()
+	if candidates := slices.Concat(p.ISR, p.ELR); len(candidates) == 1 && c.nodes[candidates[0]].harmed && c.minISR == 1 {
+		c.LoneCandidate = true
+	}
+}
+
+// noteInSync raises the alarm for a lost end, as package engine does.
 func (c *cluster) noteInSync(n *node) {
-	c.Finding = c.Finding || (n.lostEnd && n.committedTo > len(n.log))
+	committedTo, end := n.committedTo, len(n.log)
+	if !isRelease && c.mode != cached {
+		committedTo = max(committedTo, n.loweredFrom)
+	}
+	for !isRelease && committedTo > 0 && end > 0 && c.epochOf[n.log[end-1]] > n.knownEpoch {
+		end--
+	}
+	c.Alarm = c.Alarm || committedTo > end
+	c.Finding = c.Finding || c.Alarm
 	n.lostEnd = false
 	n.committedTo, n.loweredFrom = 0, 0
 	n.harmed = n.harmed && (n.damagedTo > 0 || c.lackedBy(n.log) > 0)
@@ -179,19 +226,32 @@ func (c *cluster) lackedBy(log []int) (lacked int) {
 func (c *cluster) start(id int32) {
 	if n := &c.nodes[id]; !n.runs {
 		n.runs = true
-		n.loweredFrom = 0
+		n.unsynced = c.mode == cached
+		if isRelease {
+			n.loweredFrom = 0
+		}
 		if n.stored > len(n.log) {
-			n.loweredFrom, n.stored = n.stored, len(n.log)
+			n.loweredFrom, n.stored = max(n.loweredFrom, n.stored), len(n.log)
 		}
 		n.highWatermark = n.stored
+		if c.im.TopicCount() > 0 {
+			n.knownEpoch = c.epochBeforeLoss(id)
+		}
 		c.register(id)
 	}
-	if b := c.im.Broker(id); b.Fenced {
-		h := &meta.Heartbeat{Broker: id, Epoch: b.Epoch, Offset: c.im.Index()}
-		c.sessions.Touch(c.im, h, c.now)
+	h := &meta.Heartbeat{Broker: id, Epoch: c.im.Broker(id).Epoch, Offset: c.im.Index()}
+	c.sessions.Touch(c.im, h, c.now)
+	if c.im.Broker(id).Fenced {
 		rs, _, err := meta.BrokerHeartbeat(c.im, c.sessions, h, &c.rules)
 		c.decided(rs, err)
 	}
+}
+
+func (c *cluster) epochBeforeLoss(id int32) int32 {
+	if p, ok := any(c.partition()).(interface{ EpochBeforeLoss(int32) int32 }); ok {
+		return p.EpochBeforeLoss(id)
+	}
+	return 0
 }
 
 func (c *cluster) register(id int32) {
@@ -207,7 +267,8 @@ func (c *cluster) register(id int32) {
 	c.decided(meta.BrokerRegistration(c.im, c.sessions, r, c.now, &c.rules))
 }
 
-// end ends a node without a decision of the controller. Outside fsync mode the page cache survives.
+// end ends a node without a decision of the controller.
+// A power cut takes the last record of a node that has run outside fsync mode.
 func (c *cluster) end(id int32, cleanly bool) {
 	n := &c.nodes[id]
 	if !n.runs {
@@ -219,6 +280,12 @@ func (c *cluster) end(id int32, cleanly bool) {
 	if cleanly || c.mode == cached {
 		n.flushed = len(n.log)
 	}
+	n.lostPageCache = c.powerFails && !cleanly
+	if n.lostPageCache && n.unsynced {
+		n.flushed = max(0, n.flushed-1)
+		c.LostUnsynced = true
+	}
+	n.unsynced = n.unsynced && !cleanly
 	n.runs, n.recovering = false, false
 	n.crashed = !cleanly
 	n.log = n.log[:n.flushed]
@@ -226,7 +293,13 @@ func (c *cluster) end(id int32, cleanly bool) {
 }
 
 func (c *cluster) fence(id int32) {
-	c.decided(meta.FenceBroker(c.im, id, c.im.Broker(id).Epoch, &c.rules))
+	fence := meta.FenceBrokers
+	if s, ok := any(c.sessions).(interface {
+		Fence(*meta.Image, []*meta.Broker, *meta.Rules) []meta.Record
+	}); ok {
+		fence = s.Fence
+	}
+	c.decided(fence(c.im, []*meta.Broker{c.im.Broker(id)}, &c.rules), nil)
 }
 
 // report sends the description of a log, as package replica does.
@@ -240,7 +313,7 @@ func (c *cluster) report(id int32) {
 	if n.damagedTo > 0 {
 		end.StoredTo = -1
 	}
-	if slices.Contains(p.Comparison.Suspects, id) {
+	if !isRelease || slices.Contains(p.Comparison.Suspects, id) {
 		end.CommittedTo = max(end.CommittedTo, int64(n.loweredFrom))
 	}
 	for offset, record := range slices.Backward(n.log) {

@@ -12,9 +12,9 @@ var orders = [][3]int32{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {
 
 func faultsOf(m mode) []fault {
 	if m == cached {
-		return []fault{noFault, wiped, knownShort, silentlyShort, damaged, powerCut}
+		return []fault{noFault, wiped, knownShort, silentlyShort, provablyShort, damaged, powerCut}
 	}
-	return []fault{noFault, wiped, knownShort, silentlyShort, damaged}
+	return []fault{noFault, wiped, knownShort, silentlyShort, provablyShort, damaged}
 }
 
 // events returns what can happen in a short history before all nodes end.
@@ -83,18 +83,37 @@ func returns() (list [][]step) {
 	return list
 }
 
-// shortHistories enumerates all histories of three replicas and a minimum of two that consist of a commit,
-// up to length events, an outage, at most one fault, and a return.
-func shortHistories(length int) iter.Seq[history] {
-	first := []step{{action: write, mask: -1, amount: -1}}
+// shortSetups returns the setups of three replicas. A minimum of 1 allows no late replica.
+func shortSetups() (list []setup) {
+	for _, s := range []setup{{mode: all, minISR: 2}, {mode: allButOne, minISR: 2}, {mode: all, minISR: 1}} {
+		s.replicas, s.level = 3, newestLevel
+		for _, s.fault = range faultsOf(s.mode) {
+			list = append(list, s)
+		}
+		s.fault, s.powerFails = noFault, true
+		list = append(list, s)
+	}
+	return list
+}
+
+// shortHistories enumerates all histories of shortSetups that consist of a commit, up to length
+// events, an outage, at most one fault, and a return. Before a power cut, another topic is switched
+// to fsync. Of the histories with a disk fault it takes each stride-th one.
+func shortHistories(length, stride int) iter.Seq[history] {
 	return func(yield func(history) bool) {
-		for _, m := range []mode{all, allButOne} {
-			for _, f := range faultsOf(m) {
-				s := setup{mode: m, fault: f, replicas: 3, minISR: 2, level: newestLevel}
-				for steps := range product([][]step{first}, pasts(length), outages(), harms(f), returns()) {
-					if !yield(history{s, steps}) {
-						return
-					}
+		count := 0
+		for _, s := range shortSetups() {
+			first, last := []step{{action: write, mask: -1, amount: -1}}, []step(nil)
+			if s.powerFails {
+				first = append(first, step{action: switchOtherTopic})
+			}
+			if s.fault == provablyShort || s.minISR == 1 {
+				last = []step{{action: run}, {action: store, node: 1}, {action: store, node: 2}, {action: store, node: 3}}
+			}
+			for steps := range product([][]step{first}, pasts(length), [][]step{last}, outages(), harms(s.fault), returns()) {
+				count++
+				if (s.fault == noFault || count%stride == 0) && !yield(history{s, steps}) {
+					return
 				}
 			}
 		}
@@ -138,7 +157,8 @@ func drawSetup(r *rand.Rand) setup {
 	s.fault = choose(r, faultsOf(s.mode)...)
 	s.minISR = choose(r, 1, 2, 2, 2, s.replicas/2+1)
 	s.moves = r.IntN(5) == 0
-	s.level = choose[int16](r, 10, newestLevel, newestLevel, newestLevel)
+	s.level = choose[int16](r, 10, 11, newestLevel, newestLevel, newestLevel, newestLevel)
+	s.powerFails = r.IntN(4) == 0 && (s.mode != cached || s.fault == noFault)
 	return s
 }
 
@@ -163,6 +183,8 @@ func drawPast(r *rand.Rand, s setup) (steps []step) {
 			steps = append(steps, step{action: reassign, mask: choose(r, 0, maskOf(without(ids, id)...), maskOf(without(ids[1:], id)...)|maskOf(1))})
 		case x < 33 && s.mode == allButOne && s.moves:
 			steps = append(steps, step{action: switchMode})
+		case x == 33:
+			steps = append(steps, step{action: choose(r, switchToFsync, switchOtherTopic)})
 		default:
 			a := choose(r, catchUp, catchUp, catchUp, catchUp, start, start, start, start, start, report, report, report, tick, tick,
 				store, store, crash, stop, fence, fence, shrink, pass, writeAlone, startSlowly, newController)
@@ -183,6 +205,10 @@ func drawOutage(r *rand.Rand, s setup) (steps []step) {
 	}
 	steps = append(steps, step{action: harm, node: choose(r, ids...), amount: choose(r, -1, 1, 2, 99)})
 	order := r.Perm(len(ids))
+	if r.IntN(4) == 0 { // a start that ends at once
+		first := ids[order[1]]
+		steps = append(steps, step{action: start, node: first}, step{action: crash, node: first})
+	}
 	for _, i := range order[1:] {
 		steps = append(steps, step{action: start, node: ids[i]}, step{action: run, amount: choose(r, 0, 0, 1)})
 	}

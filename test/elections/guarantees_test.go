@@ -22,22 +22,39 @@ var guarantees = []guarantee{
 		return h.fault == noFault && (o.Lost > 0 || o.ShortLeader)
 	}},
 	{"a fault that its node knows loses nothing", func(h history, o outcome) bool {
-		return h.minISR >= 2 && h.fault != silentlyShort && (o.Lost > 0 || o.ShortLeader)
+		return !h.goesUnnoticed(o) && !o.SoleCopy && (o.Lost > 0 || o.ShortLeader)
 	}},
 	{"an unnoticed fault loses nothing if the others return in time", func(h history, o outcome) bool {
 		inTime := o.Away < 1 || (o.Away < 3 && !o.MayBeLate)
-		return h.minISR >= 2 && inTime && o.Lost > 0
+		return inTime && !o.SoleCopy && !o.LoneCandidate && o.Lost > 0
 	}},
 	{"two intact nodes of three go on", func(h history, o outcome) bool {
-		isCovered := h.mode != cached && h.replicas == 3 && h.minISR == 2 && !h.moves && (h.level > 10 || h.mode == all)
-		return isCovered && o.TwoIntact && o.Lost == 0 && o.Waited > longestWait
+		isCovered := h.replicas == 3 && !h.moves && (h.level > 10 || h.mode != allButOne) && !h.distrustsPowerCut(o)
+		return isCovered && o.TwoIntact && !o.SmallISR && o.Lost == 0 && o.Waited > longestWait
 	}},
 	{"all nodes together go on", func(h history, o outcome) bool {
-		return o.Offline && (h.fault == noFault || (h.minISR >= 2 && !o.Finding))
+		return o.Offline && !h.distrustsPowerCut(o) && (h.fault == noFault || (!o.LoneCandidate && !o.Finding))
 	}},
 	{"a loss under millrace.fsync.replicas=all is reported", func(h history, o outcome) bool {
-		return h.minISR >= 2 && !o.MayBeLate && o.Lost > 0 && !o.Finding
+		return !o.MayBeLate && !o.LoneCandidate && o.Lost > 0 && !o.Finding
 	}},
+	{"a loss that a stored high watermark proves is reported", func(h history, o outcome) bool {
+		return o.Proven && !o.Stale && h.mode != cached && o.Lost > 0 && !o.Finding
+	}},
+	{"an alarm means a loss", func(h history, o outcome) bool {
+		return o.Alarm && !o.ShortLeader
+	}},
+}
+
+// goesUnnoticed reports whether the harmed node may take its log for complete.
+func (h history) goesUnnoticed(o outcome) bool {
+	return h.fault == silentlyShort || (h.fault == provablyShort && !o.Proven)
+}
+
+// distrustsPowerCut reports whether the controller has to assume that a power cut has taken
+// committed records.
+func (h history) distrustsPowerCut(o outcome) bool {
+	return o.LostUnsynced || (h.powerFails && o.BelowFloor)
 }
 
 // longestWait is the time after which two replicas commit without the third: 25 s.
@@ -58,7 +75,7 @@ type failure struct {
 }
 
 func (f failures) add(rule string, h history) {
-	name := fmt.Sprintf("%s (%v, %v)", rule, h.mode, h.fault)
+	name := fmt.Sprintf("%s (%v, minimum %d, %v)", rule, h.mode, h.minISR, h.fault)
 	if f[name] == nil {
 		f[name] = &failure{shortest: h}
 	}
@@ -90,7 +107,7 @@ func check(t *testing.T, histories iter.Seq[history]) {
 }
 
 func TestShortHistoriesKeepTheGuarantees(t *testing.T) {
-	check(t, shortHistories(effort.Pick(1, 2)))
+	check(t, shortHistories(effort.Pick(1, 2), effort.Pick(5, 1)))
 }
 
 func TestLongHistoriesKeepTheGuarantees(t *testing.T) {

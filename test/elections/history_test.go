@@ -25,12 +25,13 @@ const (
 	wiped               // the node has a new disk or an older copy, and its registration shows that
 	knownShort          // the log has lost its end, and knows that
 	silentlyShort       // the log has lost its end unnoticed
+	provablyShort       // the log has lost its end, but not its stored high watermark
 	damaged             // one record is corrupt
 	powerCut            // outside fsync mode, the page cache is lost
 )
 
 func (f fault) String() string {
-	return [...]string{"no fault", "wiped", "known short", "silently short", "damaged", "power cut"}[f]
+	return [...]string{"no fault", "wiped", "known short", "silently short", "provably short", "damaged", "power cut"}[f]
 }
 
 type setup struct {
@@ -38,6 +39,7 @@ type setup struct {
 	fault            fault
 	replicas, minISR int
 	moves            bool // there is a further node, and the history has reassignments
+	powerFails       bool // each crash is a power cut
 	level            int16
 }
 
@@ -70,11 +72,13 @@ const (
 	goOn
 	reassign // mask has the new replicas, or is 0 for a cancellation
 	switchMode
-	newController
+	switchToFsync
+	switchOtherTopic
+	newController // it has no reports, and has heard no heartbeat
 )
 
 var actionNames = [...]string{"write", "writeAlone", "catchUp", "store", "tick", "shrink", "crash", "stop", "fence", "start", "startSlowly",
-	"report", "harm", "pass", "run", "goOn", "reassign", "switchMode", "newController"}
+	"report", "harm", "pass", "run", "goOn", "reassign", "switchMode", "switchToFsync", "switchOtherTopic", "newController"}
 
 type step struct {
 	action       action
@@ -100,12 +104,29 @@ const never = 32
 type outcome struct {
 	Lost        int  // committed records that the last leader lacks
 	ShortLeader bool // a leader has lacked committed records, if only for a time
-	Finding     bool // cluster health reports a loss
+	// Finding is set if cluster health reports a loss: a halted replica, a kept copy that is at
+	// risk, damage, or the Alarm of a lost end. An unclean election alone is no finding.
+	Finding, Alarm bool
+	// These describe the fault. It has taken the only copy of a committed record, it has left a
+	// stored high watermark that covers all commits, or it has hit the only member of the ISR and
+	// the ELR under a minimum of 1.
+	SoleCopy, Proven, LoneCandidate bool
+	// Stale is set if another replica has an uncommitted record at an offset that the fault has
+	// taken.
+	Stale bool
+	// Logs describes the logs that the fault has met.
+	Logs string
+	// LostUnsynced is set if a power cut has hit a node that had run outside fsync mode since its
+	// start.
+	LostUnsynced bool
+	// BelowFloor is set if a cluster below level 12 has switched another topic to fsync.
+	BelowFloor bool
 	// These describe the step goOn. Waited is the time until a commit, and Leaderless that without a leader.
 	Waited, Leaderless int
 	TwoIntact          bool // two intact nodes ran
-	// NoWitness is set if time has passed without a leader, while the only running member of the ELR knew that it is short.
-	NoWitness bool
+	// SmallISR is set if, with a minimum of 1, the ISR had under three members when the last node
+	// ended.
+	SmallISR bool
 	// Away is the time for which some replica has not served, since all were last in sync.
 	Away      int
 	MayBeLate bool // at a crash one replica was allowed to be late
@@ -167,6 +188,9 @@ func (c *cluster) do(s step) {
 	case shrink:
 		c.shrink(id)
 	case crash, stop:
+		if c.nodes[id].runs && c.count(func(int32) bool { return true }) <= 1 {
+			c.SmallISR = c.minISR == 1 && len(c.partition().ISR) < 3
+		}
 		c.MayBeLate = c.MayBeLate || c.partition().AllowsLate
 		c.end(id, s.action == stop)
 	case fence:
@@ -187,8 +211,16 @@ func (c *cluster) do(s step) {
 		c.reassign(s.mask)
 	case switchMode:
 		c.mode = allButOne - c.mode
+	case switchToFsync:
+		if c.mode == cached {
+			c.mode = all
+			c.setDurability("t", "fsync")
+		}
+	case switchOtherTopic:
+		c.BelowFloor = c.level < 12
+		c.switchOtherTopic()
 	case newController:
-		c.ends = meta.NewLogEnds(patience)
+		c.ends, c.sessions = meta.NewLogEnds(patience), meta.NewSessions(1<<40, c.now)
 	}
 }
 
@@ -209,11 +241,6 @@ func (c *cluster) pass() {
 	c.reportAll()
 	if slices.ContainsFunc(c.partition().Replicas, func(id int32) bool { return !c.serves(id) || c.im.Broker(id).Fenced }) {
 		c.Away++
-	}
-	p := c.partition()
-	isEligible := func(id int32) bool { return slices.Contains(p.ELR, id) && !c.im.Broker(id).Fenced }
-	if p.Leader == meta.NoLeader && c.count(isEligible) == 1 && c.count(func(id int32) bool { return isEligible(id) && c.nodes[id].lostEnd }) == 1 {
-		c.NoWitness = true
 	}
 	c.now += patience
 	c.reportAll()
@@ -271,27 +298,41 @@ func (c *cluster) reassign(mask int) {
 // harm applies the fault of the history. It returns false if that is not possible now.
 func (c *cluster) harm(id int32, amount int) bool {
 	n := &c.nodes[id]
-	if n.runs || c.fault == noFault || len(n.log) == 0 {
+	if n.runs || c.fault == noFault || len(n.log) == 0 || (c.fault == powerCut && !n.unsynced) {
 		return false
 	}
 	n.harmed = true
+	c.noteLoneCandidate()
 	left := n.log[:max(0, len(n.log)-max(amount, 1))]
-	if amount < 0 && c.fault != powerCut && len(n.snapshot) > 0 {
+	if amount < 0 && c.fault != powerCut && c.fault != provablyShort && len(n.snapshot) > 0 {
 		left = n.snapshot
 	}
+	c.SoleCopy = slices.ContainsFunc(n.log[samePrefix(left, n.log):], func(record int) bool {
+		return c.isCommitted[record] && !slices.ContainsFunc(without(c.ids(), id), func(other int32) bool { return slices.Contains(c.nodes[other].log, record) })
+	})
+	for _, other := range c.ids() {
+		log := c.nodes[other].log
+		c.Stale = c.Stale || (len(log) > len(left) && samePrefix(log, n.log) < min(len(log), len(n.log)))
+		c.Logs += fmt.Sprint(log, c.lackedBy(log))
+	}
+	c.Logs += fmt.Sprint(id)
+	c.Proven = (c.fault == knownShort || c.fault == provablyShort) && c.lackedBy(n.log[:min(n.stored, len(n.log))]) == 0
 	switch c.fault {
 	case damaged:
 		n.damagedTo = min(len(left)+1, len(n.log))
 		return true
 	case wiped:
 		n.wiped = true
+		n.loweredFrom = 0
 	case knownShort:
 		n.lostEnd, n.committedTo = true, n.stored
 	case powerCut:
 		n.lostPageCache = true
 	}
 	n.crashed = true
-	n.stored = min(n.stored, samePrefix(left, n.log))
+	if c.fault != provablyShort {
+		n.stored = min(n.stored, samePrefix(left, n.log))
+	}
 	n.log, n.flushed = left, len(left)
 	return true
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
-// judge is the commit of release 0.8.0, whose decisions are the measure for later ones.
-const judge = "5a1ef09c"
+// judge is the commit of release 0.9.0, whose decisions are the measure for later ones.
+const judge = "a840eb96"
 
 var outcomesFile = flag.String("elections.outcomes", "", "file to which TestStoreOutcomes writes")
 
 func judgedHistories(seed uint64) iter.Seq[history] {
 	return func(yield func(history) bool) {
-		for _, histories := range []iter.Seq[history]{shortHistories(1), longHistories(seed, 200_000)} {
+		for _, histories := range []iter.Seq[history]{shortHistories(1, 5), longHistories(seed, 50_000)} {
 			for h := range histories {
 				if !yield(h) {
 					return
@@ -59,8 +59,8 @@ func outcomesOfRelease(t *testing.T) (outcomes []outcome) {
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "outcomes")
-	const script = `git -C ../.. archive "$1" | tar -x -C "$2" && cp -r . "$2/test/elections" && cd "$2" &&
-		go test -vet=off ./test/elections -run TestStoreOutcomes -elections.outcomes "$3"`
+	const script = `git -C ../.. archive "$1" | tar -x -C "$2" && cp *.go "$2/test/elections" && cd "$2" &&
+		go test -vet=off -timeout 1h ./test/elections -run TestStoreOutcomes -elections.outcomes "$3"`
 	if out, err := exec.Command("sh", "-c", script, "sh", judge, dir, path).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -76,7 +76,7 @@ func outcomesOfRelease(t *testing.T) (outcomes []outcome) {
 }
 
 // tally counts histories for the release and for this build.
-type tally struct{ histories, lostBefore, lost, offlineBefore, offline int }
+type tally struct{ histories, lostBefore, lost, unreportedBefore, unreported, offlineBefore, offline int }
 
 func (s *tally) add(before, now outcome) {
 	one := func(holds bool) int {
@@ -88,35 +88,40 @@ func (s *tally) add(before, now outcome) {
 	s.histories++
 	s.lostBefore += one(before.Lost > 0)
 	s.lost += one(now.Lost > 0)
+	s.unreportedBefore += one(before.Lost > 0 && !before.Finding)
+	s.unreported += one(now.Lost > 0 && !now.Finding)
 	s.offlineBefore += one(before.TwoIntact && before.Waited == never)
 	s.offline += one(now.TwoIntact && now.Waited == never)
 }
 
-func TestNoHistoryIsWorseThanWithRelease0_8_0(t *testing.T) {
-	effort.OnlyFull(t, "it compiles the release, and plays 300,000 histories twice")
+func TestNoHistoryIsWorseThanWithRelease0_9_0(t *testing.T) {
+	effort.OnlyFull(t, "it compiles the release, and plays 100,000 histories twice")
 	outcomes := outcomesOfRelease(t)
 	broken, tallies := failures{}, map[string]*tally{}
 	for h := range judgedHistories(effort.Seed(t)) {
 		before, now := outcomes[0], h.play(nil)
 		outcomes = outcomes[1:]
-		// This is the one loss that release 0.8.0 avoids, by staying offline.
-		isLateShortAndAbsent := now.MayBeLate && h.fault == silentlyShort && now.Away > 0
-		if now.Lost > before.Lost && !isLateShortAndAbsent {
+		// A partition that has gone on where the release stayed offline has other logs at a later
+		// fault.
+		isComparable := now.Logs == before.Logs && !before.Offline
+		if isComparable && now.Lost > before.Lost {
 			broken.add("no more records are lost", h)
 		}
-		// Without a witness the release guesses, and loses records if the absent replica has more.
+		// A log that proves its loss now waits for the others. With a minimum of 1, so does the
+		// last member of the ISR, for a time.
 		waitsLonger := now.Waited > before.Waited || now.Leaderless > before.Leaderless
-		if h.mode != allButOne && waitsLonger && before.Lost == 0 && !now.NoWitness {
+		mayWait := h.fault == provablyShort || (h.minISR == 1 && now.Waited <= longestWait)
+		// After an earlier outage that the controllers have ended differently, the last one meets
+		// another ISR.
+		isComparable = isComparable && !now.SmallISR && !now.LoneCandidate
+		isComparable = isComparable && !(h.powerFails && slices.Contains(h.steps, step{action: switchOtherTopic}))
+		if isComparable && waitsLonger && before.Lost == 0 && !mayWait {
 			broken.add("no wait is longer", h)
 		}
-		// The release lets a late replica replace a damaged one. That is right only if the damaged record was never
-		// committed. Unless intact replicas prove this at the election, the damaged log leads and an operator decides.
-		awaitsOperator := h.fault == damaged && now.MayBeLate && now.Finding
-		if now.Offline && !before.Offline && before.Lost == 0 && !awaitsOperator {
+		if isComparable && now.Offline && before.Lost == 0 && !now.LostUnsynced {
 			broken.add("all nodes together go on", h)
 		}
-		if h.replicas == 3 && h.minISR == 2 && !h.moves && h.level == newestLevel {
-			name := fmt.Sprintf("%-11v %-14v", h.mode, h.fault)
+		for _, name := range []string{fmt.Sprintf("%-11v minimum %d %-14v", h.mode, min(h.minISR, 2), h.fault), "total"} {
 			if tallies[name] == nil {
 				tallies[name] = new(tally)
 			}

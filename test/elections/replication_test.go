@@ -46,8 +46,8 @@ func (c *cluster) replicate(id int32) {
 		c.Finding = true // the replica halts
 		return
 	}
-	if agreed < len(n.log) && slices.Contains(c.comparison().AtRisk, id) {
-		c.Finding = true
+	if agreed < len(n.log) && (slices.Contains(c.comparison().AtRisk, id) || p.LastUncleanEpoch > c.epochOf[n.log[len(n.log)-1]]) {
+		c.Finding = true // the replica keeps a copy
 	}
 	if n.damagedTo > agreed {
 		n.damagedTo = 0
