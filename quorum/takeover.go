@@ -89,7 +89,7 @@ func takeOver(o *Options, env environment) error {
 			return err
 		}
 	}
-	ids, _ := json.Marshal(others) // Numbers can always be encoded.
+	ids, _ := json.Marshal(others)   // Numbers can always be encoded.
 	if err = d.flush(); err == nil { // the ballot calls these entries committed
 		err = file.save(file.ballot)
 	}

@@ -26,7 +26,8 @@ func TestAJournalWithAHole(t *testing.T) {
 				}
 				return releaseBinary(t, release)
 			}
-			writer, reader, dir := program(c.writer), program(c.reader), t.TempDir()
+			writer, reader := program(c.writer), program(c.reader)
+			dir := t.TempDir()
 			b := newBroker(t, "--port", "0", "--data-dir", dir)
 			b.Command[0] = writer
 			b.StartAndAwait()
