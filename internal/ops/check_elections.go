@@ -136,8 +136,20 @@ func witnessRemedy(absent []int32) string {
 // mayLackRecords reports whether a running replica of the offline partitions has lost records, or
 // may have. A wait without a limit can then follow the limited one.
 func (s *Snapshot) mayLackRecords(offline []client.PartitionName) bool {
-	return slices.ContainsFunc(s.Reported, func(n observe.Node) bool { return len(n.ShortLogs)+len(n.Unconfirmed) > 0 }) ||
-		slices.ContainsFunc(s.Nodes, func(n Node) bool { return slices.ContainsFunc(offline, n.HasLost) })
+	mayLack := func(n observe.Node) bool { return len(n.ShortLogs) > 0 || slices.ContainsFunc(n.Unconfirmed, s.lacksWitnesses) }
+	return slices.ContainsFunc(s.Reported, mayLack) || slices.ContainsFunc(s.Nodes, func(n Node) bool { return slices.ContainsFunc(offline, n.HasLost) })
+}
+
+// lacksWitnesses reports whether too few eligible replicas run to confirm each other. That needs two
+// of them, and all but one.
+func (s *Snapshot) lacksWitnesses(r observe.Replica) bool {
+	at := slices.IndexFunc(s.Partitions, func(p client.PartitionState) bool { return p.Topic == r.Topic && p.Partition == r.Partition })
+	if at < 0 {
+		return true
+	}
+	eligible := s.Partitions[at].ELR
+	absent := len(slices.DeleteFunc(slices.Clone(eligible), s.IsUp))
+	return absent > 1 || len(eligible)-absent < 2
 }
 
 // heldBackReplicas returns the running replicas that a comparison of logs keeps out of the ISR for

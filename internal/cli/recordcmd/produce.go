@@ -317,6 +317,9 @@ func tellWhyWaiting(ctx context.Context, kc *kgo.Client, topic string, sender *d
 		if ctx.Err() != nil {
 			return
 		}
+		if n, _ := sender.Progress(); n != last { // on a slow link the question has waited behind the records
+			continue
+		}
 		if err != nil {
 			cli.Tell("note: no broker responds; waiting for up to %s more", left())
 			return

@@ -18,7 +18,7 @@ func (f *Finder) Unconfirmed(limit int) []observe.Replica {
 func (f *Finder) ShortLogs(limit int) []observe.Replica {
 	return f.replicasWhere(f.o.Image(), limit, func(p *meta.Partition) bool { return p.Leader == meta.NoLeader }, func(log *engine.Log) bool {
 		_, lost := log.LostEnd()
-		return lost
+		return lost || log.LoweredFrom() > 0 || log.Damaged()
 	})
 }
 
