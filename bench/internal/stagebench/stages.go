@@ -48,7 +48,7 @@ var (
 var stages = []stage{
 	{"disk: journal commit", journalCommit, kernelCopy, forEachReplica, usesJournal},
 	{"disk: the same with tmpfs's copy", journalCommit, nil, forEachReplica, usesJournal},
-	{"disk: work after a commit", []string{"replica.(*committer).endCommit"}, nil, forEachReplica, usesJournal},
+	{"disk: work after a commit", []string{"replica.(*groupCommit).endCommit"}, nil, forEachReplica, usesJournal},
 	{"disk: checkpoints and fsyncs", []string{"engine.(*Dir).syncLogs", "replica.(*committer).syncRound"}, nil, forEachReplica, bypassesJournal},
 	{"stream: send", streamSend, nil, forEachFollower, isReplicated},
 	// All other work of the streams counts here, so that no new function can escape both stages.
