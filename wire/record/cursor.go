@@ -22,7 +22,9 @@ func openCursor(b Batch, l Limits) cursor {
 	if b.Codec() == None {
 		return cursor{win: b.Records()}
 	}
-	return cursor{in: openInflater(b.Codec(), b.Records(), l)}
+	in := openInflater(b.Codec(), b.Records(), l)
+	in.takesTurns = true
+	return cursor{in: in}
 }
 
 func (c *cursor) close() {
@@ -259,6 +261,8 @@ func (s *stepper) gather(dst []byte, n int64) []byte {
 			in.err = errLargeRecord
 		}
 		s.failed = true
+	} else if in != nil {
+		_ = in.reserve(n) // only a check can fail, and it gathers nothing
 	}
 	for n > 0 && !s.failed {
 		p := s.piece(n)

@@ -48,6 +48,11 @@ type inflater struct {
 	size     int   // compressed bytes in all
 	maxRatio int64 // see CheckOptions.MaxRatio
 
+	// takesTurns makes reserve effective. It is false if the caller gets whole records, because such
+	// a caller may wait or read another batch before it closes this one.
+	takesTurns bool
+	reserved   bool
+
 	buf  []byte // windowSize bytes, allocated at the first use
 	held []byte // output of a block that must be decoded whole and does not fit into buf
 
@@ -72,6 +77,7 @@ func openInflater(codec Codec, src []byte, l Limits) *inflater {
 	d.admits = false
 	d.size = len(src)
 	d.maxRatio = 0
+	d.takesTurns = false
 	d.begun = false
 	d.oneShot = false
 	d.anySum = false
@@ -91,6 +97,7 @@ func (d *inflater) close() {
 	if cap(d.held) > keptOutput {
 		d.held = nil
 	}
+	d.release()
 	inflaters.Put(d)
 }
 

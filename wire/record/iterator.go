@@ -39,6 +39,9 @@ func (it *Iterator) Reset(b Batch, l Limits) {
 	it.err = nil
 	it.record = Record{}
 	it.cur = openCursor(b, l)
+	if it.cur.in != nil {
+		it.cur.in.takesTurns = it.skims
+	}
 }
 
 // Iterate calls f for each record until f returns an error, and returns that error. The bytes of
@@ -51,6 +54,9 @@ func (b Batch) Iterate(l Limits, f func(Record) error) error {
 // Skim is Iterate for a caller that needs neither values nor headers. It checks them without
 // holding them, so their size does not count towards l.MaxHeld. Each Value is nil or empty, and
 // Headers is nil.
+//
+// Calls of Skim, Check, Recompress and Retain that hold more than 8 MiB run one at a time in the
+// process. So f must not wait for long, and must not call one of them.
 func (b Batch) Skim(l Limits, f func(Record) error) error {
 	it := Iterator{skims: true}
 	return it.each(b, l, f)

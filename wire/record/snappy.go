@@ -53,6 +53,8 @@ func (d *inflater) nextSnappy() []byte {
 		d.err = errRawTooLarge
 	case int64(raw) > d.limits.MaxHeld:
 		d.err = errLargeBlock
+	default:
+		d.err = d.reserve(int64(raw))
 	}
 	if raw == 0 || d.err != nil {
 		return nil

@@ -129,6 +129,7 @@ func (d *inflater) nextZstd() []byte {
 		}
 		z.made = 0
 		z.maxHeld = d.limits.MaxHeld
+		z.owner = d
 		z.input.rest = &d.in
 		if d.err = z.start(min(max(z.frame.mostRaw, windowSize), maxZstdWindow)); d.err != nil {
 			return nil
@@ -161,6 +162,7 @@ func newZstdDecoder(maxWindow int64) (*zstd.Decoder, error) {
 // further back. Then the stream begins again with a larger window, and skips the bytes that it has
 // returned already.
 type zstdStream struct {
+	owner   *inflater
 	pooled  *zstd.Decoder
 	current *zstd.Decoder // nil between frames
 	frame   zstdFrame
@@ -208,6 +210,9 @@ func (z *zstdStream) start(window int64) (err error) {
 	z.stop()
 	z.current = z.pooled
 	if z.window > maxZstdWindow {
+		if err = z.owner.reserve(z.window); err != nil {
+			return err
+		}
 		if z.current, err = newZstdDecoder(z.window); err != nil {
 			return err
 		}
