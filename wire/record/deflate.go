@@ -27,6 +27,8 @@ type deflater struct {
 	codec Codec
 	block []byte // bytes that are not compressed yet; the capacity is the size of a block
 	out   output
+	start int   // position of the stream in the output
+	raw   int64 // bytes that were passed to the zstd encoder
 	err   error // the first error stays
 
 	gzip   *gzip.Writer
@@ -124,6 +126,7 @@ func newDeflater(key encoding, dst []byte, max int) (*deflater, error) {
 	}
 	d.err, d.block = nil, d.block[:0]
 	d.out = output{b: dst, max: max}
+	d.start, d.raw = len(dst), 0
 	switch codec {
 	case Gzip:
 		d.gzip.Reset(&d.out)
@@ -186,6 +189,7 @@ func (d *deflater) flush() {
 		_, d.err = d.gzip.Write(d.block)
 	case Zstd:
 		_, d.err = d.zstd.Write(d.block)
+		d.raw += int64(len(d.block))
 	case Snappy:
 		d.out.b = appendSnappyBlock(d.out.b, d.block)
 	case LZ4:
@@ -211,7 +215,9 @@ func (d *deflater) finish() ([]byte, error) {
 	case Gzip:
 		d.err = d.gzip.Close()
 	case Zstd:
-		d.err = d.zstd.Close()
+		if d.err = d.zstd.Close(); d.err == nil {
+			d.out.b = declareZstdSize(d.out.b, d.start, d.raw)
+		}
 	case LZ4:
 		d.out.b = appendLZ4End(d.out.b)
 	}

@@ -168,3 +168,23 @@ func TestRetainMakesNoBatchBeyondTheLimit(t *testing.T) {
 		t.Errorf("a batch of %d bytes, %v", len(out), err)
 	}
 }
+
+func TestARewrittenZstdFrameDeclaresItsSize(t *testing.T) {
+	for _, size := range []int{300, 60_000, 70_000, 200_000, 1 << 20} {
+		b := wrap(Zstd, 3, zstded(similar(3, size)))
+		retained, _, err := new(Retainer).Retain([]byte("x"), b, RetainOptions{}, func(offset int64, _ []byte, _ bool) bool { return offset != 1 })
+		must(t, err)
+		recompressed, err := b.Recompress(RecompressOptions{Codec: Zstd})
+		must(t, err)
+		for _, out := range []Batch{retained[1:], recompressed} {
+			must(t, out.Check(&CheckOptions{}))
+			raw, err := out.RawSize(Limits{})
+			must(t, err)
+			var h zstd.Header
+			must(t, h.Decode(out.Records()))
+			if !h.HasFCS || h.FrameContentSize != uint64(raw) {
+				t.Errorf("a frame of %d bytes declares %d", raw, h.FrameContentSize)
+			}
+		}
+	}
+}

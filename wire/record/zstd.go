@@ -2,8 +2,11 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
+	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -102,6 +105,18 @@ func cutZstdFrame(p []byte) (f zstdFrame, rest []byte, err error) {
 		f.bytes = p[:end]
 	}
 	return f, p[end:], nil
+}
+
+// declareZstdSize inserts the content size into the header of the frame at p[start:], unless it has
+// one or is a single block. The encoder of a stream writes the header before it knows the size.
+// Without the size librdkafka guesses, and gives up on a large batch that it could otherwise read.
+func declareZstdSize(p []byte, start int, size int64) []byte {
+	var h zstd.Header
+	if h.Decode(p[start:]) != nil || h.HasFCS || h.FirstBlock.Last || size > math.MaxUint32 {
+		return p
+	}
+	p[start+4] |= 2 << 6 // the descriptor: the header ends with a size of four bytes
+	return slices.Insert(p, start+h.HeaderSize, binary.LittleEndian.AppendUint32(nil, uint32(size))...)
 }
 
 // nextZstd decodes the frames one by one. A frame that surely fits into the buffer is decoded in
