@@ -17,7 +17,7 @@ const (
 	onLoop   checkPlace = iota // the limits are those of record.CheckOptions.Quick
 	smallJob                   // a worker, which decompresses up to smallJobRaw of a batch
 	largeJob                   // a worker for large jobs, which no small job waits for
-	hugeJob                    // the one worker for batches beyond largeJobRaw or largeJobRatio
+	hugeJob                    // the one worker for batches beyond largeJobRaw or jobRatio
 )
 
 // The cost of a check is counted in bytes of uncompressed batches with large records.
@@ -32,11 +32,12 @@ const (
 	smallJobRaw     = 4 << 20
 	smallRewriteRaw = 64 << 10
 
-	// A large job decompresses a batch to at most largeJobRaw bytes. It also gives up as soon as
-	// the batch expands by more than largeJobRatio, so that such a batch costs it no more than an
-	// ordinary one.
-	largeJobRaw   = 64 << 20
-	largeJobRatio = 64
+	// A large job decompresses a batch to at most largeJobRaw bytes.
+	largeJobRaw = 64 << 20
+
+	// Small and large jobs give up as soon as a batch expands by more than jobRatio, so that such a
+	// batch costs them no more than an ordinary one.
+	jobRatio = 64
 )
 
 // checkCost estimates the cost of checking the batch.
@@ -101,12 +102,12 @@ func (s *produce) setLimits(o *record.CheckOptions, topic record.Limits) {
 	case onLoop:
 		o.Quick = true
 	case smallJob:
-		o.MaxRaw = smallJobRaw
+		o.MaxRaw, o.MaxRatio = smallJobRaw, jobRatio
 		if o.Rewritten {
 			o.MaxRaw = smallRewriteRaw
 		}
 	case largeJob:
-		o.MaxRaw, o.MaxRatio = largeJobRaw, largeJobRatio
+		o.MaxRaw, o.MaxRatio = largeJobRaw, jobRatio
 	}
 }
 
@@ -181,8 +182,12 @@ func (s *produce) check() {
 		s.setLimits(&options, limits)
 		it.err = it.batch.Check(&options)
 		if s.needsNextPlace(it) {
+			if it.err == record.ErrSlow && s.place != onLoop {
+				s.place = hugeJob
+			} else {
+				s.place++
+			}
 			it.err = nil
-			s.place++
 			return
 		}
 		if it.expandsTooFar() {

@@ -161,8 +161,9 @@ type CheckOptions struct {
 	// record, and a larger zstd frame with a window above 8 MiB, because a reader may have to hold
 	// them.
 	MaxHeld int64
-	// MaxRatio makes Check return ErrSlow as soon as the decompressed records exceed 8 MiB plus
-	// this multiple of the compressed bytes that it has read. 0 means no limit.
+	// MaxRatio makes Check return ErrSlow as soon as the decompressed records exceed 1 MiB plus
+	// this multiple of the compressed bytes that it has read, or if it would have to wait for
+	// memory (see Skim). 0 means no limit.
 	MaxRatio int64
 	// FromClient means that a producer has sent the batch, not a coordinator or another broker.
 	FromClient bool

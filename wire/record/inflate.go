@@ -16,7 +16,8 @@ const (
 	windowSize = 256 << 10
 
 	// anyRatioRaw is the number of decompressed bytes that CheckOptions.MaxRatio does not count.
-	anyRatioRaw = 8 << 20
+	// It covers the default batch size of every client, so a batch of that size may have any ratio.
+	anyRatioRaw = 1 << 20
 
 	// keptOutput is the largest buffer that a pooled inflater keeps for codecs without streams.
 	keptOutput = 1<<20 + 64<<10

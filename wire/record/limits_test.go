@@ -109,14 +109,15 @@ func TestOnlyWhatIsHeldWholeCountsTowardsMaxHeld(t *testing.T) {
 func TestMaxRatioStopsOnlyBatchesThatExpandFar(t *testing.T) {
 	effort.Costly(t)
 	for _, codec := range []Codec{Gzip, LZ4, Zstd} {
-		if err := bomb(codec, 16<<20).Check(&CheckOptions{MaxRatio: 64}); err != ErrSlow {
-			t.Errorf("%s: 16 MiB of zeros: %v", codec, err)
+		if err := bomb(codec, 3<<20).Check(&CheckOptions{MaxRatio: 64}); err != ErrSlow {
+			t.Errorf("%s: 3 MiB of zeros: %v", codec, err)
 		}
-		must(t, bomb(codec, 7<<20).Check(&CheckOptions{MaxRatio: 64}))
+		must(t, bomb(codec, 1_000_000).Check(&CheckOptions{MaxRatio: 64}))
 		_, ordinary, err := builderOf(codec, noise(9<<20)).Build(nil)
 		must(t, err)
 		must(t, ordinary.Check(&CheckOptions{MaxRatio: 64}))
 	}
+	must(t, wrap(Snappy, 3, s2.EncodeSnappy(nil, similar(3, 1<<20))).Check(&CheckOptions{MaxRatio: 64}))
 }
 
 func builderOf(codec Codec, value []byte) *Builder {

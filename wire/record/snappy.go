@@ -32,7 +32,7 @@ func (d *inflater) nextSnappy() []byte {
 	if d.framed {
 		block, d.src, d.err = xerialChunk(d.src)
 	} else {
-		d.oneShot = true
+		d.src, d.oneShot = nil, true
 	}
 	if d.err != nil {
 		return nil
