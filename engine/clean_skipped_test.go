@@ -74,6 +74,9 @@ func TestNoKeyReturnsFromABatchThatTheCleanerHasSkipped(t *testing.T) {
 			} else {
 				l.SetConfig(config)
 			}
+			if dirt, err := l.Cleanable(w.now, l.LogEnd()); err != nil || !dirt.Due || dirt.first != 2 {
+				t.Fatalf("with a higher limit the log is not dirty from the skipped batch on: %+v, %v", dirt, err)
+			}
 			w.writeAndClean(l, "e", "f")
 			w.wantKeys(l, "zcdef")
 		})
