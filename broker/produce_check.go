@@ -182,12 +182,8 @@ func (s *produce) check() {
 		s.setLimits(&options, limits)
 		it.err = it.batch.Check(&options)
 		if s.needsNextPlace(it) {
-			if it.err == record.ErrSlow && s.place != onLoop {
-				s.place = hugeJob
-			} else {
-				s.place++
-			}
 			it.err = nil
+			s.place++
 			return
 		}
 		if it.expandsTooFar() {

@@ -50,7 +50,7 @@ func TestBatchesAreCheckedWhereTheirCostBelongs(t *testing.T) {
 		{"small gzip", "producer", record.Gzip, "order", nil},
 		{"gzip beyond the limit of the loop", "producer", record.Gzip, strings.Repeat("x", 100<<10), small},
 		{"lz4 beyond the limit of the loop", "producer", record.LZ4, strings.Repeat("x", 1<<20), small},
-		{"gzip beyond the limit of a small job", "producer", record.Gzip, strings.Repeat("x", smallJobRaw), large},
+		{"a few MiB of gzip that expands a thousandfold", "producer", record.Gzip, strings.Repeat("x", 3<<20), huge},
 		{"large gzip", "producer", record.Gzip, string(noise), large},
 		{"small recompression", "gzip", record.None, "order", small},
 		{"recompression of much output", "gzip", record.Zstd, strings.Repeat("x", smallRewriteRaw), large},
