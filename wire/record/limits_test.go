@@ -109,14 +109,15 @@ func TestOnlyWhatIsHeldWholeCountsTowardsMaxHeld(t *testing.T) {
 func TestMaxRatioStopsOnlyBatchesThatExpandFar(t *testing.T) {
 	effort.Costly(t)
 	for _, codec := range []Codec{Gzip, LZ4, Zstd} {
-		if err := bomb(codec, 16<<20).Check(&CheckOptions{MaxRatio: 64}); err != ErrSlow {
-			t.Errorf("%s: 16 MiB of zeros: %v", codec, err)
+		if err := bomb(codec, 3<<20).Check(&CheckOptions{MaxRatio: 64}); err != ErrSlow {
+			t.Errorf("%s: 3 MiB of zeros: %v", codec, err)
 		}
-		must(t, bomb(codec, 7<<20).Check(&CheckOptions{MaxRatio: 64}))
+		must(t, bomb(codec, 1_000_000).Check(&CheckOptions{MaxRatio: 64}))
 		_, ordinary, err := builderOf(codec, noise(9<<20)).Build(nil)
 		must(t, err)
 		must(t, ordinary.Check(&CheckOptions{MaxRatio: 64}))
 	}
+	must(t, wrap(Snappy, 3, s2.EncodeSnappy(nil, similar(3, 1<<20))).Check(&CheckOptions{MaxRatio: 64}))
 }
 
 func builderOf(codec Codec, value []byte) *Builder {
@@ -166,5 +167,25 @@ func TestRetainMakesNoBatchBeyondTheLimit(t *testing.T) {
 	out, _, err := new(Retainer).Retain(nil, wrap(Zstd, 2, zstded(plain)), o, func(int64, []byte, bool) bool { return true })
 	if !IsTooLarge(err) || len(out) != 0 {
 		t.Errorf("a batch of %d bytes, %v", len(out), err)
+	}
+}
+
+func TestARewrittenZstdFrameDeclaresItsSize(t *testing.T) {
+	for _, size := range []int{300, 60_000, 70_000, 200_000, 1 << 20} {
+		b := wrap(Zstd, 3, zstded(similar(3, size)))
+		retained, _, err := new(Retainer).Retain([]byte("x"), b, RetainOptions{}, func(offset int64, _ []byte, _ bool) bool { return offset != 1 })
+		must(t, err)
+		recompressed, err := b.Recompress(RecompressOptions{Codec: Zstd})
+		must(t, err)
+		for _, out := range []Batch{retained[1:], recompressed} {
+			must(t, out.Check(&CheckOptions{}))
+			raw, err := out.RawSize(Limits{})
+			must(t, err)
+			var h zstd.Header
+			must(t, h.Decode(out.Records()))
+			if !h.HasFCS || h.FrameContentSize != uint64(raw) {
+				t.Errorf("a frame of %d bytes declares %d", raw, h.FrameContentSize)
+			}
+		}
 	}
 }

@@ -2,8 +2,11 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"io"
+	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -104,6 +107,18 @@ func cutZstdFrame(p []byte) (f zstdFrame, rest []byte, err error) {
 	return f, p[end:], nil
 }
 
+// declareZstdSize inserts the content size into the header of the frame at p[start:], unless it has
+// one or is a single block. The encoder of a stream writes the header before it knows the size.
+// Without the size librdkafka guesses, and gives up on a large batch that it could otherwise read.
+func declareZstdSize(p []byte, start int, size int64) []byte {
+	var h zstd.Header
+	if h.Decode(p[start:]) != nil || h.HasFCS || h.FirstBlock.Last || size > math.MaxUint32 {
+		return p
+	}
+	p[start+4] |= 2 << 6 // the descriptor: the header ends with a size of four bytes
+	return slices.Insert(p, start+h.HeaderSize, binary.LittleEndian.AppendUint32(nil, uint32(size))...)
+}
+
 // nextZstd decodes the frames one by one. A frame that surely fits into the buffer is decoded in
 // one step, which is faster than a stream and needs no memory for matches. Only the stream refuses
 // a frame, because the errors of the single step do not tell corruption from a lack of room.
@@ -129,6 +144,7 @@ func (d *inflater) nextZstd() []byte {
 		}
 		z.made = 0
 		z.maxHeld = d.limits.MaxHeld
+		z.owner = d
 		z.input.rest = &d.in
 		if d.err = z.start(min(max(z.frame.mostRaw, windowSize), maxZstdWindow)); d.err != nil {
 			return nil
@@ -161,6 +177,7 @@ func newZstdDecoder(maxWindow int64) (*zstd.Decoder, error) {
 // further back. Then the stream begins again with a larger window, and skips the bytes that it has
 // returned already.
 type zstdStream struct {
+	owner   *inflater
 	pooled  *zstd.Decoder
 	current *zstd.Decoder // nil between frames
 	frame   zstdFrame
@@ -208,6 +225,9 @@ func (z *zstdStream) start(window int64) (err error) {
 	z.stop()
 	z.current = z.pooled
 	if z.window > maxZstdWindow {
+		if err = z.owner.reserve(z.window); err != nil {
+			return err
+		}
 		if z.current, err = newZstdDecoder(z.window); err != nil {
 			return err
 		}
