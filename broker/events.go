@@ -2,12 +2,14 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/record"
 )
 
 // This file makes the events of requests and of retention. Those of groups and transactions come
@@ -78,7 +80,7 @@ func (s *produce) noteRefusals() {
 				begun++
 				last = code
 				e = events.Event{Kind: events.BatchRefused, Object: events.Object{Topic: topic}, Count: 1,
-					Cause: code.String(), Detail: "(" + cmp.Or(messageOf(it.err), code.Message()) + ")"}
+					Cause: code.String(), Detail: "(" + refusalReason(it.err) + ")"}
 				if topic == "" {
 					e.Resource = "topic id " + named.TopicID.String()
 				}
@@ -92,6 +94,21 @@ func (s *produce) noteRefusals() {
 	if further > 0 {
 		s.c.note(events.Event{Kind: events.BatchRefused, Count: further, Omitted: true, Cause: "further batches of a request with many errors"})
 	}
+}
+
+// refusalReason explains the error of a batch. If single records are bad, Kafka's message says only
+// that, so the reason is that of the first record which has caused the error code. It may contain
+// figures, and therefore belongs in Event.Detail, which does not prevent a merge.
+func refusalReason(err error) string {
+	code := codeOf(err)
+	if check, ok := errors.AsType[*record.CheckError](err); ok {
+		for _, r := range check.Records {
+			if code != wire.InvalidTimestamp || !r.MissingKey() {
+				return r.Reason
+			}
+		}
+	}
+	return cmp.Or(messageOf(err), code.Message())
 }
 
 // isRefusal is false for the codes that only redirect or delay a producer, or leave the result

@@ -208,6 +208,16 @@ func TestEventsOfRecordsAndProducers(t *testing.T) {
 	if lines := linesWith(b.Log(), "event=batch-refused"); len(lines) > 6 || strings.Contains(b.Log(), "\x1b") {
 		t.Errorf("the refusals have these lines: %q", lines)
 	}
+	w.tool.Must(0, "topic create keyed -c cleanup.policy=compact -c message.timestamp.before.max.ms=3600000")
+	for i := range int64(3) {
+		for _, r := range []*kgo.Record{{Topic: "keyed"}, {Topic: "keyed", Key: []byte("k"), Timestamp: time.UnixMilli(1000 + i)}} {
+			if hostile.ProduceSync(bounded(t), r).FirstErr() == nil {
+				t.Fatal("the invalid record was accepted")
+			}
+		}
+	}
+	w.expect("batch-refused", "keyed", "INVALID_RECORD", "without key")
+	w.tool.Until(0, "cluster events --topic keyed", "without key); 3 times since", "INVALID_TIMESTAMP", "1002")
 
 	begin := func(id string, timeout time.Duration) {
 		producer := b.Client(kgo.ClientID(id), kgo.TransactionalID("ledger"), kgo.TransactionTimeout(timeout))
