@@ -24,7 +24,7 @@ func EventLines(list []events.Event) string {
 	for i := range list {
 		e := &list[i]
 		var subject []string
-		for _, part := range []string{e.Object.String(), eventClient(e.Client)} {
+		for _, part := range []string{e.Object.String(), eventClient(e)} {
 			if part != "" {
 				subject = append(subject, part+": ")
 			}
@@ -38,7 +38,13 @@ func EventLines(list []events.Event) string {
 	return table(rows, 0)
 }
 
-func eventClient(c events.Client) string {
+// eventClient returns the client that a line begins with. The client of a rebalance is only its
+// slowest member, which the text names at its end.
+func eventClient(e *events.Event) string {
+	if e.Kind == events.Rebalanced {
+		return ""
+	}
+	c := e.Client
 	if c.Principal == "" || c.Principal == "User:ANONYMOUS" {
 		return c.Name()
 	}

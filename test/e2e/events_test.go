@@ -103,6 +103,7 @@ func TestEventsOfClassicGroups(t *testing.T) {
 	steady := member("billing", "steady-1")
 	w.expect("joined", "billing", "steady-1", "127.0.0.1")
 	w.expect("rebalanced", "billing", "1 member", "steady-1")
+	w.tool.Must(0, "cluster events --kind rebalanced --client steady-1", "group billing: 1 member rebalanced")
 	steady.ForceRebalance()
 	w.expect("rejoined", "billing", "steady-1", "ForceRebalance")
 	steady.AddConsumeTopics("refunds")

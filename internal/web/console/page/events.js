@@ -32,6 +32,7 @@ function object(e) {
 
 /** @param {EventRow} e @returns {View} */
 function client(e) {
+  if (e.kind === "rebalanced") return none; // its client is only the slowest member, which the sentence names
   const parts = [e.client_id, e.host, e.principal === "User:ANONYMOUS" ? "" : e.principal].filter(Boolean);
   return parts.length ? html`<span class="facts">${parts.map((part) => html`<span>${visible(part ?? "")}</span>`)}</span>` : none;
 }
