@@ -22,6 +22,9 @@ import (
 type Watcher struct {
 	list   *events.List
 	config *config.Config
+	// newcomers has the brokers that have registered for the first time and have not served yet.
+	// Only the jobs of the list use it, which run one at a time.
+	newcomers map[int32]bool
 
 	mu      sync.Mutex
 	fencing map[int32]string // reason of the proposal that fences a broker
@@ -29,7 +32,7 @@ type Watcher struct {
 
 // NewWatcher returns a watcher. The configuration supplies the defaults of settings.
 func NewWatcher(list *events.List, c *config.Config) *Watcher {
-	return &Watcher{list: list, config: c, fencing: map[int32]string{}}
+	return &Watcher{list: list, config: c, newcomers: map[int32]bool{}, fencing: map[int32]string{}}
 }
 
 // Origin says who has requested a decision.

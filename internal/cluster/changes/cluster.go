@@ -18,6 +18,9 @@ func (w *Watcher) describeBrokers(old, new *meta.Image, add func(events.Event)) 
 			add(events.Event{Kind: kind, Object: events.Object{Resource: brokerName(is.ID)}, Cause: cause, Detail: detail})
 		}
 		was := old.Broker(is.ID)
+		if was == nil {
+			w.newcomers[is.ID] = true
+		}
 		served := was != nil && !was.Fenced
 		restarted := was != nil && was.Incarnation != is.Incarnation
 		switch {
@@ -30,7 +33,12 @@ func (w *Watcher) describeBrokers(old, new *meta.Image, add func(events.Event)) 
 		}
 		if !is.Fenced && (!served || restarted) {
 			w.takeFencing(is.ID) // the reason of a proposal without effect must not explain a later one
-			note(events.NodeBack, "is in service", "")
+			if !w.newcomers[is.ID] {
+				note(events.NodeBack, "is in service", "")
+			}
+		}
+		if served || !is.Fenced {
+			delete(w.newcomers, is.ID)
 		}
 		switch before, after := old.Demotion(is.ID), new.Demotion(is.ID); {
 		case after.ByOperator && !before.ByOperator:
