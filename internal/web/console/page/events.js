@@ -27,12 +27,12 @@ export function EventsPage({ params }) {
 /** @param {EventRow} e @returns {View} */
 function object(e) {
   if (!e.group && !e.topic) return visible(e.transactional_id ?? e.resource ?? "") || none;
-  return html`<span class="facts">${e.group && groupLink(e.group)}${e.topic && topicLink(e.topic)}</span>`;
+  return html`<span class="facts wrapping">${e.group && groupLink(e.group)}${e.topic && topicLink(e.topic)}</span>`;
 }
 
 /** @param {EventRow} e @returns {View} */
 function client(e) {
   if (e.kind === "rebalanced") return none; // its client is only the slowest member, which the sentence names
   const parts = [e.client_id, e.host, e.principal === "User:ANONYMOUS" ? "" : e.principal].filter(Boolean);
-  return parts.length ? html`<span class="facts">${parts.map((part) => html`<span>${visible(part ?? "")}</span>`)}</span>` : none;
+  return parts.length ? html`<span class="facts wrapping">${parts.map((part) => html`<span>${visible(part ?? "")}</span>`)}</span>` : none;
 }
