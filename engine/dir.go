@@ -70,6 +70,7 @@ type Dir struct {
 	space             space
 	losses            lossFile
 	lostEnds, lowered endMarkers
+	searchRefused     sync.Map // names of the logs that have warned of a batch too large for a search
 	kept              keptList
 	journal           *journal.Journal[*Log, taken]
 	journalFiles      journal.Dir

@@ -34,8 +34,6 @@ type partitionFiles struct {
 	failed  atomic.Pointer[failure]            // the reason why this log alone is offline
 	damaged atomic.Bool                        // durable records are missing or changed
 	used    atomic.Bool                        // set by each use, and reset by Tick
-	// searchRefused means that the warning about a batch that is too large for a search was logged.
-	searchRefused atomic.Bool
 	// elsewhere means that some files are on another volume than the log directory.
 	elsewhere atomic.Bool
 	low       atomic.Bool // the other volume is nearly full

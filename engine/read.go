@@ -305,7 +305,7 @@ func (l *Log) readError(v *view, s *segment.Segment, err error) error {
 	case errors.Is(err, segment.ErrCold):
 		return err
 	case record.IsTooLarge(err) && !isCorrupt(err):
-		if !l.files.searchRefused.Swap(true) {
+		if _, logged := l.files.dir.searchRefused.LoadOrStore(l.files.dirName, true); !logged {
 			l.files.logWarn("a batch is too large for a search by time; raise max.message.bytes of the topic", "err", err)
 		}
 		return err

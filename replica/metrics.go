@@ -12,10 +12,11 @@ import (
 // metrics counts the traffic of a partition. Appends are counted under Partition.mu, in memory that
 // the appender has just used.
 type metrics struct {
-	bytesIn, recordsIn            atomic.Int64 // totals appended as leader, without duplicates; written under mu
-	bytesOut, produces, fetches   atomic.Int64
-	failedProduces, failedFetches atomic.Int64 // counted by Kafka's rules: see CountProduce
-	bytesRejected                 atomic.Int64
+	bytesIn, recordsIn          atomic.Int64 // totals appended as leader, without duplicates; written under mu
+	bytesOut, produces, fetches atomic.Int64
+	bytesRejected               atomic.Int64
+	// These are counted by Kafka's rules: see CountProduce. 32 bits keep an idle partition below 1 KiB.
+	failedProduces, failedFetches atomic.Uint32
 }
 
 // Counts is the traffic of partitions since the process started. Produces and Fetches count a
@@ -43,7 +44,7 @@ func (c *Counts) Add(o *Counts) {
 func (p *Partition) Counts() Counts {
 	m := &p.metrics
 	return Counts{m.bytesIn.Load(), m.recordsIn.Load(), m.bytesOut.Load(), m.produces.Load(), m.fetches.Load(),
-		m.failedProduces.Load(), m.failedFetches.Load(), m.bytesRejected.Load()}
+		int64(m.failedProduces.Load()), int64(m.failedFetches.Load()), m.bytesRejected.Load()}
 }
 
 // CountProduce counts one produce request that named the partition. failed means that the client
