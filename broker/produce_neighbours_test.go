@@ -151,13 +151,13 @@ func TestTheCheckOfManyBatchesTakesTurnsWithOtherJobs(t *testing.T) {
 	id := createTopic(t, n, "t", 1, "millrace.durability", "os")
 	req := produceRequest(9, -1, "t", id, 0, batchOf(t, record.Gzip, strings.Repeat("x", 7<<20)))
 	req.Topics = slices.Repeat(req.Topics, 40)
-	before := n.workers.Large.Wait()
+	before := n.workers.Huge.Wait()
 	for i, topic := range ask[*kmsg.ProduceResponse](dial(t, n), req).Topics {
 		if p := topic.Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != int64(i) {
 			t.Fatalf("batch %d: %+v", i, p)
 		}
 	}
-	if jobs := n.workers.Large.Wait() - before; jobs < 2 {
+	if jobs := n.workers.Huge.Wait() - before; jobs < 2 {
 		t.Errorf("%d jobs have decompressed 280 MiB", jobs)
 	}
 }

@@ -73,8 +73,9 @@ func (d *Dir) Commit(logs []*Log, committed []bool) error {
 
 // StartCommit is Commit for a caller that must not block. It starts one write in q and returns. After
 // the write it sets committed and err as Commit does, and then calls done. done may also run before
-// StartCommit returns. If the result is false, nothing was started, and the caller needs Commit: the
-// journal is in use, one write is not enough, or q is nil or refuses it.
+// StartCommit returns, or within another commit of this directory, so it must not need a lock that the
+// caller of a commit holds. If the result is false, nothing was started, and the caller needs Commit:
+// the journal is in use, one write is not enough, or q is nil or refuses it.
 func (d *Dir) StartCommit(q vfs.Queue, logs []*Log, committed []bool, err *error, done func()) (started bool) {
 	return q != nil && len(committed) >= len(logs) && d.journal.StartCommit(q, logs, committed, err, done)
 }

@@ -136,7 +136,9 @@ func witnessRemedy(absent []int32) string {
 // mayLackRecords reports whether a running replica of the offline partitions has lost records, or
 // may have. A wait without a limit can then follow the limited one.
 func (s *Snapshot) mayLackRecords(offline []client.PartitionName) bool {
-	mayLack := func(n observe.Node) bool { return len(n.ShortLogs) > 0 || slices.ContainsFunc(n.Unconfirmed, s.lacksWitnesses) }
+	mayLack := func(n observe.Node) bool {
+		return len(n.ShortLogs) > 0 || slices.ContainsFunc(n.Unconfirmed, s.lacksWitnesses)
+	}
 	return slices.ContainsFunc(s.Reported, mayLack) || slices.ContainsFunc(s.Nodes, func(n Node) bool { return slices.ContainsFunc(offline, n.HasLost) })
 }
 

@@ -71,7 +71,7 @@ type Journal[L comparable, E any] struct {
 	// The locks are taken in this order. write.go describes the steps of a write.
 	making sync.Mutex // held while a job makes a file
 	turn   sync.Mutex // held while a write is prepared and submitted, and to keep new writes out
-	mu     sync.Mutex // never held across I/O, because the end of each write needs it
+	mu     sync.Mutex // not held across a write or a sync, because the end of each write needs it
 
 	// The following fields are guarded by turn.
 

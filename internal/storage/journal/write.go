@@ -25,7 +25,7 @@ import (
 // it fails if the first one fails. It may also survive a power cut alone, and therefore says in its
 // bytes that its predecessor was not durable yet.
 //
-// The functions of this file are called with turn and mu, unless they say otherwise.
+// The steps are called with turn and mu, unless they say otherwise.
 
 // mostRunning is the number of writes that may be in flight.
 const mostRunning = 2
@@ -240,9 +240,10 @@ func (j *Journal[L, E]) end(w *write[L, E], err error) {
 	j.finishInOrder()
 }
 
-// classify handles the error of a write. A failed flush is final, because the kernel may have dropped
-// the write. A write finds no space if a copy of the file shares its blocks. That affects no earlier
-// write, and neither does a write that was cut short. The next write takes its place.
+// classify handles the error of a write, and needs no lock. A failed flush is final, because the
+// kernel may have dropped the write. A write finds no space if a copy of the file shares its blocks.
+// That affects no earlier write, and neither does a write that was cut short. The next write takes
+// its place.
 func (j *Journal[L, E]) classify(err error) error {
 	if errors.Is(err, vfs.ErrUnfinished) {
 		if !j.cutShort.Swap(true) {
