@@ -96,10 +96,13 @@ func TestRetentionOfATieredTopicBySize(t *testing.T) {
 	b.alter("t", fmt.Sprint("retention.bytes=", 20*wideBatch))
 	b.wantPlaces("t", "10 20 -1 30")
 	b.c.wantWide("t", 10, 30)
-	wait.For(t, "the event", func() bool {
+	wait.ForNoError(t, "the event", func() error {
 		b.Tick()
 		list, _ := b.events.Select(&events.Filter{Kinds: []string{string(events.Retention)}})
-		return len(list) == 1 && list[0].Cause == "deleted by size" && list[0].Records == 10
+		if len(list) != 1 || list[0].Cause != "deleted by size" || list[0].Records != 10 {
+			return fmt.Errorf("the events are %+v", list)
+		}
+		return nil
 	})
 
 	// The total retention needs no bucket, and passes records that were never uploaded.

@@ -24,6 +24,7 @@ type retention struct {
 	queue   []*replica.Partition
 	total   map[*replica.Partition]bool // holds the queued partitions
 	running int
+	moving  map[*replica.Partition]int64 // see beginMove
 }
 
 // Retain applies the retention of a partition in the background, and reports whether it does. It
@@ -48,6 +49,7 @@ func (r *retention) add(p *replica.Partition, total bool) {
 	defer r.mu.Unlock()
 	if r.total == nil {
 		r.total = map[*replica.Partition]bool{}
+		r.moving = map[*replica.Partition]int64{}
 	}
 	was, queued := r.total[p]
 	r.total[p] = was || total
@@ -96,9 +98,10 @@ func (r *retention) next() {
 	// Apply queues the partition again, to delete the local records. After a refusal the next check
 	// tries again.
 	proceed := func(error) { r.s.o.Go(r.next) }
-	switch before := p.LogStart(); {
+	switch before := r.beginMove(p, start); {
 	case start > before:
 		r.s.MoveStart(p, leaderEpoch, start, func(err error) {
+			r.endMove(p, start)
 			if err == nil && r.s.o.Expired != nil {
 				r.s.o.Expired(p, start-before, bytesLeft)
 			}
@@ -108,6 +111,27 @@ func (r *retention) next() {
 		r.s.o.Commit(local, proceed)
 	default:
 		proceed(nil)
+	}
+}
+
+// beginMove returns the start that a partition has, or is about to get. If the given start is higher,
+// the caller moves it there and calls endMove. Two checks of a partition may run at once, and each
+// deleted record must count only once.
+func (r *retention) beginMove(p *replica.Partition, start int64) (before int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before = max(p.LogStart(), r.moving[p])
+	if start > before {
+		r.moving[p] = start
+	}
+	return before
+}
+
+func (r *retention) endMove(p *replica.Partition, start int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.moving[p] == start {
+		delete(r.moving, p)
 	}
 }
 
