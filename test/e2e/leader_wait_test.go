@@ -51,8 +51,8 @@ func TestMetadataAllowsANearLeaderTimeToCloseItsSockets(t *testing.T) {
 // A producer that gets the dead leader in a Metadata response waits for its MetadataMinAge of 5 s.
 func TestDefaultProducersLeaveAKilledLeaderWithManyConnections(t *testing.T) {
 	effort.OnlyFull(t, "the kernel of a busy machine may need longer than the brokers wait")
-	// A slow machine needs 30 ms to close these connections, and more than 100 ms for 2,000.
-	const connections = 500
+	// A slow machine that is otherwise idle needs 60 to 85 ms to close these connections.
+	const connections = 2000
 	const kills, producers = 5, 20
 	c := newThreeWithoutDemotion(t)
 	admin := kadm.NewClient(c.Client())
