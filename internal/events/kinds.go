@@ -114,7 +114,7 @@ func (k Kind) Subject() string { return k.info().subject }
 
 // isAudited reports whether each event of the kind gets its own line, however many there are.
 func (k Kind) isAudited() bool {
-	return k == OffsetsDeleted || k == GroupDeleted || k.Subject() == OfAdministration
+	return k.Subject() == OfAdministration
 }
 
 // KindNames returns the values that Filter.Kinds accepts: each subject, followed by its kinds.
