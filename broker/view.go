@@ -125,6 +125,8 @@ type DirectoryStats struct {
 	Limited bool
 	// Bypassing means that the disk lacks the bandwidth for the journal, so that busy partitions sync their own files.
 	Bypassing bool
+	// Bandwidth has the bytes a second at which producers last saturated the disk, or 0.
+	Bandwidth float64
 	// Lateness covers the partitions with millrace.fsync.replicas=all-but-one.
 	Lateness replica.Lateness
 }
@@ -194,6 +196,7 @@ func (v View) Node() NodeStats {
 		disk := iosched.StateOf(dir.Disk())
 		d.Limited = disk.Limited
 		d.Bypassing = disk.BusyFrom > 0
+		d.Bandwidth = iosched.BandwidthOf(dir.Disk())
 		if late := lateness[dir]; late != nil {
 			d.Lateness = *late
 		}

@@ -13,6 +13,8 @@ type bypass struct {
 	sample writepath.Sample
 	began  int64 // start of the sample
 	forced *bool // see ForceBypass
+	// unused is the time for which the mode has been on while all commits went to the journal.
+	unused time.Duration
 }
 
 // noteCommit counts a commit. Only a commit ends a sample, so that a stall of the disk belongs to the
@@ -22,14 +24,22 @@ func (b *bypass) noteCommit(d writepath.Disk, bytes, took int64, journaled bool,
 	if journaled {
 		b.sample.Journaled += bytes
 	}
+	b.sample.Largest = max(b.sample.Largest, bytes)
 	b.sample.Slowest = max(b.sample.Slowest, time.Duration(took))
 	b.sample.Time = time.Duration(now - b.began)
 	if b.sample.Time >= writepath.SampleTime {
+		b.unused += b.sample.Time
+		if b.mode.BusyFrom() == 0 || b.sample.Journaled < b.sample.Committed {
+			b.unused = 0
+		}
 		b.mode.Next(d, b.sample)
 		b.sample = writepath.Sample{}
 		b.began = now
 	}
 }
+
+// hasRounds is false if the mode finds no busy log, because hundreds of them share the load.
+func (b *bypass) hasRounds() bool { return b.unused < 100*time.Millisecond }
 
 // NoteRound counts a round of fsyncs that has taken so many ns.
 func NoteRound(d *Disk, took int64) {
@@ -38,6 +48,16 @@ func NoteRound(d *Disk, took int64) {
 		defer d.mu.Unlock()
 		d.observed.bypass.sample.Slowest = max(d.observed.bypass.sample.Slowest, time.Duration(took))
 	}
+}
+
+// BandwidthOf returns the bytes a second at which a disk was last saturated, or 0.
+func BandwidthOf(d *Disk) float64 {
+	if d == nil {
+		return 0
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.observed.bypass.mode.Bandwidth
 }
 
 // switching is set by the linker for the tests with power cuts. The mode then changes every 17 ms.

@@ -9,15 +9,23 @@ import (
 )
 
 // commitFor lets a disk commit 40 MB/s in steps of 25 ms, while other work moves so many bytes in each step.
-func commitFor(d *Disk, length time.Duration, other int64, round time.Duration) {
+func commitFor(d *Disk, length time.Duration, other int64) {
 	const step = 25 * time.Millisecond
 	for range length / step {
 		time.Sleep(step)
 		for left := other; left > 0; left -= Request {
 			d.Begin(WriteBack, Request).End(min(left, Request))
 		}
-		NoteRound(d, int64(round))
 		d.Committed(1e6, int64(step), true)
+	}
+}
+
+// trickle lets a disk commit 2 MB/s for a second, in rounds that seem to take so long.
+func trickle(d *Disk, round time.Duration) {
+	for range 20 {
+		time.Sleep(50 * time.Millisecond)
+		NoteRound(d, int64(round))
+		d.Committed(1e5, 3e6, false)
 	}
 }
 
@@ -28,20 +36,42 @@ func TestTheSchedulerMeasuresForTheBypassMode(t *testing.T) {
 		atFirst    bool
 		afterwards bool
 	}{
-		"the second write does not fit": {0.6e6, func(d *Disk) { commitFor(d, 4*time.Second, 0, 30*time.Millisecond) }, true, true},
+		"the second write does not fit": {0.6e6, func(d *Disk) { commitFor(d, 4*time.Second, 0) }, true, true},
 		"other work fills the disk":     {2e6, func(*Disk) {}, false, false},
-		"the rounds are slow":           {0.6e6, func(d *Disk) { commitFor(d, 4*time.Second, 0, time.Second) }, true, false},
+		"the load falls":                {0.6e6, func(d *Disk) { trickle(d, 0) }, true, false},
+		"a slow round hides the load":   {0.6e6, func(d *Disk) { trickle(d, time.Second) }, true, true},
 		"the load ends":                 {0.6e6, func(*Disk) { time.Sleep(idleAfter) }, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDisk()
 			d.Committed(4096, 1e6, true)
-			commitFor(d, 3*time.Second, c.other, 0)
+			commitFor(d, 3*time.Second, c.other)
 			atFirst := StateOf(d).BusyFrom > 0
+			if got := BandwidthOf(d); (got > 60e6 && got < 68e6) != atFirst {
+				t.Errorf("%s: the bandwidth is %v", name, got)
+			}
 			c.then(d)
 			d.Stats()
 			if afterwards := StateOf(d).BusyFrom > 0; atFirst != c.atFirst || afterwards != c.afterwards {
 				t.Errorf("%s: the mode is on at first: %v, and afterwards: %v", name, atFirst, afterwards)
+			}
+		})
+	}
+}
+
+// A congested disk gets no second write of the journal, and no zeros for its new files.
+func TestTheModeCongestsADiskOnlyWithItsRounds(t *testing.T) {
+	for _, journaled := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newDisk()
+			d.Committed(4096, 1e6, true)
+			commitFor(d, 3*time.Second, 0.6e6)
+			for range 300 {
+				time.Sleep(time.Millisecond)
+				d.Committed(40e3, 1e6, journaled)
+			}
+			if got := StateOf(d); got.BusyFrom == 0 || got.Congested == journaled {
+				t.Errorf("with commits of the journal: %v, the disk is %+v", journaled, got)
 			}
 		})
 	}

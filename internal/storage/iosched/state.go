@@ -45,8 +45,6 @@ const (
 	latencySamples = 16
 	// An fsync of a growing file waits for about so many writes: the records, and the file system's journal.
 	fsyncWrites = 3
-	// A disk whose latency is slowWrite or more is taken for a network volume, which has limits.
-	slowWrite = 500e3
 	// A disk that moves enough bytes within sampleTime is fast: 256 MiB/s for a network volume, and 160 MiB/s
 	// for another. One that is congested for twice that time without doing so is limited.
 	volumeSample = 128 << 20
@@ -93,7 +91,7 @@ func (o *observer) publish(now int64) {
 	state := writepath.Disk{
 		Latency:    o.latency,
 		Limited:    o.isLimited(now),
-		Congested:  o.isCongested() || busyFrom > 0,
+		Congested:  o.isCongested() || (busyFrom > 0 && o.bypass.hasRounds()),
 		Committing: o.isCommitting(now),
 		SlowReads:  o.usualRead > fastRead,
 		BusyFrom:   busyFrom,
@@ -111,10 +109,10 @@ func (o *observer) isLimited(now int64) bool {
 	case now < o.trustedTo:
 		return o.limited
 	}
-	return o.latency >= slowWrite
+	return o.latency >= writepath.SlowWrite
 }
 
-func (o *observer) isCongested() bool { return o.usual > o.latency+3*slack }
+func (o *observer) isCongested() bool { return o.usual > o.latency+writepath.LongQueue }
 
 func (o *observer) isCommitting(now int64) bool {
 	return o.latency > 0 && now-o.committedAt < idleAfter
@@ -174,7 +172,7 @@ func (o *observer) noteRead(bytes, took int64) {
 // noteBytes counts the work of any class towards the bandwidth.
 func (o *observer) noteBytes(bytes, now int64) {
 	enough := int64(localSample)
-	if o.latency >= slowWrite {
+	if o.latency >= writepath.SlowWrite {
 		enough = volumeSample
 	}
 	o.bypass.sample.Moved += bytes

@@ -4,155 +4,155 @@ import "time"
 
 // Sample describes the work of a disk between two commits that are at least SampleTime apart.
 type Sample struct {
-	Time      time.Duration
-	Committed int64         // bytes that commits have made durable
-	Journaled int64         // the part of them that the journal has written
-	Moved     int64         // bytes of all classes of work
-	Slowest   time.Duration // the longest group commit: a write of the journal, or a round of fsyncs
+	Time                 time.Duration
+	Committed, Journaled int64         // bytes that commits have made durable, and the journal's part of them
+	Moved, Largest       int64         // bytes of all classes of work, and of the largest commit
+	Slowest              time.Duration // the longest write of the journal, or round of fsyncs
 }
 
-// SampleTime is the least duration of a Sample.
-const SampleTime = 500 * time.Millisecond
+func (s *Sample) add(x Sample) {
+	*s = Sample{s.Time + x.Time, s.Committed + x.Committed, s.Journaled + x.Journaled, s.Moved + x.Moved, max(s.Largest, x.Largest), max(s.Slowest, x.Slowest)}
+}
+
+// load and rate return bytes a second. A disk with a queue below 20 MB/s is sick, not saturated.
+func (s Sample) load() float64 { return float64(s.Committed) / s.Time.Seconds() }
+func (s Sample) rate() float64 { return max(float64(s.Moved)/s.Time.Seconds(), 20e6) }
 
 const (
-	// A decision needs leastSamples. Congestion that has led to none is forgotten after mostSamples.
-	leastSamples, mostSamples = 4, 12
-	// The mode begins and ends at these shares of the bandwidth. The journal can commit a little less than half.
-	beginShare, endShare = 0.47, 0.43
-	// A disk that is congested below so many bytes a second is sick, and not saturated.
-	leastBandwidth = 20e6
-	// A log is busy if it has firstShare of the disk's load. That share is halved while the other logs have
-	// more than mostQuiet of the load together, so it follows the number of logs.
-	firstShare, leastShare = 1.0 / 256, 1.0 / 4096
-	mostQuiet              = 0.25
-
-	shortPeriod               = 4 * time.Second
-	longPeriod, longestPeriod = 2 * time.Minute, 32 * time.Minute
-	firstPause, longestPause  = 8 * time.Second, 16 * time.Minute
+	SampleTime                      = 10 * time.Millisecond  // the least duration of a Sample
+	span                            = 400 * time.Millisecond // rates are measured over so long, because commits end in lumps
+	endShare, beginShare, nearShare = 0.43, 0.47, 0.55       // of the limit: the journal has room, is full, is a little too small
+	fewLogs, mostLogs               = 128, 4096              // in a round; at a request each, 128 take 40 ms with 3,000 IOPS
+	leastTrust, longest             = 2 * time.Minute, 32 * time.Minute
 )
 
-// Mode decides whether the busy logs of a disk stay out of the journal, which is the bypass mode.
-//
-// The journal writes each byte twice, so it can take only half of the bandwidth. A congested disk shows its
-// bandwidth, and the mode begins if commits have needed about half of that for two seconds. A stall, a
-// checkpoint or a reader also cause congestion, but they do not raise the mean of the committed bytes.
-//
-// The rounds of fsyncs keep the disk congested at any load, so the mode has other ends:
-//   - The load fits into the journal again.
-//   - The rounds are worse than the journal was, as with few IOPS. The next attempt follows after a pause,
-//     which grows with each failure.
-//   - Its period is over, because the disk may have got more bandwidth. If it has not, the first congested
-//     sample renews the mode for twice as long. The period is short for a load that the journal has carried
-//     before, because another program or the host has then probably caused the congestion.
+type state uint8
+
+const (
+	learning  state = iota // the limit is only a lower bound of the bandwidth
+	watching               // the disk was saturated at the limit, so an excess starts the mode
+	bypassing              // busy logs sync their own files
+	pausing                // the mode has ended, and may not begin yet
+)
+
+// Mode decides whether the busy logs of a disk stay out of the journal, which writes each byte twice
+// and so can take half of the bandwidth. ARCHITECTURE.md has the transitions of this bypass mode.
 type Mode struct {
-	on            bool
-	now, changed  time.Duration // the sum of all samples, and its value when on has changed
-	period, pause time.Duration
-	journal       stretch // the congestion that has started the mode
-	recent        stretch // the samples since the last decision
-	calm          stretch // the latest samples without congestion
-	load, carried float64 // committed bytes a second at that decision, and the most of any calm stretch
-	busyShare     float64
-}
-
-// stretch sums up consecutive samples.
-type stretch struct {
-	samples     int
-	time        time.Duration
-	committed   int64
-	journaled   int64
-	moved       int64
-	best, worst time.Duration // of Sample.Slowest
-	bandwidth   float64       // the most bytes a second that a sample has moved
-}
-
-func (s *stretch) add(x Sample) {
-	if s.samples == 0 || x.Slowest < s.best {
-		s.best = x.Slowest
-	}
-	s.worst = max(s.worst, x.Slowest)
-	s.samples++
-	s.time += x.Time
-	s.committed += x.Committed
-	s.journaled += x.Journaled
-	s.moved += x.Moved
-	s.bandwidth = max(s.bandwidth, float64(x.Moved)/x.Time.Seconds(), leastBandwidth)
-}
-
-func (s *stretch) load() float64 { return float64(s.committed) / s.time.Seconds() }
-
-// Next counts a sample. d is the state of the disk at its end.
-func (m *Mode) Next(d Disk, s Sample) {
-	m.now += s.Time
-	m.recent.add(s)
-	if !m.on {
-		m.noteCalm(d, s)
-		m.considerBegin(d)
-	} else if m.recent.time >= leastSamples*SampleTime {
-		m.considerEnd()
-	}
+	Bandwidth          float64 // the limit when the mode was last on, in bytes a second; 0: never
+	state              state
+	span, queue        Sample        // the current span, and the samples since queued was 0
+	since, queued      time.Duration // since the last change, and lately with commits in the disk's queue
+	lastSecond, excess float64       // committed bytes: recent ones, and those above beginShare
+	limit, carried     float64       // the estimate of the bandwidth, and the highest load without a queue
+	proven             bool          // the limit is from a long queue
+	used, trust        time.Duration // time in the mode with this limit, and its bound; 0: the limit is new
+	logs, roundsLoad   float64       // a busy log has 1/logs of the load; the load of the mode's last span
+	narrower, pause    time.Duration // Slowest before logs was raised; the length of the state pausing
 }
 
 // BusyFrom returns the value of Disk.BusyFrom.
 func (m *Mode) BusyFrom() int64 {
-	if !m.on {
+	if m.state != bypassing {
 		return 0
 	}
-	return int64(m.load * m.busyShare)
+	return int64(m.lastSecond/max(m.logs, fewLogs)) + 1
 }
 
-func (m *Mode) noteCalm(d Disk, s Sample) {
-	m.calm.add(s)
-	if !d.Congested && m.calm.samples == leastSamples { // a commit counts only with its write-back
-		m.carried = max(m.carried, float64(min(m.calm.committed, m.calm.moved/2))/m.calm.time.Seconds())
-	}
-	if d.Congested || m.calm.samples == leastSamples {
-		m.calm = stretch{}
-	}
-}
-
-func (m *Mode) considerBegin(d Disk) {
-	off := m.now - m.changed
-	renews := m.period > 0 && off < firstPause
-	switch {
-	case !d.Congested || d.Latency >= fewIOPS || off < m.pause || m.recent.samples > mostSamples: // forget the samples
-	case m.recent.load() < beginShare*m.recent.bandwidth || (m.recent.samples < leastSamples && !renews):
+// Next counts a sample. d is the state of the disk at its end.
+func (m *Mode) Next(d Disk, s Sample) {
+	m.since += s.Time
+	m.span.add(s)
+	m.lastSecond = m.lastSecond*max(1-s.Time.Seconds(), 0) + float64(s.Committed)
+	if m.state == bypassing {
+		m.judgeRounds()
 		return
-	default:
-		if !renews {
-			m.journal = m.recent
-			m.busyShare = firstShare
-		}
-		if m.period == 0 || off > longPeriod {
-			m.period = shortPeriod
-		}
-		m.on = true
-		m.changed = m.now
-		m.load = m.recent.load()
 	}
-	m.recent = stretch{}
+	if m.span.Time >= span {
+		m.limit = max(m.limit, m.span.rate())
+		if !d.hasQueue(m.span.Slowest) { // a commit counts only with its write-back
+			m.carried = max(m.carried, min(m.span.load(), m.span.rate()/2))
+		}
+		if m.span.load() < min(endShare*m.limit, 1.1*m.roundsLoad) {
+			m.pause = 0
+		}
+		m.span = Sample{}
+	}
+	above := float64(s.Committed) - beginShare*m.limit*s.Time.Seconds()
+	m.excess += above
+	if above < 0 { // a stall or a gap saves up room for the rush that follows it
+		m.excess = max(m.excess, -m.lastSecond*(SampleTime+max(s.Time, m.queue.Slowest)).Seconds())
+	}
+	// An fsync takes as long as four writes, so it would slow down producers with less in flight.
+	isSpike := d.isVolume() && m.excess > 0 && float64(s.Largest) > beginShare*m.limit*4*time.Duration(d.Latency).Seconds()
+	if m.state == pausing && m.since >= m.pause {
+		m.enter(watching)
+	} else if m.state != pausing && d.Latency < fewIOPS && ((m.state == watching && isSpike) || m.isSaturated(d, s)) {
+		m.enter(bypassing)
+	}
 }
 
-func (m *Mode) considerEnd() {
-	rounds := m.recent
-	m.recent = stretch{}
-	m.load = rounds.load()
-	m.journal.bandwidth = max(m.journal.bandwidth, m.load)
-	fits := m.load < endShare*m.journal.bandwidth
-	commitsMore := m.load > 1.05*m.journal.load()
-	age := m.now - m.changed
+func (m *Mode) enter(next state) {
+	m.state, m.since = next, 0
+	m.span, m.queue = Sample{}, Sample{}
+	m.excess, m.queued = 0, 0
+}
+
+// isSaturated reports whether commits have filled the disk, and then notes the limit. A stall, a
+// checkpoint or a reader cause a queue too, but do not raise the load. A busy CPU can look like a
+// limit for a moment, so a short queue counts only for a load that is new or far too high.
+func (m *Mode) isSaturated(d Disk, s Sample) bool {
+	q := &m.queue
+	q.add(s)
+	if d.hasQueue(s.Slowest) && q.Time < 15*span {
+		m.queued = min(m.queued+min(s.Time, 3*SampleTime), span) // one stall is not enough
+	} else if m.queued > s.Time {
+		m.queued -= s.Time
+	} else {
+		*q, m.queued = Sample{}, 0
+	}
+	limit := max(m.limit, 0.95*q.rate()) // a volume saves up some bandwidth while it is idle
 	switch {
-	// The journal looks better than it is while its write-back falls behind, so rounds may take twice as long.
-	case (fits && rounds.best > m.journal.worst) || (!commitsMore && rounds.best > 2*m.journal.worst):
-		*m = Mode{carried: m.carried, pause: min(max(4*m.pause, firstPause), longestPause)}
-	case fits:
-		*m = Mode{carried: m.carried}
-	case age >= m.period && (age >= longPeriod || m.load <= 1.05*m.carried):
-		m.on = false
-		m.changed = m.now
-		m.period = min(2*age, longestPeriod)
-		m.pause = 0
-	case float64(rounds.journaled) > mostQuiet*float64(rounds.committed):
-		m.busyShare = max(m.busyShare/2, leastShare)
+	case m.queued < span/3 || q.load() < beginShare*q.rate():
+		return false
+	case d.Congested && q.Time >= max(4*span, 8*q.Slowest):
+		m.limit, m.proven = q.rate(), true
+	case d.isVolume() && m.excess > 0 && q.load() >= beginShare*limit && (q.load() > 1.25*m.roundsLoad || m.roundsLoad > nearShare*limit):
+		m.limit, m.proven = limit, false
+	default:
+		return false
+	}
+	m.used = 0
+	return true
+}
+
+// judgeRounds may end the mode. Rounds keep the disk congested at any load, so a queue tells nothing.
+func (m *Mode) judgeRounds() {
+	rounds, load := m.span, m.span.load()
+	if m.used == 0 && rounds.Time >= span/4 { // the first rounds drain a backlog at full speed
+		m.limit = max(m.limit, rounds.rate())
+	}
+	if rounds.Time < max(span, 4*rounds.Slowest) {
+		return
+	}
+	if m.used == 0 && min(m.limit, m.Bandwidth) < 0.8*max(m.limit, m.Bandwidth) {
+		m.trust = 0
+	}
+	usual := max(load, m.roundsLoad) // the last span of a spike has a lower load
+	m.span, m.roundsLoad = Sample{}, load
+	m.limit, m.Bandwidth = max(m.limit, load), max(m.limit, load)
+	m.used += min(rounds.Time, 5*span)
+	switch {
+	case load < endShare*m.limit || (m.narrower > 0 && rounds.Slowest > 2*m.narrower && load < nearShare*m.limit):
+		m.pause, m.trust = min(8*m.pause+span/4, longest), min(m.trust, leastTrust)
+		m.logs, m.narrower = 0, 0
+		m.enter(pausing)
+	case m.used >= max(m.trust, leastTrust) || (m.used >= 2*span && m.trust == 0 && !m.proven):
+		m.trust = min(max(2*m.used, leastTrust), longest)
+		m.enter(learning)
+	case m.since >= 5*span && 4*rounds.Journaled > rounds.Committed && m.logs < mostLogs:
+		m.logs = 2 * max(m.logs, fewLogs)
+		m.narrower, m.since = rounds.Slowest, 0
+	case usual < 1.05*m.carried || (usual < nearShare*m.limit && !m.proven): // the journal may carry it
+		m.used += 40 * rounds.Time
 	}
 }

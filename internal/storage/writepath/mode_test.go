@@ -8,101 +8,79 @@ import (
 	"time"
 )
 
-// volume answers a load with samples, as a disk with so many MB/s does.
+// volume answers a load with samples, as a disk does. Rates are in MB/s, and sizes in MB.
 type volume struct {
 	Mode
 	bandwidth float64
-	latency   int64
-	// mostInRounds is the most MB/s that rounds commit, and round their duration.
+	latency   time.Duration
+	// mostInRounds is the most that rounds commit, and round their duration.
 	mostInRounds float64
 	round        time.Duration
-	reads        float64 // MB/s that other work wants
-	r            *rand.Rand
+	reads        float64 // what other work wants
+	inFlight     float64 // the most that producers send before they wait
+	logs         float64 // with equal shares of the load
+
+	waiting, unwritten float64 // appended but not committed, and journaled but not written back
+	r                  *rand.Rand
 }
 
 func newVolume() *volume {
-	return &volume{bandwidth: 65, latency: 1e6, mostInRounds: 60, round: 60 * time.Millisecond, r: rand.New(rand.NewPCG(1, 2))}
+	return &volume{bandwidth: 65, latency: time.Millisecond, mostInRounds: 60, round: 10 * time.Millisecond, inFlight: 2, logs: 12, r: rand.New(rand.NewPCG(1, 2))}
 }
 
-func (v *volume) sample(length time.Duration, committed, moved float64, slowest time.Duration, congested bool) {
-	bytes := func(rate float64) int64 { return int64(rate * 1e6 * length.Seconds() * (0.97 + 0.06*v.r.Float64())) }
-	v.Next(Disk{Latency: v.latency, Congested: congested}, Sample{Time: length, Committed: bytes(committed), Moved: bytes(moved), Slowest: slowest})
+// knownVolume returns a volume that two spikes have saturated.
+func knownVolume(t *testing.T) *volume {
+	v := newVolume()
+	v.run(time.Second, 12)
+	v.run(3*time.Second, 45)
+	v.run(5*time.Second, 12)
+	if got := v.Bandwidth / 1e6; got < 58 || got > 70 {
+		t.Fatalf("the bandwidth of 65 MB/s was learned as %v", got)
+	}
+	return v
 }
 
-// run offers so many MB/s, and returns a character for each sample: B in the bypass mode, and else a dot.
+func (v *volume) step(load float64) {
+	dt := SampleTime.Seconds()
+	budget := v.bandwidth * dt
+	v.waiting = min(v.waiting+load*dt*(0.9+0.2*v.r.Float64()), v.inFlight+budget/2)
+	var committed, journaled, moved float64
+	slowest := v.round
+	if from := float64(v.BusyFrom()); from > 0 && v.lastSecond/v.logs >= from {
+		committed = min(v.waiting, v.mostInRounds*dt, budget)
+		moved = committed
+	} else {
+		committed = min(v.waiting, budget, (budget+1-v.unwritten)/2) // write-back may lag by 1 MB
+		journaled = committed
+		written := min(v.unwritten+committed, budget-committed)
+		v.unwritten += committed - written
+		moved = committed + written
+		slowest = v.latency + time.Duration(2*(v.waiting-committed)/v.bandwidth*1e9)
+		if moved+v.reads*dt > budget {
+			slowest += 8 * time.Millisecond
+		}
+	}
+	largest := min(v.waiting, v.inFlight)
+	v.waiting -= committed
+	moved = min(moved+v.reads*dt, budget)
+	v.Next(Disk{Latency: int64(v.latency), Congested: slowest > v.latency+LongQueue},
+		Sample{SampleTime, int64(committed * 1e6), int64(journaled * 1e6), int64(moved * 1e6), int64(largest * 1e6), slowest})
+}
+
+// stall stops the disk while the load goes on.
+func (v *volume) stall(length time.Duration, load float64) {
+	v.waiting += load * length.Seconds()
+	v.Next(Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 4096, length})
+}
+
+// run offers a load, and returns a character for each sample: B in the bypass mode, and else a dot.
 func (v *volume) run(length time.Duration, load float64) string {
 	var modes strings.Builder
 	for range length / SampleTime {
-		switch wanted := 2*load + v.reads; {
-		case v.BusyFrom() > 0:
-			committed := min(load, v.mostInRounds)
-			v.sample(SampleTime, committed, min(committed+v.reads, v.bandwidth), v.round, true)
-		case wanted >= v.bandwidth:
-			v.sample(SampleTime, min(load, v.bandwidth/2), v.bandwidth, 50*time.Millisecond, true)
-		default:
-			v.sample(SampleTime, load, wanted, 5*time.Millisecond, false)
-		}
+		v.step(load)
 		modes.WriteByte(".B"[min(v.BusyFrom(), 1)])
 	}
 	return modes.String()
-}
-
-func TestTheModeFollowsStepsOfTheLoad(t *testing.T) {
-	v := newVolume()
-	for _, step := range []struct {
-		load float64
-		want string
-	}{
-		{20, "...................."},
-		{40, "...BBBBBBBBBBBBBBBBB"},
-		{20, "BBB................."},
-		{500, "...BBBBBBBBBBBBBBBBB"},
-		{31, "BBBBBBBBBBBBBBBBBBBB"},
-		{26, "BBB................."},
-		{31, "...................."},
-	} {
-		if got := v.run(10*time.Second, step.load); got != step.want {
-			t.Errorf("%v MB/s: %s, want %s", step.load, got, step.want)
-		}
-	}
-}
-
-func TestASteadyLoadChangesTheModeAtMostOnce(t *testing.T) {
-	for load := 25.0; load < 40; load += 0.25 {
-		if got := newVolume().run(longPeriod, load); strings.Contains(got, "B.") {
-			t.Errorf("%v MB/s: %s", load, got)
-		}
-	}
-}
-
-func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
-	for name, cause := range map[string]func(v *volume) string{
-		"a reader or a checkpoint": func(v *volume) string {
-			v.reads = 100
-			return v.run(time.Minute, 27)
-		},
-		"few IOPS": func(v *volume) string {
-			v.latency = 2e6
-			return v.run(time.Minute, 40)
-		},
-		"a sick disk": func(v *volume) string {
-			v.bandwidth = 5
-			return v.run(time.Minute, 4)
-		},
-		"a short burst": func(v *volume) string {
-			return v.run(3*SampleTime, 60) + v.run(time.Second, 20) + v.run(3*SampleTime, 60)
-		},
-		"a stall, and the backlog after it": func(v *volume) string {
-			v.sample(3*time.Second, 0.1, 0.1, 3*time.Second, true)
-			return v.run(5*time.Second, 60)
-		},
-	} {
-		v := newVolume()
-		v.run(time.Second, 1)
-		if got := cause(v); strings.Contains(got, "B") {
-			t.Errorf("%s: %s", name, got)
-		}
-	}
 }
 
 // lengths returns the seconds of each stretch in which the mode is on, or of each in which it is off.
@@ -113,58 +91,171 @@ func lengths(modes string, on bool) (seconds []float64) {
 	return seconds
 }
 
+// until returns the time to the first sample with this mode, or an hour if there is none.
+func until(modes string, mode byte) time.Duration {
+	if at := strings.IndexByte(modes, mode); at >= 0 {
+		return time.Duration(at) * SampleTime
+	}
+	return time.Hour
+}
+
+func TestASpikeStartsTheModeAtOnce(t *testing.T) {
+	v := newVolume()
+	v.run(time.Second, 12)
+	if v.Bandwidth != 0 {
+		t.Errorf("a disk that was never full has a bandwidth of %v", v.Bandwidth)
+	}
+	if got := until(v.run(3*time.Second, 45), 'B'); got > 400*time.Millisecond {
+		t.Errorf("the first spike starts the mode after %v", got)
+	}
+	for i, length := range slices.Repeat([]time.Duration{3 * time.Second, 500 * time.Millisecond, 500 * time.Millisecond}, 8) {
+		if after := v.run(1500*time.Millisecond, 12); strings.Contains(after[90:], "B") {
+			t.Errorf("before spike %d: %s", i, after)
+		}
+		if during := v.run(length, 45); until(during, 'B') > 50*time.Millisecond || strings.Contains(during, "B.") {
+			t.Errorf("spike %d: %s", i, during)
+		}
+	}
+}
+
+func TestASteadyLoadKeepsItsMode(t *testing.T) {
+	for load := 20.0; load < 45; load += 0.5 {
+		for _, v := range []*volume{newVolume(), knownVolume(t)} {
+			v.run(15*time.Second, load)
+			got := v.run(100*time.Second, load)
+			if len(lengths(got, true)) > 6 || (load < 26 && strings.Contains(got, "B")) || (load > 37 && strings.Contains(got, ".")) {
+				t.Errorf("%v MB/s: on for %v s, off for %v s", load, lengths(got, true), lengths(got, false))
+			}
+		}
+	}
+}
+
+func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
+	for name, cause := range map[string]func(v *volume) string{
+		"a reader or a checkpoint": func(v *volume) string {
+			v.reads = 100
+			return v.run(time.Minute, 25)
+		},
+		"few IOPS": func(v *volume) string {
+			v.latency = 2 * time.Millisecond
+			return v.run(time.Minute, 40)
+		},
+		"a sick disk": func(v *volume) string {
+			v.bandwidth = 5
+			return v.run(time.Minute, 4)
+		},
+		"stalls, and the rush after each": func(v *volume) (modes string) {
+			modes = v.run(3*time.Second, 23)
+			for length := 10 * time.Millisecond; length < 100*time.Millisecond; length += 10 * time.Millisecond {
+				v.stall(length, 23)
+				modes += v.run(2*time.Second, 23)
+			}
+			return modes
+		},
+		"one producer that fills the journal": func(v *volume) string {
+			v.inFlight = 0.08
+			return v.run(time.Minute, 500)
+		},
+		"a short queue on a local disk": func(v *volume) string {
+			v.latency = 100 * time.Microsecond
+			return v.run(time.Second, 60) + v.run(time.Second, 10)
+		},
+	} {
+		for _, v := range []*volume{newVolume(), knownVolume(t)} {
+			v.run(time.Second, 1)
+			if got := cause(v); strings.Contains(got, "B") {
+				t.Errorf("%s, with the bandwidth %v: on for %v s", name, v.Bandwidth, lengths(got, true))
+			}
+		}
+	}
+}
+
 func TestFailedAttemptsAreShortAndEverRarer(t *testing.T) {
 	for name, worsen := range map[string]func(v *volume){
-		"slow rounds":               func(v *volume) { v.mostInRounds, v.round = 32, 400*time.Millisecond },
+		"slow rounds":               func(v *volume) { v.logs, v.mostInRounds, v.round = 200, 30, 400*time.Millisecond },
 		"rounds that commit little": func(v *volume) { v.mostInRounds = 20 },
 	} {
-		v := newVolume()
+		v := knownVolume(t)
 		worsen(v)
-		modes := v.run(45*time.Minute, 33)
+		modes := v.run(time.Hour, 34)
 		attempts, pauses := lengths(modes, true), lengths(modes, false)
-		if slices.Max(attempts) != 2 || !slices.Equal(pauses[:7], []float64{1.5, 9.5, 33.5, 129.5, 513.5, 961.5, 961.5}) {
+		if len(attempts) > 8 || slices.Max(attempts) > 6 || slices.Max(pauses) > longest.Seconds()+1 {
 			t.Errorf("%s: attempts of %v s between pauses of %v s", name, attempts, pauses)
+		}
+		v.logs, v.mostInRounds, v.round = 12, 60, 10*time.Millisecond
+		v.run(2*time.Second, 10)
+		if got := until(v.run(time.Second, 45), 'B'); got > 50*time.Millisecond {
+			t.Errorf("%s: after that load, a spike starts the mode after %v", name, got)
 		}
 	}
 }
 
 func TestSlowRoundsStayIfTheyCommitMore(t *testing.T) {
-	v := newVolume()
-	v.round = 400 * time.Millisecond
-	if got := v.run(time.Minute, 500); strings.Contains(got, "B.") {
-		t.Error(got)
+	v := knownVolume(t)
+	v.logs, v.round = 200, 400*time.Millisecond
+	if got := v.run(40*time.Second, 500); strings.Contains(got, "B.") {
+		t.Errorf("on for %v s", lengths(got, true))
 	}
 }
 
 func TestTheModeNoticesMoreBandwidth(t *testing.T) {
-	v := newVolume()
-	modes := v.run(15*time.Minute, 45)
-	if periods, gaps := lengths(modes, true), lengths(modes, false); !slices.Equal(periods[:3], []float64{120, 240, 480}) || slices.Max(gaps[1:]) != 0.5 {
+	modes := knownVolume(t).run(16*time.Minute, 45)
+	periods, gaps := lengths(modes, true), lengths(modes, false)
+	if len(periods) != 4 || periods[0] > 120 || periods[1] < 239 || periods[2] < 479 || slices.Max(gaps) > 0.4 {
 		t.Errorf("periods of %v s between gaps of %v s", periods, gaps)
 	}
-	v = newVolume()
-	v.run(10*time.Second, 45)
+	v := knownVolume(t)
 	v.bandwidth = 130
-	if periods := lengths(v.run(15*time.Minute, 45), true); len(periods) != 1 || periods[0] > longPeriod.Seconds() {
+	if periods := lengths(v.run(15*time.Minute, 45), true); len(periods) != 1 || periods[0] > leastTrust.Seconds() {
 		t.Errorf("with twice the bandwidth, the mode is on for %v s", periods)
+	}
+	v = knownVolume(t)
+	v.bandwidth = 130
+	for range 50 {
+		v.run(3*time.Second, 45)
+		v.run(7*time.Second, 12)
+	}
+	if got := v.run(3*time.Second, 45); strings.Contains(got, "B") {
+		t.Errorf("spikes that fit now still start the mode: %s", got)
 	}
 }
 
-// Equal logs become busy however many they are, and a log with a fifth of their load stays quiet.
-func TestABusyLogHasAFairShareOfTheLoad(t *testing.T) {
-	for _, logs := range []int64{100, 500, 2000} {
-		v := newVolume()
-		v.run(2*time.Second, 32.5)
-		each := int64(32.5e6) / logs
-		for range 20 {
-			s := Sample{Time: SampleTime, Committed: 32.5e6 / 2, Moved: 32.5e6 / 2}
-			if each < v.BusyFrom() {
-				s.Journaled = s.Committed
-			}
-			v.Next(Disk{Congested: true}, s)
+func TestTheModeNoticesLessBandwidth(t *testing.T) {
+	v := knownVolume(t)
+	v.bandwidth = 32
+	if got := until(v.run(3*time.Second, 22), 'B'); got > 2*time.Second || v.Bandwidth > 35e6 {
+		t.Errorf("the mode begins after %v, with the bandwidth %v", got, v.Bandwidth)
+	}
+	v.run(5*time.Second, 5)
+	if got := until(v.run(time.Second, 22), 'B'); got > 50*time.Millisecond {
+		t.Errorf("the next spike starts the mode after %v", got)
+	}
+}
+
+// A busy CPU or the creation of many files can look like a full disk.
+func TestAFirstMeasurementIsSoonRepeated(t *testing.T) {
+	v := newVolume()
+	v.bandwidth = 30
+	v.run(400*time.Millisecond, 24)
+	v.bandwidth = 65
+	if periods := lengths(v.run(time.Minute, 24), true); len(periods) != 1 || periods[0] > 1 {
+		t.Errorf("on for %v s", periods)
+	}
+}
+
+// Equal logs become busy however many they are, but hundreds of them not during a short spike.
+func TestManyLogsStayInTheJournalAtFirst(t *testing.T) {
+	for logs, within := range map[float64]time.Duration{100: 0, 600: 7 * time.Second, 2000: 11 * time.Second} {
+		v := knownVolume(t)
+		v.logs = logs
+		each := int64(36e6 / logs)
+		v.run(3*time.Second, 36)
+		if busy := v.BusyFrom() <= each; busy != (within == 0) {
+			t.Errorf("%v logs have %d bytes a second each, and are busy from %d after 3 s", logs, each, v.BusyFrom())
 		}
+		v.run(within, 36)
 		if got := v.BusyFrom(); got > each || got <= each/5 {
-			t.Errorf("%d logs have %d bytes a second each, and are busy from %d", logs, each, got)
+			t.Errorf("%v logs have %d bytes a second each, and are busy from %d", logs, each, got)
 		}
 	}
 }
@@ -172,14 +263,15 @@ func TestABusyLogHasAFairShareOfTheLoad(t *testing.T) {
 // The scheduler does not see another program, so its writes look like a volume with little bandwidth.
 func TestTheModeEndsSoonAfterTheWritesOfAnotherProgram(t *testing.T) {
 	for _, length := range []time.Duration{4 * time.Second, 30 * time.Second} {
-		v := newVolume()
-		v.run(10*time.Second, 14)
-		v.bandwidth = 28
-		during := v.run(length, 14)
-		v.bandwidth = 65
-		after := v.run(5*time.Minute, 14)
-		if last := time.Duration(strings.LastIndex(after, "B")) * SampleTime; !strings.Contains(during, "B") || last > length+2*time.Second {
-			t.Errorf("%v of writes: %s, and then %s", length, during, after)
+		for _, v := range []*volume{newVolume(), knownVolume(t)} {
+			v.run(10*time.Second, 14)
+			v.bandwidth = 26
+			during := v.run(length, 14)
+			v.bandwidth = 65
+			after := v.run(5*time.Minute, 14)
+			if last := time.Duration(strings.LastIndex(after, "B")) * SampleTime; !strings.Contains(during, "B") || last > length+2*time.Second {
+				t.Errorf("%v of writes: on for %v s, and then until %v", length, lengths(during, true), last)
+			}
 		}
 	}
 }

@@ -7,14 +7,18 @@
 // large flushes (Disk.Bypasses), and for all busy logs of a disk that lacks bandwidth (Mode).
 package writepath
 
-import "github.com/millrace/millrace/internal/storage/threshold"
+import (
+	"time"
+
+	"github.com/millrace/millrace/internal/storage/threshold"
+)
 
 // Disk describes a disk at one moment. The zero value is idle and fast.
 type Disk struct {
 	Latency int64 // ns that a write takes without a queue; 0: unknown
 	// Limited means that bandwidth and IOPS are worth more than CPU time, as on most cloud volumes.
 	Limited    bool
-	Congested  bool // commits have lately waited in the disk's queue, or the disk is in the bypass mode
+	Congested  bool // commits have lately waited in the disk's queue, or logs sync in the bypass mode
 	Committing bool // there have been commits lately, whose latency other work has to respect
 	SlowReads  bool // reads have lately had less than about 250 MB/s
 	Overlaps   bool // the journal may have two writes in flight; see Overlap
@@ -22,6 +26,18 @@ type Disk struct {
 	// then syncs its own file, however small the flush is.
 	BusyFrom int64
 }
+
+// Times in ns.
+const (
+	SlowWrite = 500e3 // the latency from which a disk is taken for a network volume, which has limits
+	LongQueue = 6e6   // commits that take so much longer than the latency show congestion
+)
+
+// isVolume reports whether congestion is the sign of a limit. On a local disk it often means a busy CPU.
+func (d Disk) isVolume() bool { return d.Limited || d.Latency >= SlowWrite }
+
+// hasQueue reports whether a commit of this duration has waited in the disk's queue.
+func (d Disk) hasQueue(took time.Duration) bool { return int64(took) > d.Latency+LongQueue }
 
 // RationsReads reports whether read-ahead would delay commits. A disk that reads fast has the bandwidth for
 // it, and reads a backlog with half the CPU time that way.
