@@ -32,6 +32,10 @@ type KneePoint struct {
 
 func (f Knee) draw(c *canvas) float64 {
 	unit := cmp.Or(f.Unit, "records/s")
+	perSecond := "/s"
+	if f.Unit != "" {
+		perSecond = " " + f.Unit
+	}
 	low := math.Inf(1)
 	high := f.Limit
 	least := math.Inf(1)
@@ -74,7 +78,7 @@ func (f Knee) draw(c *canvas) float64 {
 		c.line(x.at(t.value), top, x.at(t.value), floor, "grid")
 		c.text(x.at(t.value), floor+16, "middle", "quiet", t.label)
 	}
-	c.text(right, floor+32, "end", "quiet", unit+"; hollow: not held or not valid")
+	c.text(right, floor+32, "end", "quiet", unit+"; hollow: overloaded or not valid")
 	if f.Limit > 0 {
 		c.line(left, y.at(f.Limit), right, y.at(f.Limit), "limit")
 		c.text(left+4, y.at(f.Limit)-4, "start", "limit-text", "objective "+Millis(f.Limit))
@@ -108,7 +112,7 @@ func (f Knee) draw(c *canvas) float64 {
 				anchor = "end"
 				at -= 8
 			}
-			label := l.Name + cmp.Or(l.Mark, " held") + " " + Count(l.Highest) + "/s"
+			label := l.Name + cmp.Or(l.Mark, " held") + " " + Count(l.Highest) + perSecond
 			if anchor == "end" {
 				at = max(at, left+textWidth(label))
 			} else {
