@@ -129,7 +129,7 @@ bench-sick: build ## print the latencies with one sick node of three; needs root
 bench-stages: build ## the CPU time and ceiling of each serial stage with GOMAXPROCS=16, for BENCHMARKS.md; 90 s; needs 8 GiB on the tmpfs DIR (/dev/shm)
 	@$(STAGEBENCH) -dir '$(or $(DIR),/dev/shm)'
 
-bench-page: ## write BENCHMARKS.md, its chart and the figures of the README and the manual from the stored summary; DIR=folder: first replace the summary by the steps that are finished there
+bench-page: ## write BENCHMARKS.md, its chart and the figures of the manual from the stored summary; DIR=folder: first replace the summary by the steps that are finished there
 	@$(GO) run ./bench/internal/kafkabench $(if $(DIR),-partial -dir $(DIR),-page)
 
 bench-sustained: build ## 50 MB/s for ten minutes in each durability mode; memory and latency must not grow; needs 20 GB of disk

@@ -20,17 +20,18 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 )
 
-// backlogLoad writes 600 MB, which its consumer verifies.
-var backlogLoad = bench.Spec{Rate: 120_000, BatchRecords: 64, Producers: 4, Partitions: 4, Warmup: time.Second, Duration: 4 * time.Second}
+// backlogLoad writes 600 MB. No consumer reads along, so its CPU time is only that of the write.
+var backlogLoad = bench.Spec{Rate: 120_000, BatchRecords: 64, Producers: 4, Partitions: 4, Consume: "after", Warmup: time.Second, Duration: 4 * time.Second}
 
 const (
 	// backlogAge exceeds the age from which Millrace verifies a batch before it sends it.
 	backlogAge = 3 * time.Second
 	// backlogWarmUpReads is the number of reads in which Kafka's JIT compiler gets to know the fetches.
-	backlogWarmUpReads = 30
+	backlogWarmUpReads = 20
 )
 
-// readBacklogTwice measures the first and the second read of a new backlog.
+// readBacklogTwice measures the first and the second read of a new backlog, and the CPU time
+// of its write and first read together, because a broker pays for new pages in one of the two.
 func (s *session) readBacklogTwice(ctx context.Context) (t summary.Table, err error) {
 	if c := s.brokers[other]; c.isKafka() && !s.small {
 		if _, err := s.writeAndRead(ctx, c, backlogWarmUpReads); err != nil {
@@ -41,12 +42,13 @@ func (s *session) readBacklogTwice(ctx context.Context) (t summary.Table, err er
 	for _, read := range []string{"backlog, first read", "backlog, second read"} {
 		rows = append(rows, summary.Row{Label: read + ", throughput", Unit: "MB/s", Higher: true}, summary.Row{Label: read + ", CPU per GB", Unit: "s"})
 	}
+	rows = append(rows, summary.Row{Label: "backlog, write and first read, CPU per GB", Unit: "s"})
 	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (sample, error) { return s.writeAndRead(ctx, s.brokers[kind], 2) })
 	return t, err
 }
 
 // writeAndRead writes a backlog to a new topic, and returns the MB/s and the CPU time for a GB of each
-// read.
+// read. The last value is the CPU time for a GB of the write and the first read.
 func (s *session) writeAndRead(ctx context.Context, c *cluster, reads int) (one sample, err error) {
 	l := load{spec: s.scaled(backlogLoad)}
 	free := freeBytes(c.dir)
@@ -55,14 +57,12 @@ func (s *session) writeAndRead(ctx context.Context, c *cluster, reads int) (one 
 		return one, err
 	}
 	defer func() { err = errors.Join(err, remove(), awaitDeletion(ctx, c.dir, free)) }()
-	if _, err := s.runLoad(ctx, c, l); err != nil {
+	written, err := s.writeBacklog(ctx, c, l)
+	if err != nil {
 		return one, err
 	}
-	syscall.Sync()
-	if err := clock.Sleep(ctx, pick(s, backlogAge, 0)); err != nil {
-		return one, err
-	}
-	for range reads {
+	var together float64
+	for read := range reads {
 		sampler := host.StartSampler(c.target().Pids, time.Hour)
 		began := time.Now()
 		bytes, err := c.readAll(l.spec)
@@ -71,9 +71,27 @@ func (s *session) writeAndRead(ctx context.Context, c *cluster, reads int) (one 
 		if err != nil {
 			return one, fmt.Errorf("%s: %w", c.name, err)
 		}
-		one.values = append(one.values, float64(bytes)/1e6/seconds, brokerCPU(r).Seconds()/(float64(bytes)/1e9))
+		gb := float64(bytes) / 1e9
+		one.values = append(one.values, 1000*gb/seconds, brokerCPU(r).Seconds()/gb)
+		if read == 0 {
+			together = (written + brokerCPU(r)).Seconds() / gb
+		}
 	}
+	one.values = append(one.values, together)
 	return one, nil
+}
+
+// writeBacklog writes a backlog and lets it age. It returns the broker's CPU time for both, which
+// includes the work that follows the acknowledgements.
+func (s *session) writeBacklog(ctx context.Context, c *cluster, l load) (time.Duration, error) {
+	sampler := host.StartSampler(c.target().Pids, time.Hour)
+	_, err := c.run(ctx, l, bench.Setup{Append: true, Unread: true})
+	if err == nil {
+		syscall.Sync()
+		err = clock.Sleep(ctx, pick(s, backlogAge, 0))
+	}
+	c.idleSince = time.Now()
+	return brokerCPU(&bench.Result{Brokers: sampler.Stop()}), err
 }
 
 // readAll reads each partition over a connection of its own, and returns the bytes of all batches.

@@ -85,6 +85,9 @@ func (s *session) needBrokers(ctx context.Context, st step) error {
 	if !st.needsVolume() {
 		s.removeVolume()
 	}
+	if nodes > 0 {
+		s.removeOwnClusters()
+	}
 	if nodes != 3 {
 		s.stopBrokers(3)
 	}

@@ -11,25 +11,20 @@ import (
 	"github.com/millrace/millrace/bench/internal/summary"
 )
 
-// curveRates has the MB/s of the points of the curve. They lie closest where the write-ahead log
-// fills the volume, and end near the peak. The sizing quotes two of them.
-var curveRates = []float64{10, summary.CurveLowRate, 25, summary.CurveBusyRate, curveHighRate, 45}
+// curveRates has the MB/s of the points of the curve, which end near the volume's bandwidth. The
+// sizing quotes two of them.
+var curveRates = []float64{10, summary.CurveLowRate, summary.CurveBusyRate, curveHighRate, 45}
 
 // curveHighRate is the rate of the curve at which both brokers warm up.
 const curveHighRate = 40
 
-// curveWarmUp gives Millrace the time to notice that the volume is busy, and to work off the queue that
-// has built up until then. The contenders that acknowledge from memory need only a second.
-const curveWarmUp = 16 * time.Second
-
-// curveLoad returns the workload at so many MB/s.
+// curveLoad returns the workload at so many MB/s. All contenders have the same times at each rate.
 func curveLoad(rate float64) bench.Spec {
-	return bench.Spec{Rate: rate * 1e6 / valueBytes, BatchRecords: 16, Producers: 16, Partitions: 12, Warmup: time.Second}
+	return bench.Spec{Rate: rate * 1e6 / valueBytes, BatchRecords: 16, Producers: 16, Partitions: 12, Warmup: 2 * time.Second, Duration: 4 * time.Second}
 }
 
-// latencyAgainstLoad measures the latency at several rates on a narrow volume. One run gives a point,
-// because the chart shows no intervals. Each run has its own topic, whose deletion leaves no
-// write-back to the next run.
+// latencyAgainstLoad measures the latency at several rates on a narrow volume. Each run has its own
+// topic, whose deletion leaves no write-back to the next run.
 func (s *session) latencyAgainstLoad(ctx context.Context) (t summary.Table, err error) {
 	if err := s.needOwnClusters(ctx, ownClusters{name: summary.CurveTable, nodes: 1, profile: "narrow", volumeGiB: 3, separate: true}); err != nil {
 		return t, err
@@ -41,18 +36,10 @@ func (s *session) latencyAgainstLoad(ctx context.Context) (t summary.Table, err 
 	}
 	coldRates := 0
 	for _, rate := range curveRates {
-		label := fmt.Sprint(rate, " MB/s")
-		variants := []variant{{label: label}, {label: label + ", os", idSuffix: summary.OSSuffix, durability: "os"}}
-		part, err := s.measure(ctx, variants, 1, latencies(), func(contender int) (*bench.Result, error) {
-			l := load{spec: curveLoad(rate)}
-			if contender == millrace && rate >= summary.CurveLowRate {
-				l.spec.Warmup = curveWarmUp
-			}
-			if contender > millrace {
-				l.durability = variants[contender-millrace].durability
-			}
-			l.spec = s.scaled(l.spec)
-			return s.runBesideDisks(ctx, min(contender, millrace), l)
+		variants := s.andOS(fmt.Sprint(rate, " MB/s"))
+		part, err := s.measure(ctx, variants, fewPairs, latencies(), func(contender int) (*bench.Result, error) {
+			kind, l := contenderLoad(variants, contender, load{spec: s.scaled(curveLoad(rate))})
+			return s.runBesideDisks(ctx, kind, l)
 		})
 		if err != nil {
 			return t, err

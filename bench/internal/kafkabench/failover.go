@@ -17,15 +17,12 @@ import (
 
 // The retries of a client make its wait differ tenfold between kills. So each kill meets many
 // producers, and its figure is their mean wait.
-const (
-	failoverPairs     = 4
-	failoverProducers = 30
-)
+const failoverProducers = 30
 
 // failover measures the end of a leader by kill -9.
 func (s *session) failover(ctx context.Context) (t summary.Table, err error) {
 	rows := []summary.Row{{ID: "failover-kill", Label: "`kill -9` of the leader", Unit: "ms"}}
-	t.Rows, err = s.inTurns(ctx, failoverPairs, rows, func(kind int) (sample, error) {
+	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (sample, error) {
 		ctx, cancel := context.WithTimeout(ctx, startLimit)
 		defer cancel()
 		ms, err := s.brokers[kind].killLeader(ctx)

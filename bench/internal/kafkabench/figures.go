@@ -92,7 +92,7 @@ func compilerCPU(r *bench.Result) time.Duration {
 func brokerCPU(r *bench.Result) time.Duration { return r.BrokerCPU() - compilerCPU(r) }
 
 // machineCPU includes the generator, the threads of the kernel and the interrupts. The time that
-// is stolen from an idle processor also counts as idle, so the known threads are the lower limit.
+// is stolen from an idle CPU also counts as idle, so the known threads are the lower limit.
 func machineCPU(r *bench.Result) time.Duration {
 	return max(r.Machine.Busy(), r.BrokerCPU()+r.Own.CPU()+r.Machine.Kernel) - compilerCPU(r)
 }

@@ -23,8 +23,9 @@ const valueBytes = 1000
 type load struct {
 	label      string // begins the labels of its rows; "": the brokers are idle
 	spec       bench.Spec
-	durability string // os or fsync for both; "": the default of each
+	durability string // a mode of Millrace, of which fsync also applies to Kafka; "": the defaults
 	pairs      int    // pairs of runs beside Kafka, if it needs more than fewPairs
+	withOS     bool   // adds runs of Millrace with the durability os
 	// everyDurability adds runs of Kafka with fsync and of Millrace with os. Each run has its own
 	// topic.
 	everyDurability bool
@@ -39,7 +40,7 @@ func (l *load) steady() bool { return l.label != "" && l.spec.Rate > 0 && l.spec
 
 // latencyRun is the length of a run whose latency is compared with Kafka's. For the same total time,
 // more runs narrow an interval more than longer ones.
-const latencyRun = 8 * time.Second
+const latencyRun = 6 * time.Second
 
 // scaled gives a workload its usual times, or makes it tiny for a small run.
 func (s *session) scaled(spec bench.Spec) bench.Spec {
@@ -85,11 +86,26 @@ func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t 
 			return t, err
 		}
 	}
-	variants := []variant{{label: l.label}}
+	variants, osTopic := []variant{{label: l.label}}, ""
+	if l.withOS {
+		variants = s.andOS(l.label)
+	}
+	if len(variants) > 1 && l.steady() { // the durability is a setting of the topic
+		_, unsynced := contenderLoad(variants, millrace+1, l)
+		var remove func() error
+		if osTopic, remove, err = createTopic(ctx, unsynced, s.brokers[millrace]); err != nil {
+			return t, err
+		}
+		defer func() { err = errors.Join(err, remove()) }()
+		unsynced.spec.Topic = osTopic
+		if err := s.warm(ctx, s.brokers[millrace], unsynced); err != nil {
+			return t, err
+		}
+	}
 	if l.everyDurability {
 		variants = []variant{{label: l.label + ", default"},
 			{label: l.label + ", both with fsync", idSuffix: "-fsync", durability: "fsync", ofOther: true},
-			{label: l.label + ", both without fsync", idSuffix: "-os", durability: "os"}}
+			{label: l.label + ", both without fsync", idSuffix: summary.OSSuffix, durability: "os"}}
 		flushing := l
 		flushing.durability = "fsync"
 		if _, err := s.runLoad(ctx, s.brokers[other], flushing); err != nil { // warms up the code that flushes
@@ -97,12 +113,11 @@ func (s *session) measureLoad(ctx context.Context, l load, figures []figure) (t 
 		}
 	}
 	return s.measure(ctx, variants, pairs, figures, func(contender int) (*bench.Result, error) {
-		if contender == other {
-			return s.runLoad(ctx, s.brokers[other], l)
+		kind, run := contenderLoad(variants, contender, l)
+		if contender > millrace && osTopic != "" {
+			run.spec.Topic = osTopic
 		}
-		v, run := variants[contender-millrace], l
-		run.durability = cmp.Or(v.durability, l.durability)
-		return s.runLoad(ctx, s.brokers[v.kind()], run)
+		return s.runLoad(ctx, s.brokers[kind], run)
 	})
 }
 

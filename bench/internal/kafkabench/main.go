@@ -152,7 +152,7 @@ func (s *session) describeRun() summary.Run {
 func (s *session) selected() ([]step, error) {
 	steps, names := s.steps(), s.only
 	if len(names) == 0 && s.old == "" {
-		return s.documentSteps(), nil
+		return slices.DeleteFunc(s.documentSteps(), func(st step) bool { return slices.ContainsFunc(optionalSteps, st.is) }), nil
 	}
 	if len(names) == 0 {
 		names = buildSteps
@@ -262,7 +262,7 @@ func (s *session) measureStep(ctx context.Context, st step) (t summary.Table, er
 
 // stepLimit ends a step that hangs, so that the later ones still run. It is about twice the time of
 // the longest step, and does not apply if the user has chosen the number of pairs.
-const stepLimit = 9 * time.Minute
+const stepLimit = 12 * time.Minute
 
 var errStepLimit = fmt.Errorf("the step has taken over %v", stepLimit)
 
@@ -308,9 +308,6 @@ func (s *session) writeDocuments(root string) error {
 			all.Tables[st.table] = new(summary.Table)
 		}
 		all.Tables[st.table].Add(part)
-	}
-	if ids := all.MissingInReadme(); len(ids) > 0 {
-		log.Printf("the README lacks the rows %s", ids)
 	}
 	to := root
 	if all.Small {

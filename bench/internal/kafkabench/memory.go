@@ -18,7 +18,7 @@ import (
 )
 
 // memoryLoad has larger batches than the everyday load, so that Kafka keeps up on two cores.
-var memoryLoad = bench.Spec{Rate: 100_000, BatchRecords: 64, Producers: 4, Partitions: 4, Duration: 4 * time.Second}
+var memoryLoad = bench.Spec{Rate: 100_000, BatchRecords: 64, Producers: 4, Partitions: 4, Duration: 3 * time.Second}
 
 // The lagging consumer reads and pauses in turns. Its pause makes Millrace's write buffers grow to
 // their full size, which takes a few seconds.
@@ -32,12 +32,11 @@ const (
 // keeps up, and then also with one that lags. Each run of Millrace has a new process, because the
 // buffers of earlier loads would count otherwise. Kafka's heap has a fixed size.
 func (s *session) loadedMemory(ctx context.Context) (t summary.Table, err error) {
-	rows := []summary.Row{
-		{ID: summary.LoadedMemoryID, Label: "private memory at 100 MB/s", Unit: "bytes"},
-		{ID: summary.LaggingMemoryID, Label: "private memory at 100 MB/s, if a consumer lags", Unit: "bytes"},
-	}
-	var results [2][2][]*bench.Result // by row and by broker
-	t.Rows, err = s.inTurns(ctx, fewPairs, rows, func(kind int) (one sample, err error) {
+	variants := s.andOS("private memory at 100 MB/s")
+	names := s.contenderNames(variants)
+	results := make([][2][]*bench.Result, len(names)) // by contender, without and with lag
+	rounds, err := s.rounds(ctx, fewPairs, names, func(contender int) (one sample, err error) {
+		kind, l := contenderLoad(variants, contender, load{spec: s.scaled(memoryLoad)})
 		c := s.brokers[kind]
 		if c.isKafka() {
 			err = s.warm(ctx, c, load{})
@@ -49,17 +48,27 @@ func (s *session) loadedMemory(ctx context.Context) (t summary.Table, err error)
 		if err != nil {
 			return one, err
 		}
-		runs, err := s.runWithAndWithoutLag(ctx, c)
-		for row, r := range runs {
-			results[row][kind] = append(results[row][kind], r)
+		runs, err := s.runWithAndWithoutLag(ctx, c, l)
+		for i, r := range runs {
+			results[contender][i] = append(results[contender][i], r)
 			one.values = append(one.values, float64(r.Brokers[0].PeakAnon))
 		}
 		return one, err
 	})
-	for i := range t.Rows {
-		t.Rows[i].Behind = [2]bool{missedRate(results[i][other]), missedRate(results[i][millrace])}
+	if err != nil {
+		return t, err
 	}
-	return t, err
+	for n, v := range variants {
+		for i, row := range []summary.Row{
+			{ID: summary.LoadedMemoryID + v.idSuffix, Label: v.label, Unit: "bytes"},
+			{ID: summary.LaggingMemoryID + v.idSuffix, Label: v.label + ", if a consumer lags", Unit: "bytes"},
+		} {
+			fill(&row, i, rounds, [2]int{other, millrace + n})
+			row.Behind = [2]bool{missedRate(results[other][i]), missedRate(results[millrace+n][i])}
+			t.Rows = append(t.Rows, row)
+		}
+	}
+	return t, nil
 }
 
 // missedRate reports whether a broker took less than nine tenths of the load. Its latency does not
@@ -73,9 +82,8 @@ func missedRate(runs []*bench.Result) bool {
 	return taken < 0.9*due
 }
 
-// runWithAndWithoutLag returns a run of memoryLoad, and a second one beside a lagging consumer.
-func (s *session) runWithAndWithoutLag(ctx context.Context, c *cluster) (runs []*bench.Result, err error) {
-	l := load{spec: s.scaled(memoryLoad)}
+// runWithAndWithoutLag returns a run of a workload, and a second one beside a lagging consumer.
+func (s *session) runWithAndWithoutLag(ctx context.Context, c *cluster, l load) (runs []*bench.Result, err error) {
 	free := freeBytes(os.TempDir())
 	var remove func() error
 	if l.spec.Topic, remove, err = createTopic(ctx, l, c); err != nil {

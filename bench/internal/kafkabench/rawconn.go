@@ -36,7 +36,7 @@ func encode(request kmsg.Request, minResponse int) frame {
 }
 
 // rawConn sends requests that were encoded in advance, and does not decode large responses. A client
-// library would take the processors from the measured client, which runs in the same process.
+// library would take CPU time from the measured client, which runs in the same process.
 type rawConn struct {
 	address string
 	socket  net.Conn // nil before the first request

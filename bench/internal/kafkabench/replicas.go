@@ -21,7 +21,7 @@ const defaultReplicasRate = 100
 
 // replicasLoad is the workload that page.txt describes, without its rate.
 var replicasLoad = bench.Spec{BatchRecords: 1, Producers: 3, Partitions: 3, ReplicationFactor: 3,
-	Warmup: time.Second, Duration: 15 * time.Second}
+	Warmup: time.Second, Duration: 10 * time.Second}
 
 // The JIT compiler counts calls, so Kafka warms up at a higher rate than that of the measurement.
 // The warm-up is shorter if Kafka has already served the peak.

@@ -55,8 +55,12 @@ func backlog(bytes int64) bench.Spec {
 // those that tell most. Three JVMs on two cores also do not finish compiling in the usual warm-up,
 // so the table replicas favours Millrace. The step three-replicas has a long one.
 var onRequest = []string{"java", "loads-tls", "loads-single", "transactions", "durability", "peak", "groups", "slow", "replicas",
-	"bursts-single", "bursts-lone", "perftest-disk", "footprint-connections", "footprint-partitions",
-	"volume-keys", "volume-peak", "volume-wide", neighboursTable, "sick-controller"}
+	"bursts-single", "bursts-900k", "bursts-lone", "perftest-disk", "footprint-connections", "footprint-partitions",
+	"volume-keys", "volume-peak", "volume-peak-keys", "volume-wide", neighboursTable, "sick-controller"}
+
+// optionalSteps has the tables and steps for which the whole run has no time either, but which the
+// documents show if they were measured with the same commit.
+var optionalSteps = []string{"everyday-100", "restart", summary.SickTable}
 
 // buildSteps has the tables and steps that compare two builds by default.
 var buildSteps = []string{"everyday", "bursts-single", "bursts-16k", "bursts-900k", "loads", "java", "transactions-100",
@@ -67,24 +71,18 @@ func (s *session) documentSteps() []step {
 	return slices.DeleteFunc(s.steps(), func(st step) bool { return slices.ContainsFunc(onRequest, st.is) })
 }
 
-// steps returns all steps. Those that the README quotes come early, because the documents can be
-// written from a part of the steps. The single brokers are warmed up once, and are idle from the
-// start of three nodes until their memory is read. The restart ends them, because the neighbours
-// leave thousands of topics in their brokers.
+// steps returns all steps. The documents can be written from a part of them, so those that the README
+// quotes come first, with the steps that share their warm Kafka. Those without Kafka come last. The
+// single brokers are idle beside the steps on the volume, until their memory is read. The restart
+// ends them, because the neighbours leave thousands of topics in their brokers. The two steps of the
+// production setup share their Kafka.
 func (s *session) steps() []step {
-	return slices.Concat(s.singleBrokerSteps(), s.replicatedSteps(), []step{{"footprint", "memory", 1, s.idleMemory}},
-		s.volumeSteps(), []step{{"restart", "kill", 1, s.startAfterKill}}, s.neighbourSteps(),
-		s.stepsWithOwnClusters(), s.sizingSteps(), s.tuningSteps(), s.sickSteps())
-}
-
-// stepsWithOwnClusters returns the steps that end all other brokers. The last two share their Kafka.
-func (s *session) stepsWithOwnClusters() []step {
-	return []step{
-		{sustainedTable, "disk", 0, s.sustainedOnDisk},
-		{summary.CurveTable, "narrow", 0, s.latencyAgainstLoad},
-		{"production", "peak", 0, s.productionPeak},
-		{summary.ReplicasTable, "tls", 0, s.threeReplicas},
-	}
+	return slices.Concat(s.singleBrokerSteps(), s.volumeSteps(),
+		[]step{{"footprint", "memory", 1, s.idleMemory}, {"restart", "kill", 1, s.startAfterKill}}, s.neighbourSteps(),
+		[]step{{sustainedTable, "disk", 0, s.sustainedOnDisk}, {summary.CurveTable, "narrow", 0, s.latencyAgainstLoad}},
+		s.replicatedSteps(),
+		[]step{{"production", "peak", 0, s.productionPeak}, {summary.ReplicasTable, "tls", 0, s.threeReplicas}},
+		s.sickSteps(), s.sizingSteps(), s.tuningSteps())
 }
 
 // latencies returns the percentiles of a load, followed by other figures. A run has too few
@@ -108,7 +106,7 @@ func (s *session) singleBrokerSteps() []step {
 	java := bench.Spec{Rate: 20_000, Partitions: 12}
 	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4}
 	steps := []step{
-		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, pairs: morePairs}, latencies(cpuPerGB, machinePerGB)...),
+		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, pairs: morePairs, withOS: true}, latencies(cpuPerGB, machinePerGB)...),
 		s.load("everyday", "100", load{label: everydayRate + ", 100 partitions", spec: wide}, latencies(cpuPerGB)...),
 		s.burst("single", load{label: "single records", spec: fullSpeed(1, burstRun), everyDurability: true}),
 		s.burst("16k", load{label: "16 KiB", spec: fullSpeed(16, burstRun), pairs: morePairs, everyDurability: true}),

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/bench"
@@ -16,8 +17,9 @@ import (
 // sustainedTable is the name of the table "The sustained peak".
 const sustainedTable = "sustained"
 
-// sustainedLoad is the workload that page.txt describes, without the size of its batches.
-var sustainedLoad = bench.Spec{Producers: 16, Partitions: 6, Consume: "after", Warmup: 8 * time.Second, Duration: time.Minute}
+// sustainedLoad is the workload that page.txt describes, without the size of its batches. Kafka
+// reaches the limit of the dirty pages within the warm-up.
+var sustainedLoad = bench.Spec{Producers: 16, Partitions: 6, Consume: "after", Warmup: 5 * time.Second, Duration: 12 * time.Second}
 
 // sustainedOnDisk gives Kafka only the warm-up of the run, because its code handles few requests.
 func (s *session) sustainedOnDisk(ctx context.Context) (summary.Table, error) {
@@ -28,7 +30,7 @@ func (s *session) sustainedOnDisk(ctx context.Context) (summary.Table, error) {
 	return s.sustainedPeak(ctx, "the machine's disk", 900, rate.withID(""))
 }
 
-// sustainedOnVolume has batches of 64 KB, because with smaller ones the processors would limit Kafka.
+// sustainedOnVolume has batches of 64 KB, because with smaller ones the CPU would limit Kafka.
 func (s *session) sustainedOnVolume(ctx context.Context) (summary.Table, error) {
 	if err := s.startOnVolume(ctx); err != nil {
 		return summary.Table{}, err
@@ -37,8 +39,8 @@ func (s *session) sustainedOnVolume(ctx context.Context) (summary.Table, error) 
 	return s.sustainedPeak(ctx, "cloud volume", 64, rate.withID(summary.SustainedID))
 }
 
-// sustainedPeak measures the peak in one long run of each broker, in batches of so many records.
-// Retention keeps more than the dirty pages, so no record is deleted before the disk has it.
+// sustainedPeak measures the peak while retention deletes, in batches of so many records. Retention
+// keeps more than the dirty pages, so no record is deleted before the disk has it.
 func (s *session) sustainedPeak(ctx context.Context, label string, records int, throughput figure) (t summary.Table, err error) {
 	spec := sustainedLoad
 	spec.BatchRecords = records
@@ -50,8 +52,10 @@ func (s *session) sustainedPeak(ctx context.Context, label string, records int, 
 	}
 	defer func() { err = errors.Join(err, lift()) }()
 	var notes []string
-	t, err = s.measure(ctx, []variant{{label: label}}, 1, []figure{throughput}, func(kind int) (r *bench.Result, err error) {
-		c, run := s.brokers[kind], l
+	variants := s.andOS(label)
+	t, err = s.measure(ctx, variants, fewPairs, []figure{throughput}, func(contender int) (r *bench.Result, err error) {
+		kind, run := contenderLoad(variants, contender, l)
+		c := s.brokers[kind]
 		free := freeBytes(c.dir)
 		var remove func() error
 		if run.spec.Topic, remove, err = createTopic(ctx, run, c); err != nil {
@@ -65,8 +69,9 @@ func (s *session) sustainedPeak(ctx context.Context, label string, records int, 
 			return nil, err
 		}
 		deleted, err := c.deletedEverywhere(ctx, run.spec.Topic)
-		if !deleted {
-			notes = append(notes, fmt.Sprintf("In the run %q, %s wrote too little for retention to delete in each partition.", label, c.name))
+		note := fmt.Sprintf("In a run %q, %s wrote too little for retention to delete in each partition.", label, c.name)
+		if !deleted && !slices.Contains(notes, note) {
+			notes = append(notes, note)
 		}
 		return r, err
 	})

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"time"
 
@@ -55,13 +56,15 @@ func createTopic(ctx context.Context, l load, clusters ...*cluster) (name string
 
 // topicConfigs returns the settings of the topic of a workload.
 func (c *cluster) topicConfigs(l load) map[string]string {
+	configs := map[string]string{}
+	maps.Copy(configs, l.spec.TopicConfigs)
 	switch {
-	case l.durability == "os" && !c.isKafka():
-		return map[string]string{"millrace.durability": "os"}
 	case l.durability == "fsync" && c.isKafka():
-		return map[string]string{"flush.messages": "1"}
+		configs["flush.messages"] = "1"
+	case l.durability != "" && l.durability != "fsync" && !c.isKafka():
+		configs["millrace.durability"] = l.durability
 	}
-	return l.spec.TopicConfigs
+	return configs
 }
 
 // deletedEverywhere reports whether each partition of a topic has lost its first records.

@@ -69,8 +69,7 @@ func (s *session) measureEffect(ctx context.Context, flags []string) (summary.Ef
 }
 
 // undisturbedRuns returns tuningRuns runs. While one is disturbed and repeats are left, a new run
-// replaces the one that has lost the most processor time. The figures of a run have no part in
-// that.
+// replaces the one that has lost the most CPU time. The figures of a run have no part in that.
 func undisturbedRuns(run func() (*bench.Result, error)) (runs []*bench.Result, err error) {
 	lost := func(r *bench.Result) float64 { return othersShare(r) + r.Machine.Stolen() }
 	for range tuningRuns + tuningRepeats {
@@ -88,7 +87,7 @@ func undisturbedRuns(run func() (*bench.Result, error)) (runs []*bench.Result, e
 	return runs, nil
 }
 
-// othersShare returns the share of the processors' time that other processes have used in a run.
+// othersShare returns the share of the CPU time that other processes have used in a run.
 func othersShare(r *bench.Result) float64 {
 	return float64(r.Machine.Others(r.BrokerCPU()+r.Own.CPU())) / float64(r.Machine.Capacity())
 }

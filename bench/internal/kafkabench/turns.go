@@ -109,14 +109,40 @@ func (v variant) kind() int {
 	return millrace
 }
 
-// measure runs a workload in turns, and returns its rows and the usage of the processors. The
-// contenders are the other broker and then the variants.
-func (s *session) measure(ctx context.Context, variants []variant, pairs int, figures []figure,
-	run func(contender int) (*bench.Result, error)) (t summary.Table, err error) {
+// andOS returns the variants of Millrace with its default durability and with os, which is Kafka's
+// guarantee. Two builds are compared only with their default.
+func (s *session) andOS(label string) []variant {
+	if s.old != "" {
+		return []variant{{label: label}}
+	}
+	return []variant{{label: label}, {label: label + ", os", idSuffix: summary.OSSuffix, durability: "os"}}
+}
+
+// contenderLoad returns the broker of a contender of measure, and the workload with the durability
+// of the contender's variant.
+func contenderLoad(variants []variant, contender int, l load) (kind int, _ load) {
+	if contender == other {
+		return other, l
+	}
+	v := variants[contender-millrace]
+	l.durability = cmp.Or(v.durability, l.durability)
+	return v.kind(), l
+}
+
+// contenderNames returns the names of the other broker and of the variants for the log.
+func (s *session) contenderNames(variants []variant) []string {
 	names := []string{s.names()[other]}
 	for _, v := range variants {
 		names = append(names, s.names()[v.kind()]+v.idSuffix)
 	}
+	return names
+}
+
+// measure runs a workload in turns, and returns its rows and the CPU utilisation. The contenders
+// are the other broker and then the variants.
+func (s *session) measure(ctx context.Context, variants []variant, pairs int, figures []figure,
+	run func(contender int) (*bench.Result, error)) (t summary.Table, err error) {
+	names := s.contenderNames(variants)
 	loaded := variants[0].label != ""
 	results := make([][]*bench.Result, len(names))
 	rounds, err := s.rounds(ctx, pairs, names, func(contender int) (one sample, err error) {
@@ -203,8 +229,8 @@ func fellBehind(runs []*bench.Result) bool {
 	return 3*behind >= len(runs)
 }
 
-// usageOf returns the mean usage of the processors in the runs of each broker. disturbed is set if
-// other processes or a neighbour on the hypervisor took part of them.
+// usageOf returns the mean CPU utilisation in the runs of each broker. disturbed is set if other
+// processes or a neighbour on the hypervisor took CPU time.
 func usageOf(label string, results [2][]*bench.Result) (u summary.Usage, disturbed bool) {
 	u.Label = label
 	stolen := make([][2]float64, len(results[other]))

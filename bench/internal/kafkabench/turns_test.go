@@ -74,17 +74,35 @@ func TestDisturbedRunsOfTheTuningAreRepeatedWithinABound(t *testing.T) {
 func TestThePerfTestCountsItsSecondReport(t *testing.T) {
 	const first = "a warning\n100 records sent, 20.0 records/sec (0.02 MB/sec), 9.1 ms avg latency, 12.0 ms max latency.\n"
 	const second = "500000 records sent, 100000.0 records/sec (95.37 MB/sec), 9.1 ms avg latency, 12.0 ms max latency.\n"
-	if got, err := secondReport(strings.NewReader(first + second + first)); got != 100 || err != nil {
+	firsts := 0
+	if got, err := secondReport(strings.NewReader(first+second+first), func() { firsts++ }); got != 100 || firsts != 1 || err != nil {
 		t.Errorf("got %v MB/s: %v", got, err)
 	}
-	if _, err := secondReport(strings.NewReader(first)); err == nil {
+	if _, err := secondReport(strings.NewReader(first), func() {}); err == nil {
 		t.Error("a single report gives no error")
+	}
+}
+
+func TestSpikesRaiseTheRateAtTheEndOfEachPeriod(t *testing.T) {
+	vc := volumeCase{rate: 25, spike: 90}
+	for megabytes, want := range map[float64]float64{25: 1, 175: 7, 265: 8, 445: 10, 470: 11, 890: 20} {
+		if got := vc.secondsFor(megabytes); math.Abs(got-want) > 1e-9 {
+			t.Errorf("%v MB are due after %v s, want %v", megabytes, got, want)
+		}
+	}
+}
+
+func TestADurabilityKeepsTheOtherSettingsOfATopic(t *testing.T) {
+	l := load{durability: "os", spec: bench.Spec{TopicConfigs: map[string]string{"retention.bytes": "1"}}}
+	got := fmt.Sprint((&cluster{binary: "millrace"}).topicConfigs(l), new(cluster).topicConfigs(l))
+	if want := "map[millrace.durability:os retention.bytes:1] map[retention.bytes:1]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
 func TestTheListsNameStepsThatExistOnce(t *testing.T) {
 	steps := (&session{old: "millrace-old"}).steps()
-	for _, name := range slices.Concat(onRequest, buildSteps) {
+	for _, name := range slices.Concat(onRequest, optionalSteps, buildSteps) {
 		if !slices.ContainsFunc(steps, func(st step) bool { return st.is(name) }) {
 			t.Errorf("there is no step %s", name)
 		}

@@ -27,7 +27,7 @@ var shortTimeouts = []kgo.Opt{
 }
 
 // vanish measures the failover from a host that goes silent without resetting its connections. Both
-// clusters do so at the same time, because they wait for timeouts of seconds with idle processors.
+// clusters do so at the same time, because they wait for timeouts of seconds with an idle CPU.
 func (s *session) vanish(ctx context.Context) (t summary.Table, err error) {
 	rows := []summary.Row{
 		{Label: "a host vanishes, new leader", Unit: "ms"},

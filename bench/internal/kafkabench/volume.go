@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math"
 	"os"
 	"syscall"
 	"time"
@@ -27,16 +28,37 @@ const peakDirtyBytes = 500 << 20
 type volumeCase struct {
 	name, label string
 	rate        float64 // MB/s of all producers; 0: the peak, without a consumer
+	spike       float64 // MB/s in the traffic spikes; 0: the rate is steady
 	partitions  int
 	keys        bool          // each record goes to a random partition, instead of each batch
 	lagging     int           // consumers that begin at the first record after the warm-up
 	cold        bool          // their backlog is evicted from the page cache
 	warmUp      time.Duration // also the time by which the lagging consumers are behind
-	length      time.Duration // measured time; only a run of latencyRun has rows with latencies
+	length      time.Duration // measured time; only a run of latencyRun or more has rows with latencies
+}
+
+// A case with traffic spikes has one in the last spikeSeconds of each spikePeriodSeconds.
+const (
+	spikeSeconds       = 3
+	spikePeriodSeconds = 10
+)
+
+// secondsFor returns the time since the start in which the producers of a case send so many MB.
+func (vc volumeCase) secondsFor(megabytes float64) float64 {
+	if vc.spike == 0 {
+		return megabytes / vc.rate
+	}
+	calm := vc.rate * (spikePeriodSeconds - spikeSeconds)
+	period := calm + vc.spike*spikeSeconds
+	periods := math.Floor(megabytes / period)
+	rest := megabytes - periods*period
+	return periods*spikePeriodSeconds + min(rest, calm)/vc.rate + max(0, rest-calm)/vc.spike
 }
 
 // volumeCases ends with the case whose deletion keeps the brokers busy for the longest time.
 var volumeCases = []volumeCase{
+	// Linux begins to write Kafka's dirty pages after 30 to 35 s, so the last spike meets that.
+	{name: "spikes", label: "traffic spikes", rate: 25, spike: 90, partitions: 12, warmUp: 2 * time.Second, length: 40 * time.Second},
 	{name: "replay", label: "replay", rate: 30, partitions: 12, lagging: 3, warmUp: 8 * time.Second, length: latencyRun},
 	{name: "cold", label: "cold backlog", rate: 30, partitions: 12, lagging: 1, cold: true, warmUp: 5 * time.Second, length: 3 * time.Second},
 	{name: "keys", label: "100 partitions", rate: 40, partitions: 100, keys: true, warmUp: 10 * time.Second, length: latencyRun},
@@ -154,6 +176,7 @@ func closeVolume(v *volume.Volume) {
 func (s *session) runOnVolume(ctx context.Context, c *cluster, vc volumeCase) (volumeResult, error) {
 	if s.small {
 		vc.rate /= 10
+		vc.spike /= 10
 		vc.partitions = min(vc.partitions, 20)
 		vc.warmUp = 500 * time.Millisecond
 		vc.length = time.Second

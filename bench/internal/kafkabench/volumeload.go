@@ -55,7 +55,7 @@ func (l *volumeLoad) run(ctx context.Context) (r volumeResult, err error) {
 	for range volumeProducers {
 		l.clients.Go(func() { l.withClient(ctx, l.produce) })
 	}
-	if l.rate > 0 {
+	if l.rate > 0 && l.spike == 0 { // in a spike, a consumer would leave too little CPU time
 		l.clients.Go(func() { l.withClient(ctx, l.follow) })
 	}
 	if clock.Sleep(ctx, l.warmUp) != nil {
@@ -137,7 +137,7 @@ func (l *volumeLoad) produce(ctx context.Context, client *kgo.Client) error {
 	for i := 0; ctx.Err() == nil; i++ {
 		due := time.Now()
 		if l.rate > 0 {
-			seconds := (float64(i) + phase) * volumeValueBytes * volumeProducers / (l.rate * 1e6)
+			seconds := l.secondsFor((float64(i) + phase) * volumeValueBytes * volumeProducers / 1e6)
 			due = began.Add(time.Duration(seconds * float64(time.Second)))
 			time.Sleep(time.Until(due))
 		}

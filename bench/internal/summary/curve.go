@@ -3,6 +3,7 @@ package summary
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/bench/report/chart"
 )
@@ -10,7 +11,7 @@ import (
 // CurveTable is the name of the table "Latency against load".
 const CurveTable = "curve"
 
-// OSSuffix ends the ids of the rows of a CurvePoint in which Millrace has the durability os.
+// OSSuffix ends the ids of the rows in which Millrace has the durability os.
 const OSSuffix = "-os"
 
 // The sizing quotes the points with these MB/s. The first is below half of the volume's bandwidth,
@@ -22,6 +23,11 @@ const (
 
 // curveChart is the path of the chart in the repository.
 const curveChart = "docs/bench-load.svg"
+
+const chartWidth = 760
+
+// kneeRate is half of the bandwidth of the curve's volume of 50 MiB/s, in MB/s.
+const kneeRate = 26
 
 // CurvePoint has the rows "median" and "p99" at one rate, with and without OSSuffix.
 type CurvePoint struct {
@@ -37,50 +43,50 @@ func (p CurvePoint) row(id string) *Row {
 	return new(Row)
 }
 
-// curveLines has the contenders of the curve.
+// curveLines has the contenders of the curve. Millrace has the first colour.
 var curveLines = []struct {
 	name, idSuffix string
 	broker, series int
-}{{Brokers[0], "", 0, series(0)}, {Brokers[1], "", 1, series(1)}, {Brokers[1] + " with os", OSSuffix, 1, 2}}
+}{{"Kafka, no fsync", "", 0, 1}, {"Millrace, fsync", "", 1, 0}, {"Millrace, no fsync", OSSuffix, 1, 2}}
 
-// curveMarkdown returns a row for each rate.
+var percentiles = []string{"median", "p99"}
+
+// curveMarkdown returns a table for each percentile, with a row for each rate.
 func curveMarkdown(points []CurvePoint) string {
-	rows := [][]string{{"median, p99"}}
-	for _, line := range curveLines {
-		rows[0] = append(rows[0], line.name)
-	}
-	for _, p := range points {
-		rate := Row{Label: fmt.Sprint(p.Rate, " MB/s"), Disturbed: slices.ContainsFunc(p.Rows, func(r Row) bool { return r.Disturbed })}
-		row := []string{rate.label()}
+	var tables []string
+	for _, percentile := range percentiles {
+		rows := [][]string{{percentile}}
 		for _, line := range curveLines {
-			row = append(row, format(p.row("median"+line.idSuffix).mean(line.broker), "ms")+", "+p.row("p99"+line.idSuffix).cell(line.broker))
+			rows[0] = append(rows[0], line.name)
 		}
-		rows = append(rows, row)
-	}
-	return markdown(rows)
-}
-
-// curvePrice returns the median of the curve in which Millrace is furthest behind, if there is one. A point
-// has one run and no interval, so only a ratio beyond the width of a rough interval counts.
-func curvePrice(points []CurvePoint) (price []Row) {
-	largest := float64(widestInterval)
-	for _, p := range points {
-		r := *p.row("median")
-		if ratio, _, ok := r.ratio(); ok && ratio > largest {
-			r.Label = fmt.Sprintf("%v MB/s on a modelled volume of %d MiB/s, median", p.Rate, narrowMiB)
-			largest, price = ratio, []Row{r}
+		for _, p := range points {
+			rate := Row{Label: fmt.Sprint(p.Rate, " MB/s"), Disturbed: slices.ContainsFunc(p.Rows, func(r Row) bool { return r.Disturbed })}
+			row := []string{rate.label()}
+			for _, line := range curveLines {
+				r := p.row(percentile + line.idSuffix)
+				cell := format(r.mean(line.broker), "ms")
+				if len(r.Pairs) > 1 {
+					cell += " (" + r.span(line.broker) + ")"
+				}
+				row = append(row, cell+r.marks(line.broker))
+			}
+			rows = append(rows, row)
 		}
+		tables = append(tables, markdown(rows))
 	}
-	return price
+	return strings.Join(tables, "\n")
 }
 
 // drawCurve draws the median of each contender, and its p99 below that.
 func drawCurve(points []CurvePoint) string {
 	var charts chart.Stack
-	for _, percentile := range []string{"median", "p99"} {
-		knee := chart.Knee{What: percentile + " from produce to consume", Unit: "MB/s"}
+	for _, percentile := range percentiles {
+		knee := chart.Knee{What: percentile + " latency from produce to consume", Unit: "MB/s"}
 		for _, line := range curveLines {
 			drawn := chart.KneeLine{Name: line.name, Series: line.series}
+			if line.broker == 1 && line.idSuffix == "" {
+				drawn.Highest, drawn.Mark = kneeRate, ": knee at half of the disk's bandwidth,"
+			}
 			for _, p := range points {
 				r := p.row(percentile + line.idSuffix)
 				valid := !r.Behind[line.broker] && !r.Invalid[line.broker] && !r.starved(line.broker)
@@ -93,5 +99,5 @@ func drawCurve(points []CurvePoint) string {
 		charts = append(charts, knee)
 	}
 	return chart.File(charts, chartWidth, "Latency against load",
-		"One broker on a modelled volume of 50 MiB/s. At a hollow point, the broker did not keep up, or the processors had too little room.")
+		"One broker on a modelled cloud volume of 50 MiB/s. Lower is better. At a hollow point the broker fell behind, or the CPU was nearly full.")
 }

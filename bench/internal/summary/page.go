@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -25,6 +26,10 @@ var Brokers = [2]string{"Kafka", "Millrace"}
 
 // PerfTestFlags has the flags of kafka-producer-perf-test besides the broker and the topic.
 const PerfTestFlags = "--num-records 100000000 --record-size 1000 --throughput -1"
+
+// vanishTable is the name of the table about a host that vanishes. A client's wait is a sum of its
+// timeouts, so a mean of the runs would be a time that no run has taken.
+const vanishTable = "vanish"
 
 // notMeasured takes the place of a table whose steps have not run.
 const notMeasured = "This table has not been measured yet.\n"
@@ -50,8 +55,11 @@ func (s *Summary) page() (page string, err error) {
 				return notMeasured
 			}
 			delete(unused, name)
-			if name == ReplicasTable {
+			switch name {
+			case ReplicasTable:
 				return replicasMarkdown(s.Tables[name])
+			case vanishTable:
+				return rangesMarkdown(s.Tables[name])
 			}
 			return s.Tables[name].Markdown(Brokers)
 		}
@@ -137,7 +145,7 @@ func legend(tables string) (text string) {
 		{disturbedMark, "Other work disturbed a row with%s. "},
 		{invalidMark, "At a figure with%s the load generator was the limit, so the broker may be faster. "},
 		{behindMark, "A broker with%s did not keep up with the load, so its times are those of a queue. "},
-		{starvedMark, "A broker with%s left less than 0.5 cores idle, so its times include waits for a processor, and give no ratio. "},
+		{starvedMark, "A broker with%s left less than 0.5 cores idle, so its times include waits for a CPU, and give no ratio. "},
 		{wideMark, "A row with%s is rough: it has no interval, or one wider than a factor of three. "},
 	} {
 		if strings.Contains(tables, m.mark) {
@@ -161,18 +169,59 @@ func format(v float64, unit string) string {
 }
 
 // cell returns the figure of a broker.
-func (r *Row) cell(broker int) string {
-	cell := format(r.mean(broker), r.Unit)
+func (r *Row) cell(broker int) string { return format(r.mean(broker), r.Unit) + r.marks(broker) }
+
+// marks returns the marks that follow the figure of a broker.
+func (r *Row) marks(broker int) (marks string) {
 	if r.Invalid[broker] {
-		cell += invalidMark
+		marks += invalidMark
 	}
 	if r.Behind[broker] {
-		cell += behindMark
+		marks += behindMark
 	}
 	if r.starved(broker) {
-		cell += starvedMark
+		marks += starvedMark
 	}
-	return cell
+	return marks
+}
+
+// span returns the range from the lowest to the highest figure of a broker's runs.
+func (r *Row) span(broker int) string {
+	if len(r.Pairs) == 0 {
+		return "-"
+	}
+	byBroker := func(a, b [2]float64) int { return cmp.Compare(a[broker], b[broker]) }
+	low := format(slices.MinFunc(r.Pairs, byBroker)[broker], r.Unit)
+	high := format(slices.MaxFunc(r.Pairs, byBroker)[broker], r.Unit)
+	if low == high {
+		return low
+	}
+	_, unit, _ := strings.Cut(high, " ")
+	return strings.TrimSuffix(low, " "+unit) + "–" + high
+}
+
+// rangesMarkdown returns a table with the range of each broker's runs, and without ratios.
+func rangesMarkdown(t *Table) string {
+	rows := [][]string{{"range of the runs", Brokers[0], Brokers[1]}}
+	for _, r := range t.Rows {
+		rows = append(rows, []string{r.label(), r.span(0) + r.marks(0), r.span(1) + r.marks(1)})
+	}
+	return t.withNotes(markdown(rows))
+}
+
+// cells returns the label of a row and the figures of both brokers. If the table has the CPU
+// utilisation for a throughput, that follows each figure, and a shorter label makes room for it.
+func (t *Table) cells(r Row) []string {
+	at := slices.IndexFunc(t.Usage, func(u Usage) bool { return u.Label+", throughput" == r.Label })
+	if at < 0 {
+		return []string{r.label(), r.cell(0), r.cell(1)}
+	}
+	r.Label = t.Usage[at].Label
+	cells := []string{r.label()}
+	for broker, share := range t.Usage[at].Machine {
+		cells = append(cells, fmt.Sprintf("%s (%.0f %%)%s", format(r.mean(broker), r.Unit), 100*min(1, share), r.marks(broker)))
+	}
+	return cells
 }
 
 func (r *Row) label() string {
@@ -226,7 +275,7 @@ func markdown(rows [][]string) string {
 func (t *Table) Markdown(brokers [2]string) string {
 	rows := [][]string{{"figure", brokers[0], brokers[1], "ratio", "interval", "better"}}
 	for _, r := range t.Rows {
-		rows = append(rows, append([]string{r.label(), r.cell(0), r.cell(1)}, r.verdict(brokers)...))
+		rows = append(rows, append(t.cells(r), r.verdict(brokers)...))
 	}
 	var table string
 	if len(t.Rows) > 0 {
@@ -252,7 +301,7 @@ func (t *Table) withNotes(table string) string {
 	return table
 }
 
-// UsageMarkdown returns the table with the usage of the processors.
+// UsageMarkdown returns the table with the CPU utilisation.
 func (t *Table) UsageMarkdown(brokers [2]string) string {
 	if len(t.Usage) == 0 {
 		return ""

@@ -16,7 +16,7 @@ var FsyncReplicas = [2]string{"all", "all-but-one"}
 // IdleID is the id of the first setting's row with the idle cores.
 const IdleID = "idle"
 
-// kafkaStarved reports whether Kafka has lacked processors in any run of the table.
+// kafkaStarved reports whether Kafka has lacked CPU time in any run of the table.
 func kafkaStarved(t *Table) bool {
 	return slices.ContainsFunc(t.Rows, func(r Row) bool {
 		return r.ID == IdleID && (r.Behind[0] || slices.ContainsFunc(r.Pairs, func(idle [2]float64) bool { return idle[0] < starvedIdleCores }))

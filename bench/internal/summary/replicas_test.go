@@ -45,7 +45,7 @@ func TestThreeReplicasHaveRatiosOnlyIfKafkaWasNotStarved(t *testing.T) {
 	}
 }
 
-func TestThreeReplicasCanBeAPriceUnlessKafkaWasStarved(t *testing.T) {
+func TestThePageHasTheTableOfThreeReplicas(t *testing.T) {
 	s := invented()
 	s.Tables[ReplicasTable] = inventedReplicas(1, false)
 	files, err := s.files(repository)
@@ -54,12 +54,5 @@ func TestThreeReplicasCanBeAPriceUnlessKafkaWasStarved(t *testing.T) {
 	}
 	if !strings.Contains(files["BENCHMARKS.md"], replicasMarkdown(s.Tables[ReplicasTable])) {
 		t.Error("the page lacks the table")
-	}
-	if want := "- Three replicas, all, p99: 4.00 s against"; !strings.Contains(files["README.md"], want) {
-		t.Errorf("the README lacks %q", want)
-	}
-	s.Tables[ReplicasTable] = inventedReplicas(0.4, false)
-	if got := s.prices()[0].Label; strings.HasPrefix(got, "three replicas") {
-		t.Errorf("the README has %q", got)
 	}
 }

@@ -1,6 +1,6 @@
 // Package summary holds the figures of the runs beside Apache Kafka, and makes the documents from
-// them: BENCHMARKS.md, the figures in the README, the charts, the sizing, and the
-// how-to about tuning. page.txt has the text of BENCHMARKS.md, and tuning.txt that of the how-to.
+// them: BENCHMARKS.md with its chart, the sizing, and the how-to about tuning. page.txt has the
+// text of BENCHMARKS.md, and tuning.txt that of the how-to.
 package summary
 
 import (
@@ -44,7 +44,7 @@ type Run struct {
 type Table struct {
 	Rows  []Row    `json:"rows,omitempty"`
 	Notes []string `json:"notes,omitempty"`
-	Usage []Usage  `json:"usage,omitempty"` // usage of each workload, which no document shows
+	Usage []Usage  `json:"usage,omitempty"` // CPU utilisation of each workload
 	// History names the steps that were measured again. No document shows it.
 	History []string `json:"history,omitempty"`
 
@@ -78,6 +78,16 @@ func merged[M ~map[string]V, V any](into, from M) M {
 // table returns a table, which is empty if it was not measured.
 func (s *Summary) table(name string) *Table { return cmp.Or(s.Tables[name], new(Table)) }
 
+// row returns the row with an id, if it has figures.
+func (s *Summary) row(id string) (Row, bool) {
+	rows := s.all().Rows
+	at := slices.IndexFunc(rows, func(r Row) bool { return r.ID == id && len(r.Pairs) > 0 })
+	if at < 0 {
+		return Row{}, false
+	}
+	return rows[at], true
+}
+
 // Row is one figure of both brokers.
 type Row struct {
 	ID     string `json:"id,omitempty"` // the name by which another document quotes the row
@@ -88,7 +98,7 @@ type Row struct {
 	Latency bool `json:"latency,omitempty"`
 	// Pairs has the figures of Kafka and Millrace in each pair of runs.
 	Pairs [][2]float64 `json:"pairs"`
-	// Disturbed is set if other processes, or a neighbour on the hypervisor, took processor time.
+	// Disturbed is set if other processes, or a neighbour on the hypervisor, took CPU time.
 	Disturbed bool `json:"disturbed,omitempty"`
 	// Invalid says for each broker whether the generator was the limit in most of its runs.
 	Invalid [2]bool `json:"invalid,omitzero"`
@@ -99,14 +109,14 @@ type Row struct {
 }
 
 // starvedIdleCores is the number of idle cores below which the latencies of a run are mostly waits
-// for a processor.
+// for a CPU.
 const starvedIdleCores = 0.5
 
 func (r *Row) starved(broker int) bool {
 	return r.Idle[broker] > 0 && r.Idle[broker] < starvedIdleCores
 }
 
-// Usage has the mean shares of all processors' time in the runs of a workload, for each broker.
+// Usage has the mean shares of the machine's CPU time in the runs of a workload, for each broker.
 type Usage struct {
 	Label   string     `json:"label"`
 	Broker  [2]float64 `json:"broker"`
@@ -128,7 +138,7 @@ func (r *Row) mean(broker int) float64 {
 }
 
 // ratio returns Millrace's figure divided by Kafka's. ok is false without any pair, and if a
-// figure only shows the length of a queue or the lack of processors.
+// figure only shows the length of a queue or the lack of CPU time.
 func (r *Row) ratio() (ratio float64, interval *trial.Interval, ok bool) {
 	if len(r.Pairs) == 0 || r.Behind != [2]bool{} || r.starved(0) || r.starved(1) {
 		return 0, nil, false
@@ -170,13 +180,9 @@ func Read(root string) (*Summary, error) {
 	return s, nil
 }
 
-// files returns the content of each file that is made from the summary, by its path. The README and
-// the pages of the manual are those of root with new figures.
+// files returns the content of each file that is made from the summary, by its path. The pages of
+// the manual are those of root with new figures.
 func (s *Summary) files(root string) (map[string]string, error) {
-	readme, err := os.ReadFile(filepath.Join(root, "README.md"))
-	if err != nil {
-		return nil, err
-	}
 	stored, err := json.MarshalIndent(s, "", " ")
 	if err != nil {
 		return nil, err
@@ -188,10 +194,6 @@ func (s *Summary) files(root string) (map[string]string, error) {
 	if err := addStages(files, root); err != nil {
 		return nil, err
 	}
-	if files["README.md"], err = s.inReadme(string(readme)); err != nil {
-		return nil, err
-	}
-	files[defaultsChart] = s.drawDefaults()
 	if curve := s.table(CurveTable).Curve; len(curve) > 0 {
 		files[curveChart] = drawCurve(curve)
 	}
@@ -199,7 +201,8 @@ func (s *Summary) files(root string) (map[string]string, error) {
 	return files, s.addManual(files, root)
 }
 
-// Write writes the summary and all files that are made from it below to. The README is read from root.
+// Write writes the summary and all files that are made from it below to. It reads the pages of
+// the manual from root.
 func (s *Summary) Write(root, to string) error {
 	files, err := s.files(root)
 	if err != nil {

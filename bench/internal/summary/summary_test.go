@@ -37,7 +37,7 @@ func invented() *Summary {
 			s.Tables[name[1]] = &Table{Rows: []Row{{Label: "a time", Unit: "ms", Pairs: pairs}}}
 		}
 	}
-	for _, id := range append(s.MissingInReadme(), LoadedMemoryID) {
+	for _, id := range []string{LoadedMemoryID, LaggingMemoryID} {
 		s.Tables["everyday"].Rows = append(s.Tables["everyday"].Rows, Row{ID: id, Label: "the " + id, Unit: "MB/s", Higher: true, Pairs: pairs})
 	}
 	s.Tables[CurveTable] = inventedCurve(1, 2, 2.1, 1)
@@ -52,7 +52,7 @@ func TestAnEditedFigureIsFound(t *testing.T) {
 	if stale, err := Stale(root); err != nil || len(stale) > 0 {
 		t.Fatalf("new files differ: %v, %v", stale, err)
 	}
-	for _, name := range []string{"BENCHMARKS.md", "README.md", defaultsChart} {
+	for _, name := range []string{"BENCHMARKS.md", productionPage} {
 		path := filepath.Join(root, name)
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -148,7 +148,7 @@ func TestTheManualGetsItsTables(t *testing.T) {
 	s.Tables[SizingTable] = &Table{Sizings: []Sizing{
 		{"line", true, points(0.3, 0.5, 0.7)}, {"steep", false, points(0.1, 1.2)}, {"falling", true, points(0.4, 0.2)}, {"one", true, points(1)},
 	}}
-	s.Tables[TuningTable] = &Table{Effects: map[string]Effect{"os": {Median: 1, P99: 2, Compression: 1, Cores: 0.5, Disturbed: true}}}
+	s.Tables[TuningTable] = &Table{Effects: map[string]Effect{"linger-0": {Median: 1, P99: 2, Compression: 1, Cores: 0.5, Disturbed: true}}}
 	files, err := s.files(repository)
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestTheManualGetsItsTables(t *testing.T) {
 		"| steep | 0.00 | 0.05 per 1,000/s | 0.10 at 10k/s, 1.20 at 20k/s |":                     productionPage,
 		"| falling | 0.30 | 0.00 per 10 MB/s |":                                                  productionPage,
 		"| one | - | - | - |\n\n":                                                                productionPage,
-		"| `-c millrace.durability=os` \\* | 1.00 ms | 2.00 ms | 0.50 | 1.00 |":                  tuningPage,
+		"| `--linger 0s` \\* | 1.00 ms | 2.00 ms | 0.50 | 1.00 |":                                tuningPage,
 		"Other work disturbed a row":                                                             tuningPage,
 	} {
 		if !strings.Contains(files[path], want) {
@@ -168,81 +168,43 @@ func TestTheManualGetsItsTables(t *testing.T) {
 	}
 }
 
-func TestTheFirstScreenOfTheReadmeHasSixFiguresAndThePrice(t *testing.T) {
-	s := invented()
-	for _, load := range "abcdefg" {
-		s.Tables["volume"].Add(Table{Rows: []Row{timeRow(string(load), 3, 3, 3)}})
+// readmeFigure matches a number with its unit.
+var readmeFigure = regexp.MustCompile(`\b\d[\d,.]* (?:%|(?:[KMG]i?B(?:/s)?|[mu]?s|IOPS|cores)\b)`)
+
+func TestEachFigureOfTheReadmeIsInTheBenchmarks(t *testing.T) {
+	figures := func(name string) []string {
+		text, err := os.ReadFile(filepath.Join(repository, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		prose := regexp.MustCompile("(?s)```.*?```").ReplaceAllString(string(text), "")
+		return readmeFigure.FindAllString(strings.Join(strings.Fields(prose), " "), -1)
 	}
-	s.Tables["bursts"].Rows = []Row{{ID: "bursts-16k-throughput", Higher: true, Pairs: [][2]float64{{10, 9}}}}
-	rows := s.Tables["everyday"].Rows
-	rows[slices.IndexFunc(rows, func(r Row) bool { return r.ID == "failover-kill" })].Pairs = [][2]float64{{1, 2}, {1, 4}, {1, 8}}
-	files, err := s.files(repository)
-	if err != nil {
-		t.Fatal(err)
+	quoted, measured := figures("README.md"), figures("BENCHMARKS.md")
+	if len(quoted) == 0 {
+		t.Error("README.md has no figure")
 	}
-	screen := strings.Join(strings.SplitAfter(files["README.md"], "\n")[:35], "")
-	if figures := strings.Count(screen, "\n| ") - 1; figures != 6 {
-		t.Errorf("the table has %d figures", figures)
-	}
-	for _, want := range []string{"make demo", "make test", "| 0.715–22.4 § |", "|\n\nA peak lasts 2 s", "a ratio of 0.900 with the defaults", "takes 230 us",
-		"| higher |", "**The price:**", "Modelled cloud volume, e: 3.00 ms against Kafka's 1.00 ms\n\n## ", "factor of three"} {
-		if !strings.Contains(strings.ReplaceAll(screen, "\n", " "), strings.ReplaceAll(want, "\n", " ")) {
-			t.Errorf("the first screen lacks %q:\n%s", want, screen)
+	for _, figure := range quoted {
+		if !slices.Contains(measured, figure) {
+			t.Errorf("README.md has %s, which BENCHMARKS.md lacks: copy the new figure, and check its sentence", figure)
 		}
 	}
 }
 
-// timeRow returns a row in whose runs Kafka takes 1 ms.
-func timeRow(label string, millrace ...float64) Row {
-	r := Row{Label: label, Unit: "ms"}
-	for _, ms := range millrace {
-		r.Pairs = append(r.Pairs, [2]float64{1, ms})
-	}
-	return r
-}
-
-func TestThePriceHasOnlyWinsOfKafkaWithTheLargestFirst(t *testing.T) {
-	queue := timeRow("queue", 900, 900, 900)
-	queue.Behind[1] = true
-	starved := timeRow("starved", 50, 50, 50)
-	starved.Idle = [2]float64{0.4, 1}
-	throughput := timeRow("throughput", 0.25, 0.25, 0.25)
-	throughput.Higher = true
+func TestPeaksHaveTheirUtilisationAndScatteredRunsTheirRange(t *testing.T) {
 	s := invented()
-	s.Tables["everyday"].Rows = []Row{timeRow("won", 0.5, 0.5, 0.5), timeRow("tie", 2, 4, 8), timeRow("mild", 2, 2, 2), starved}
-	s.Tables["volume"].Rows = []Row{timeRow("replay, median", 3, 3, 3), timeRow("replay, p99", 3, 5, 8), throughput, queue}
-	files, err := s.files(repository)
-	const want = `by workload:
-- Modelled cloud volume, queue: 900 ms ‡ against Kafka's 1.00 ms
-- Modelled cloud volume, replay, p99: 4.93 ms against Kafka's 1.00 ms §
-- Modelled cloud volume, throughput: 0.250 ms against Kafka's 1.00 ms
-- Mild: 2.00 ms against Kafka's 1.00 ms
-
-`
-	if err != nil || !strings.Contains(files["README.md"], want) {
-		t.Errorf("%v:\n%s", err, files["README.md"])
+	s.Tables["bursts"] = &Table{
+		Rows:  []Row{{Label: "a, os, throughput", Unit: "MB/s", Pairs: [][2]float64{{110, 99}}}},
+		Usage: []Usage{{Label: "a", Machine: [2]float64{0.1, 0.1}}, {Label: "a, os", Machine: [2]float64{0.92, 0.36}}},
 	}
-}
-
-func TestThePriceHasTheLargestLossOfTheCurve(t *testing.T) {
-	point := func(rate, ms float64, change func(*Row)) CurvePoint {
-		r := timeRow("", ms)
-		r.ID = "median"
-		change(&r)
-		return CurvePoint{rate, []Row{r}}
-	}
-	valid := func(*Row) {}
-	s := invented()
-	s.Tables["everyday"].Rows = []Row{timeRow("larger", 50, 50, 50), timeRow("smaller", 2, 2, 2)}
-	s.Tables[CurveTable].Curve = []CurvePoint{point(10, 5, valid), point(20, 40, valid), point(30, 8, valid),
-		point(40, 90, func(r *Row) { r.Idle[0] = 0.4 }), point(45, 900, func(r *Row) { r.Behind[1] = true })}
-	readme, err := s.inReadme("\n## Figures\n\n## Next")
-	const want = "1.00 ms\n- 20 MB/s on a modelled volume of 50 MiB/s, median: 40.0 ms against Kafka's 1.00 ms §\n- Smaller"
-	if err != nil || !strings.Contains(readme, want) {
-		t.Errorf("%v:\n%s", err, readme)
-	}
-	if price := curvePrice([]CurvePoint{point(10, 2.9, valid)}); price != nil {
-		t.Errorf("one run with a small difference is a price: %v", price)
+	s.Tables[vanishTable].Rows = []Row{{Label: "wait", Unit: "ms", Pairs: [][2]float64{{50_000, 50_000}, {20_000, 50_000}}}}
+	s.Tables[CurveTable].Curve[0].Rows[1].Pairs = [][2]float64{{1, 4000}, {4, 10}}
+	page, err := s.page()
+	for _, want := range []string{"| 110 MB/s (92 %) | 99.0 MB/s (36 %) |", "| wait | 20.0–50.0 s | 50.0 s |\n",
+		"| 10 MB/s | 2.00 ms (1.00–4.00 ms) | 200 ms (10.0 ms–4.00 s) |"} {
+		if err != nil || !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q: %v", want, err)
+		}
 	}
 }
 
@@ -252,10 +214,10 @@ func TestASubsectionNeedsItsTable(t *testing.T) {
 	s.Tables["everyday"].History = []string{"It was measured again."}
 	delete(s.Tables, "sustained")
 	page, err := s.page()
-	if err != nil || !strings.Contains(page, "|\n\n## Kafka's own perf test") || !strings.Contains(page, "### Many readers") {
+	if err != nil || !strings.Contains(page, "Millrace.\n\n## Kafka's own perf test") || !strings.Contains(page, "### Many readers") {
 		t.Errorf("%v:\n%s", err, page)
 	}
-	for _, absent := range []string{"sustained peak", notMeasured, "measured again"} {
+	for _, absent := range []string{"The sustained peak", notMeasured, "measured again"} {
 		if strings.Contains(page, absent) {
 			t.Errorf("the page has %q", absent)
 		}
@@ -288,13 +250,13 @@ func TestTheExampleSizesAClusterFromMeasuredRows(t *testing.T) {
 	}
 	for want, path := range map[string]string{
 		"3 cores with the headroom. Extrapolated to all nodes, the table gives 2.3": productionPage,
-		"250 MiB/s and 6,000 IOPS":                                             productionPage,
-		"had a median of 2.00 ms and a p99 of 4.00 ms at 20 MB/s":              productionPage,
-		"with 125 MiB/s is 110 MB/s":                                           productionPage,
-		"did not keep up with 30 MB/s":                                         productionPage,
-		"took 700 ms.":                                                         productionPage,
-		"| 20 MB/s | 1.00 ms, 2.00 ms | 2.00 ms, 4.00 ms | 6.00 ms, 8.00 ms |": "BENCHMARKS.md",
-		"Millrace with os, 20 MB/s: 8.00 ms":                                   curveChart,
+		"250 MiB/s and 6,000 IOPS":                                productionPage,
+		"had a median of 2.00 ms and a p99 of 4.00 ms at 20 MB/s": productionPage,
+		"with 125 MiB/s is 110 MB/s":                              productionPage,
+		"did not keep up with 30 MB/s":                            productionPage,
+		"took 700 ms.":                                            productionPage,
+		"| 20 MB/s | 2.00 ms | 4.00 ms | 8.00 ms |":               "BENCHMARKS.md",
+		"Millrace, no fsync, 20 MB/s: 8.00 ms":                    curveChart,
 	} {
 		if !strings.Contains(strings.Join(strings.Fields(files[path]), " "), want) {
 			t.Errorf("%s lacks %q:\n%s", path, want, files[path])
@@ -313,8 +275,11 @@ func TestTheLongestRowsFitTheWidth(t *testing.T) {
 	s := invented()
 	s.Tables["readers"].Rows = []Row{{Label: "four groups, p99", Unit: "ms", Latency: true, Disturbed: true,
 		Invalid: [2]bool{true, true}, Pairs: [][2]float64{{0.1, 0.1}, {0.5, 0.9}, {0.2, 5}}}}
-	s.Tables["bursts"].Rows = []Row{{Label: "single records, both without fsync, throughput", Unit: "MB/s", Disturbed: true,
-		Invalid: [2]bool{true, true}, Pairs: [][2]float64{{1000, 100}, {1000, 1000}, {1000, 50000}}}}
+	s.Tables["bursts"].Rows = []Row{{Label: "cloud volume, large batches, throughput", Unit: "MB/s", Disturbed: true,
+		Invalid: [2]bool{true, true}, Pairs: [][2]float64{{100, 10}, {100, 100}, {100, 5000}}}}
+	s.Tables["bursts"].Usage = []Usage{{Label: "cloud volume, large batches", Machine: [2]float64{1, 1}}}
+	s.Tables["footprint"].Rows = []Row{{Label: "private memory at 100 MB/s, os, if a consumer lags", Unit: "bytes",
+		Pairs: [][2]float64{{12e8, 1e6}, {12e8, 1e7}, {12e8, 2e7}}}}
 	effects := map[string]Effect{}
 	for _, command := range TuningCommands() {
 		effects[command.Name] = Effect{0.123, 0.123, 1, 12.3, true, true, true}
@@ -324,7 +289,7 @@ func TestTheLongestRowsFitTheWidth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range []string{"README.md", "BENCHMARKS.md", tuningPage} {
+	for _, path := range []string{"BENCHMARKS.md", tuningPage} {
 		for line := range strings.Lines(files[path]) {
 			if utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > 120 {
 				t.Errorf("%s has the long line %q", path, line)

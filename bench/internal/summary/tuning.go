@@ -35,17 +35,15 @@ type TuningCommand struct {
 	Flags string // flags of `millrace bench run`
 }
 
-// baseFlags has the flags to which the rows add their own. BENCHMARKS.md has no row with this load,
-// because two measurements of the same one would contradict each other.
-const baseFlags = "--rate 20MB/s -P 4 -p 4 --batch-records 16 --data json --warmup 1s --duration 5s"
+// baseFlags has the flags to which the rows add their own. It uses a real client, and the other pages
+// have no similar load, because two measurements of the same one would contradict each other.
+const baseFlags = "--mode kgo --rate 5k/s -P 4 -p 4 --batch-records 16 --data json --warmup 1s --duration 5s"
 
 // tuningRows has the rows with their further flags.
 var tuningRows = []TuningCommand{
-	{"baseline", ""},
-	{"os", "-c millrace.durability=os"},
-	{"lz4", "-z lz4"},
-	{"linger-0", "--mode kgo --rate 5k/s --linger 0s"},
-	{"linger-10", "--mode kgo --rate 5k/s --linger 10ms"},
+	{"linger-0", "--linger 0s"},
+	{"linger-10", "--linger 10ms"},
+	{"linger-lz4", "--linger 10ms -z lz4"},
 }
 
 // TuningCommands returns the rows of the how-to with all their flags.
@@ -64,10 +62,7 @@ func tuningMarkdown(t *Table) string {
 		if !measured {
 			continue
 		}
-		label, median := "none", format(e.Median, "ms")
-		if command.Flags != "" {
-			label = "`" + command.Flags + "`"
-		}
+		label, median := "`"+command.Flags+"`", format(e.Median, "ms")
 		if e.Disturbed {
 			label += disturbedMark
 		}
@@ -92,7 +87,7 @@ func tuningMarkdown(t *Table) string {
 // tuning returns the how-to.
 func (s *Summary) tuning() string {
 	return strings.NewReplacer(
-		"{{command}}", "millrace bench run -b kafka1:9092 "+baseFlags,
+		"{{command}}", "millrace bench run -b kafka1:9092 \\\n  "+baseFlags,
 		"{{effects}}\n", tuningMarkdown(s.table(TuningTable)),
 	).Replace(tuningText)
 }
