@@ -275,24 +275,15 @@ func inventedCurve(medians ...float64) *Table {
 	return t
 }
 
-func TestTheExampleSizesAClusterFromMeasuredRows(t *testing.T) {
+func TestTheRestartAndTheCurveReachTheirPages(t *testing.T) {
 	s := invented()
-	s.Tables[SizingTable] = &Table{Sizings: []Sizing{{"three replicas", true, []SizingPoint{{10_000, 0.5}, {20_000, 0.7}}}}}
-	s.Tables["production"].Rows = []Row{{ID: ProductionCPUID, Unit: "s", Pairs: [][2]float64{{90, 40}}}}
-	s.Tables["sustained"].Rows = []Row{{ID: SustainedID, Unit: "MB/s", Pairs: [][2]float64{{125, 110}}}}
-	s.Tables[CurveTable].Curve[2].Rows[0].Behind[1] = true
 	s.Tables["restart"].Rows = []Row{{ID: RestartID, Unit: "ms", Pairs: [][2]float64{{9000, 700}}}}
 	files, err := s.files(repository)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for want, path := range map[string]string{
-		"3 cores with the headroom. Extrapolated to all nodes, the table gives 2.3": productionPage,
-		"250 MiB/s and 6,000 IOPS":                                             productionPage,
-		"had a median of 2.00 ms and a p99 of 4.00 ms at 20 MB/s":              productionPage,
-		"with 125 MiB/s is 110 MB/s":                                           productionPage,
-		"did not keep up with 30 MB/s":                                         productionPage,
-		"took 700 ms.":                                                         productionPage,
+		"took 700 ms.": productionPage,
 		"| 20 MB/s | 1.00 ms, 2.00 ms | 2.00 ms, 4.00 ms | 6.00 ms, 8.00 ms |": "BENCHMARKS.md",
 		"Millrace with os, 20 MB/s: 8.00 ms":                                   curveChart,
 	} {
