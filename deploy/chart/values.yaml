@@ -56,6 +56,8 @@ storage:
   size: 20Gi
   className: "" # the default class
 
+# These defaults let three pods fit into a small cluster. For production, docs/production.md has the
+# formulas, and advises 4Gi: with 2Gi the broker halves its limits for requests, groups and offsets.
 # Memory above the needs of the broker is page cache. A limit for the CPU would add latency.
 resources:
   requests:

@@ -20,19 +20,22 @@ const (
 	LaggingMemoryID = "footprint-load-lagging"
 )
 
-// Ids of further rows that productionPage quotes.
+// Ids of further rows.
 const (
 	RestartID       = "restart-kill"
 	ProductionCPUID = "production-cpu"
 	SustainedID     = "sustained-volume"
+	fourGroupsCPUID = "readers-groups-cpu"
 )
 
 // How the generated parts of productionPage begin. Each ends before the next empty line.
 const (
-	sizingStart  = "| load, with one consumer |"
-	memoryStart  = "**Memory.**"
-	exampleStart = "**Example.**"
 	restartStart = "The start takes longer"
+	memoryStart  = "A node needs little memory."
+	sizingStart  = "| load, with one group |"
+	groupStart   = "Each further consumer group"
+	exampleStart = "| CPU |"
+	latencyStart = "Expect a latency"
 )
 
 // addManual adds root's productionPage to the files, with new figures.
@@ -42,7 +45,9 @@ func (s *Summary) addManual(files map[string]string, root string) error {
 		return err
 	}
 	page := string(text)
-	for start, part := range map[string]string{sizingStart: s.sizing(), memoryStart: s.memory(), exampleStart: s.example(), restartStart: s.restart()} {
+	parts := map[string]string{restartStart: s.restart(), memoryStart: s.memory(), sizingStart: s.sizing(),
+		groupStart: s.furtherGroup(), exampleStart: s.exampleCores(), latencyStart: s.sizedLatency()}
+	for start, part := range parts {
 		before, rest, _ := strings.Cut(page, start)
 		_, after, found := strings.Cut(rest, "\n\n")
 		if !found {
@@ -60,12 +65,11 @@ func (s *Summary) memory() string {
 	loaded, hasLoaded := s.row(LoadedMemoryID)
 	lagging, hasLagging := s.row(LaggingMemoryID)
 	if hasLoaded && hasLagging {
-		text += fmt.Sprintf(" [At 100 MB/s](../BENCHMARKS.md#start-and-memory) a node has %s of private memory, and %s if a consumer lags.",
-			format(loaded.mean(1), loaded.Unit), format(lagging.mean(1), lagging.Unit))
+		text += fmt.Sprintf(" %s a node has %s of private memory, and %s if a consumer lags. That was measured with one replica.",
+			linkTo("At 100 MB/s", "start-and-memory"), format(loaded.mean(1), loaded.Unit), format(lagging.mean(1), lagging.Unit))
 	}
-	return wrap(text+" Its [write buffers](page-cache.md#write-buffers) take "+
-		"at most an eighth of the memory. Give a node 4 GiB: with less, its "+
-		"[limits](limits.md#in-a-container-or-a-systemd-unit) shrink.", "")
+	return wrap(text+" The part that grows is the [write buffers](page-cache.md#write-buffers), which take at most an eighth of the "+
+		"memory at any throughput.", "")
 }
 
 // linkTo returns a link to a subsection of BENCHMARKS.md, which exists only if its table was measured.
@@ -80,83 +84,61 @@ func (s *Summary) restart() string {
 	return wrap(text, "")
 }
 
-// exampleRate is the MB/s of the producers in the example.
-const exampleRate = 100
+// groupCores returns the cores for each 10 MB/s that a further group reads. It charges the groups
+// with all CPU time of their run, because the difference to another run is too small to measure
+// reliably. The row has seconds for a GB, and 10 MB are a hundredth of that.
+func (s *Summary) groupCores() (cores float64, ok bool) {
+	const groups = 4
+	r, ok := s.row(fourGroupsCPUID)
+	return hundredths(r.mean(1) / groups / 100), ok
+}
 
-// Limits of the profiles cloud and narrow of package volume.
+// furtherGroup returns the paragraph about the CPU time of a consumer group.
+func (s *Summary) furtherGroup() string {
+	cores, ok := s.groupCores()
+	if !ok {
+		return groupStart + " needs CPU time, which has not been measured yet.\n"
+	}
+	return wrap(fmt.Sprintf("%s adds *group* = %.2f cores per 10 MB/s that it reads. That is a quarter of the whole CPU time of %s, "+
+		"so it includes a share of the writes, but no TLS. It holds for batches of 16 KiB, and smaller ones cost more.",
+		groupStart, cores, linkTo("a broker with four groups", "many-readers")), "")
+}
+
+// exampleCores returns the last row of the example: 60 MB/s on three nodes, with three replicas and
+// two groups. The other rows do not depend on a measurement.
+func (s *Summary) exampleCores() string {
+	const rate, nodes = 60, 3
+	sizings := s.table(SizingTable).Sizings
+	at := slices.IndexFunc(sizings, func(z Sizing) bool { return z.Batches && z.nodes() == nodes && len(z.Points) >= 2 })
+	group, hasGroup := s.groupCores()
+	if at < 0 || !hasGroup {
+		return exampleStart + " not measured yet | - |\n"
+	}
+	fixed, variable := sizings[at].coefficients()
+	cores := math.Round(20*(fixed+variable*rate/10+group*rate/nodes/10)) / 10
+	return fmt.Sprintf("%s 2 × (%.2f + %.2f × %d/10 + %.2f × %d/10) = %.1f | %.0f cores |\n",
+		exampleStart, fixed, variable, rate, group, rate/nodes, cores, max(2, math.Ceil(cores)))
+}
+
+// Limits of the profile narrow of package volume.
 const (
-	cloudMiB   = 125
 	narrowMiB  = 50
 	narrowIOPS = 1200
 )
 
-// example returns the sizing of a cluster. It leaves out what rests on a missing row.
-func (s *Summary) example() string {
-	text := wrap(exampleStart+" Producers send 100 MB/s to three nodes with three replicas and TLS, one group reads the records, "+
-		"and they stay for a day. Each node then receives and sends 100 MB/s, and needs:", "")
-	for _, need := range []string{s.exampleCores(), "4 GiB of memory, and 10.2 TB for 8.64 TB of records.", s.exampleFastVolume(), s.exampleBusyVolume()} {
-		if need != "" {
-			text += wrap("- "+need, "  ")
-		}
+// sizedLatency returns the paragraph about the latency of a cluster that the formulas have sized.
+func (s *Summary) sizedLatency() string {
+	text := latencyStart + " of at least one fsync of the slowest replica, which `millrace doctor` measures, plus the round trips of the network."
+	e, ok := s.table(SizingTable).Effects[SizedCluster]
+	if !ok {
+		return wrap(text, "")
 	}
-	return text
-}
-
-func (s *Summary) exampleCores() string {
-	sizings := s.table(SizingTable).Sizings
-	at := slices.IndexFunc(sizings, func(z Sizing) bool {
-		return z.Batches && strings.Contains(z.Label, "three replicas") && len(z.Points) >= 2
-	})
-	if at < 0 {
-		return ""
+	result := fmt.Sprintf("had **a median of %s and a p99 of %s** from produce to consume", format(e.Median, "ms"), format(e.P99, "ms"))
+	if e.Behind {
+		result = "did not keep up"
 	}
-	fixed, perRecord := sizings[at].fit()
-	cores := fixed + perRecord*exampleRate*1000
-	reason := fmt.Sprintf("Extrapolated to all nodes, the table gives %.1f", cores)
-	if r, ok := s.row(ProductionCPUID); ok {
-		atPeak := r.mean(1) * exampleRate / 1000
-		reason += fmt.Sprintf(", but %s gives %.1f", linkTo("the CPU time at the peak", "three-replicas-at-their-peak"), atPeak)
-		cores = max(cores, atPeak)
-	}
-	return fmt.Sprintf("%.0f cores with the headroom. %s.", max(2, math.Ceil(2*cores/3)), reason)
-}
-
-// latencyAt returns Millrace's latency at a rate of the curve as a predicate, or "" if it is missing.
-func (s *Summary) latencyAt(rate float64) string {
-	curve := s.table(CurveTable).Curve
-	at := slices.IndexFunc(curve, func(p CurvePoint) bool { return p.Rate == rate })
-	if at < 0 {
-		return ""
-	}
-	median, p99 := curve[at].row("median"), curve[at].row("p99")
-	if median.Behind[1] {
-		return fmt.Sprintf("did not keep up with %v MB/s", rate)
-	}
-	return fmt.Sprintf("had a median of %s and a p99 of %s at %v MB/s", format(median.mean(1), "ms"), format(p99.mean(1), "ms"), rate)
-}
-
-// exampleFastVolume returns the volume on which the write-ahead log has room. It is that of the curve,
-// scaled by five.
-func (s *Summary) exampleFastVolume() string {
-	const scale = exampleRate / CurveLowRate
-	text := fmt.Sprintf("A volume with %d MiB/s and %s IOPS for the lowest latency.", scale*narrowMiB, trial.Digits(scale*narrowIOPS))
-	if latency := s.latencyAt(CurveLowRate); latency != "" {
-		text += fmt.Sprintf(" %s %s.", linkTo("A single broker on a fifth of both", "latency-against-load"), latency)
-	}
-	return text
-}
-
-// exampleBusyVolume returns the volume on which the busy partitions bypass the write-ahead log. It does
-// not follow from the peak, because a volume at its peak has no room to work off a queue.
-func (s *Summary) exampleBusyVolume() string {
-	latency := s.latencyAt(CurveBusyRate)
-	if latency == "" {
-		return ""
-	}
-	text := fmt.Sprintf("Or two thirds of that volume, at a higher latency. The single broker %s.", latency)
-	if r, ok := s.row(SustainedID); ok {
-		text += fmt.Sprintf(" %s with %d MiB/s is %s, but leaves no room to work off a queue.",
-			linkTo("The sustained peak", "the-sustained-peak"), cloudMiB, r.cell(1))
-	}
-	return text
+	return wrap(fmt.Sprintf("%s Three nodes with three replicas, TLS and two groups %s at %d MB/s in batches of 16 KiB. "+
+		"Each had a modelled volume with %d MiB/s and %s IOPS, which the formulas give for a *C* of %g MB/s, and no rebuild was running. "+
+		"The figures are medians of three runs of 10 s with demotions off. They include waits for a CPU, because nodes, volumes and "+
+		"clients shared two cores.", text, result, SizedRate, narrowMiB, trial.Digits(narrowIOPS), narrowMiB-2.5*SizedRate), "")
 }

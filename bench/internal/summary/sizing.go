@@ -2,11 +2,19 @@ package summary
 
 import (
 	"fmt"
+	"math"
 	"strings"
 )
 
-// SizingTable is the name of the table of cores in docs/production.md.
+// SizingTable is the name of the table with the figures that only docs/production.md shows.
 const SizingTable = "sizing"
+
+// SizedCluster names the Effect in SizingTable with the latency of three nodes. Their producers
+// send SizedRate MB/s.
+const (
+	SizedCluster = "three-replicas"
+	SizedRate    = 10
+)
 
 // Sizing has the CPU time of Millrace for one kind of load at several rates.
 type Sizing struct {
@@ -40,24 +48,46 @@ func (z Sizing) fit() (fixed, perRecord float64) {
 	return fixed, perRecord
 }
 
-// sizing returns the table of the cores that Millrace needs for some loads.
+// nodes returns the number of brokers in the runs. Each of them has stored every record.
+func (z Sizing) nodes() float64 {
+	if strings.Contains(z.Label, "three replicas") {
+		return 3
+	}
+	return 1
+}
+
+// coefficients returns the fixed cores of one node, and its cores for each 10 MB/s of batches or
+// each 1,000 single records a second.
+func (z Sizing) coefficients() (fixed, variable float64) {
+	fixed, perRecord := z.fit()
+	records := 1000.0
+	if z.Batches {
+		records = 10_000
+	}
+	return hundredths(fixed / z.nodes()), hundredths(perRecord * records / z.nodes())
+}
+
+// hundredths rounds a coefficient as the page shows it, so that the example can be checked.
+func hundredths(v float64) float64 { return math.Round(100*v) / 100 }
+
+// sizing returns the table of the cores that a node needs for some loads.
 func (s *Summary) sizing() string {
-	rows := [][]string{{"load, with one consumer", "fixed", "variable", "measured"}}
+	rows := [][]string{{"load, with one group", "*fixed*", "*variable*", "measured cores of a node"}}
 	for _, z := range s.table(SizingTable).Sizings {
 		if len(z.Points) < 2 {
 			rows = append(rows, []string{z.Label, "-", "-", "-"})
 			continue
 		}
-		fixed, perRecord := z.fit()
-		variable, unit := fmt.Sprintf("%.2f per 1,000/s", perRecord*1000), "k/s"
+		fixed, variable := z.coefficients()
+		per, unit := "1,000/s", "k/s"
 		if z.Batches {
-			variable, unit = fmt.Sprintf("%.2f per 10 MB/s", perRecord*10_000), " MB/s"
+			per, unit = "10 MB/s", " MB/s"
 		}
 		var measured []string
 		for _, p := range z.Points {
-			measured = append(measured, fmt.Sprintf("%.2f at %g%s", p.Cores, p.Rate/1000, unit))
+			measured = append(measured, fmt.Sprintf("%.2f at %g%s", p.Cores/z.nodes(), p.Rate/1000, unit))
 		}
-		rows = append(rows, []string{z.Label, fmt.Sprintf("%.2f", fixed), variable, strings.Join(measured, ", ")})
+		rows = append(rows, []string{z.Label, fmt.Sprintf("%.2f", fixed), fmt.Sprintf("%.2f per %s", variable, per), strings.Join(measured, ", ")})
 	}
 	return markdown(rows)
 }
