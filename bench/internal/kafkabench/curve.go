@@ -12,8 +12,8 @@ import (
 )
 
 // curveRates has the MB/s of the points of the curve, which end near the volume's bandwidth. The
-// sizing quotes two of them.
-var curveRates = []float64{10, summary.CurveLowRate, summary.CurveBusyRate, curveHighRate, 45}
+// sizing refers to that at 20 MB/s.
+var curveRates = []float64{10, 20, 30, curveHighRate, 45}
 
 // curveHighRate is the rate of the curve at which both brokers warm up.
 const curveHighRate = 40

@@ -106,7 +106,8 @@ func (s *session) singleBrokerSteps() []step {
 	java := bench.Spec{Rate: 20_000, Partitions: 12}
 	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4}
 	steps := []step{
-		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, pairs: morePairs, withOS: true}, latencies(cpuPerGB, machinePerGB)...),
+		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, pairs: morePairs, withOS: true},
+			latencies(cpuPerGB, machinePerGB)...),
 		s.load("everyday", "100", load{label: everydayRate + ", 100 partitions", spec: wide}, latencies(cpuPerGB)...),
 		s.burst("single", load{label: "single records", spec: fullSpeed(1, burstRun), everyDurability: true}),
 		s.burst("16k", load{label: "16 KiB", spec: fullSpeed(16, burstRun), pairs: morePairs, everyDurability: true}),

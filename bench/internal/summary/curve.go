@@ -14,20 +14,13 @@ const CurveTable = "curve"
 // OSSuffix ends the ids of the rows in which Millrace has the durability os.
 const OSSuffix = "-os"
 
-// The sizing quotes the points with these MB/s. The first is below half of the volume's bandwidth,
-// and the second above.
-const (
-	CurveLowRate  = 20
-	CurveBusyRate = 30
-)
-
 // curveChart is the path of the chart in the repository.
 const curveChart = "docs/bench-load.svg"
 
 const chartWidth = 760
 
-// kneeRate is half of the bandwidth of the curve's volume of 50 MiB/s, in MB/s.
-const kneeRate = 26
+// kneeRate is half of the bandwidth of the curve's volume in MB/s.
+const kneeRate = narrowMiB << 20 / 2 / 1_000_000
 
 // CurvePoint has the rows "median" and "p99" at one rate, with and without OSSuffix.
 type CurvePoint struct {
