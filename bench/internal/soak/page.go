@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/bench/report/chart"
+	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/testing/page"
 )
 
@@ -78,7 +79,7 @@ func (r *result) report() string {
 	var b strings.Builder
 	say := func(format string, args ...any) { b.WriteString(page.Paragraph(fmt.Sprintf(format, args...)) + "\n") }
 	fmt.Fprintf(&b, "## A run of %s\n\n", r.span(len(r.Samples)))
-	say("The figures are from one run of `%s` with commit %s on %s. The machine: %s.", r.Command, r.Commit, r.Date, r.Machine)
+	say("The figures come from one run of `%s` (commit %s, %s) on this machine: %s.", r.Command, r.Commit, r.Date, r.Machine)
 	if failures := r.failures(); len(failures) == 0 {
 		say("**The run has passed.** No figure drifts, and no record is lost.")
 	} else {
@@ -92,21 +93,7 @@ func (r *result) report() string {
 		return b.String()
 	}
 	b.WriteString("![The figures of the run over time](soak.svg)\n\n")
-	load := fmt.Sprintf("The stream had %.1f MB/s.", r.mean(func(s sample) float64 { return s.Rate }))
-	if r.Stream != nil {
-		load += fmt.Sprintf(" %d of its records were verified, and %d were lost. %d keys of the compacted topic had their last value.",
-			r.Stream.Consumed, r.Stream.Lost, r.Keys)
-	}
-	for i, name := range groupNames {
-		joins := sum(r.Samples, func(s sample) float64 { return float64(s.GroupJoins[i]) })
-		records := sum(r.Samples, func(s sample) float64 { return float64(s.GroupRecords[i]) })
-		load += fmt.Sprintf(" In the group `%s`, %.0f members read %.0f records.", name, joins, records)
-	}
-	var shares []string
-	for _, user := range cpuUsers {
-		shares = append(shares, fmt.Sprintf("%s %.1f %%", user.name, r.mean(user.share)))
-	}
-	say("%s The mean shares of the processors were: %s.", load, strings.Join(shares, ", "))
+	r.writeLoad(&b)
 	if first, length := r.parts(); length > 0 {
 		say("The warm-up lasts %s. The columns \"early\" and \"late\" are the medians of the next %[2]s and of the last %[2]s. "+
 			"Of the three nodes, the table has the one that came closest to its limit.", r.span(first), r.span(length))
@@ -121,6 +108,29 @@ func (r *result) report() string {
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.name, cells, f.format(slices.Max(s.values)))
 	}
 	return b.String()
+}
+
+// writeLoad writes the tables of the work that the run has done, and of its CPU time.
+func (r *result) writeLoad(b *strings.Builder) {
+	count := func(what string, n int64) { fmt.Fprintf(b, "| %s | %s |\n", what, text.Thousands(n)) }
+	b.WriteString("| load | figure |\n|---|---|\n")
+	fmt.Fprintf(b, "| throughput of the stream | %.1f MB/s |\n", r.mean(func(s sample) float64 { return s.Rate }))
+	if r.Stream != nil {
+		count("records of the stream that were verified", int64(r.Stream.Consumed))
+		count("records of the stream that were lost", int64(r.Stream.Lost))
+		count("keys of the compacted topic that had their last value", int64(r.Keys))
+	}
+	for i, name := range groupNames {
+		joins := sum(r.Samples, func(s sample) float64 { return float64(s.GroupJoins[i]) })
+		records := sum(r.Samples, func(s sample) float64 { return float64(s.GroupRecords[i]) })
+		count(fmt.Sprintf("members that joined the group `%s` and read records", name), int64(joins))
+		count(fmt.Sprintf("records that the group `%s` read", name), int64(records))
+	}
+	b.WriteString("\n| CPU time | mean share of all cores |\n|---|---|\n")
+	for _, user := range cpuUsers {
+		fmt.Fprintf(b, "| %s | %.1f %% |\n", user.name, r.mean(user.share))
+	}
+	b.WriteString("\n")
 }
 
 // shareOfLimit returns the late value of a series divided by its limit, or 0 if the run is too short.
