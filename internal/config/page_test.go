@@ -23,7 +23,7 @@ var reasons = []struct{ title, names, why string }{
 	{"Reporters", `^(kafka\.metrics|metrics?)\.`,
 		"Millrace serves its [metrics](metrics.md) over HTTP and loads no reporters. [Client telemetry](telemetry.md) needs none."},
 	{"Threads and queues", `^(background\.threads|num\..*threads|group\.coordinator\.|queued\.max\.requests)|\.purgatory\.`,
-		"These settings size parts of Kafka that Millrace does not have. It runs one event loop for each processor and sizes its workers itself."},
+		"These settings size parts of Kafka that Millrace does not have. It runs one event loop for each CPU core and sizes its workers itself."},
 	{"Checkpoints and allocation of files", `checkpoint\.interval\.ms$|preallocate$`,
 		"Millrace decides itself when it writes checkpoints. It always allocates a segment in steps, ahead of the last record."},
 	{"Metadata quorum", `^(controller\.|metadata\.|broker\.heartbeat\.|log\.dir\.failure\.)`,

@@ -446,7 +446,7 @@ var Broker = []Setting{
 	{Name: "num.io.threads", Type: Int, Default: "8", Min: 1, Max: maxInt, Update: ClusterWide, Support: NoEffect,
 		Doc: "Number of Kafka's request threads; Millrace's event loops serve requests."},
 	{Name: "num.network.threads", Type: Int, Default: "3", Min: 1, Max: maxInt, Update: ClusterWide, Support: NoEffect,
-		Doc: "Number of Kafka's network threads; Millrace runs one event loop per processor."},
+		Doc: "Number of Kafka's network threads; Millrace runs one event loop per CPU core."},
 	{Name: "num.partitions", Type: Int, Default: "1", Min: 1, Max: maxInt, Doc: "Partitions of a topic that is created without a number of partitions."},
 	{Name: "num.recovery.threads.per.data.dir", Type: Int, Default: "2", Min: 1, Max: maxInt, Update: ClusterWide,
 		Support: NoEffect, Doc: "Threads per directory that Kafka recovers logs with."},

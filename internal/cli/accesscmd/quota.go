@@ -27,7 +27,7 @@ const quotaHelp = `Quotas of users and client IDs apply to each broker by itself
 
   producer_byte_rate         bytes that they may write in a second
   consumer_byte_rate         bytes that they may read in a second
-  request_percentage         time for their requests, in percent of one processor
+  request_percentage         time for their requests, in percent of one CPU core
   controller_mutation_rate   partitions that they may create or delete in a second
 
 An address has the quota connection_creation_rate, in connections per second. The most specific quota applies: of a user with a client

@@ -18,8 +18,8 @@ type place struct{ server, client []int }
 
 func addPlaceFlags(c *cobra.Command) *placeFlags {
 	p := &placeFlags{}
-	c.Flags().StringVar(&p.server, "server-cpus", "", "processors of a broker on this machine: 0, 0,2 or 0-3 (default: all)")
-	c.Flags().StringVar(&p.client, "client-cpus", "", "processors of the load generator (default: all)")
+	c.Flags().StringVar(&p.server, "server-cpus", "", "CPUs of a broker on this machine: 0, 0,2 or 0-3 (default: all)")
+	c.Flags().StringVar(&p.client, "client-cpus", "", "CPUs of the load generator (default: all)")
 	cli.CompleteNoFiles(c, "server-cpus", "client-cpus")
 	return p
 }
