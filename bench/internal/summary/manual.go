@@ -65,7 +65,8 @@ func (s *Summary) memory() string {
 	loaded, hasLoaded := s.row(LoadedMemoryID)
 	lagging, hasLagging := s.row(LaggingMemoryID)
 	if hasLoaded && hasLagging {
-		text += fmt.Sprintf(" %s a node has %s of private memory, and %s if a consumer lags. That was measured with one replica.",
+		text += fmt.Sprintf(" %s a node has %s of private memory, and %s if a consumer lags. "+
+			"That was measured with one replica and without TLS.",
 			linkTo("At 100 MB/s", "start-and-memory"), format(loaded.mean(1), loaded.Unit), format(lagging.mean(1), lagging.Unit))
 	}
 	return wrap(text+" The part that grows is the [write buffers](page-cache.md#write-buffers), which take at most an eighth of the "+
@@ -99,7 +100,7 @@ func (s *Summary) furtherGroup() string {
 	if !ok {
 		return groupStart + " needs CPU time, which has not been measured yet.\n"
 	}
-	return wrap(fmt.Sprintf("%s adds *group* = %.2f cores per 10 MB/s that it reads. That is a quarter of the whole CPU time of %s, "+
+	return wrap(fmt.Sprintf("%s adds *group* = %.2f cores per 10 MB/s that it reads. This estimate is a quarter of the whole CPU time of %s, "+
 		"so it includes a share of the writes, but no TLS. It holds for batches of 16 KiB, and smaller ones cost more.",
 		groupStart, cores, linkTo("a broker with four groups", "many-readers")), "")
 }

@@ -59,6 +59,23 @@ func TestTheSchedulerMeasuresForTheBypassMode(t *testing.T) {
 	}
 }
 
+func TestReadsOfThePageCacheAreNoBandwidth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		for range 400 {
+			time.Sleep(time.Millisecond)
+			d.Begin(Maintenance, Request).release(Request)
+			d.Committed(4096, 1e6, true)
+		}
+		time.Sleep(time.Second)
+		d.Committed(4096, 1e6, true)
+		commitFor(d, 500*time.Millisecond, 0.6e6)
+		if StateOf(d).BusyFrom == 0 {
+			t.Error("a spike does not start the mode")
+		}
+	})
+}
+
 // A congested disk gets no second write of the journal, and no zeros for its new files.
 func TestTheModeCongestsADiskOnlyWithItsRounds(t *testing.T) {
 	for _, journaled := range []bool{true, false} {

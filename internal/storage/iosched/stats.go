@@ -35,6 +35,9 @@ func (d *Disk) countLocked(class Class, bytes, began, now int64) {
 	d.stats[class].Requests += requests(bytes)
 	d.stats[class].Bytes += bytes
 	d.observed.noteBytes(bytes, now)
+	if class >= Read {
+		d.observed.bypass.sample.Read += bytes
+	}
 	d.observed.publish(now)
 	d.busyNs += max(now-max(began, d.busyTo), 0)
 	d.busyTo = max(d.busyTo, now)

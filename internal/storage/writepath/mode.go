@@ -6,17 +6,20 @@ import "time"
 type Sample struct {
 	Time                 time.Duration
 	Committed, Journaled int64         // bytes that commits have made durable, and the journal's part of them
-	Moved, Largest       int64         // bytes of all classes of work, and of the largest commit
+	Moved, Read, Largest int64         // bytes of all work, of its reads, and of the largest commit
 	Slowest              time.Duration // the longest write of the journal, or round of fsyncs
 }
 
 func (s *Sample) add(x Sample) {
-	*s = Sample{s.Time + x.Time, s.Committed + x.Committed, s.Journaled + x.Journaled, s.Moved + x.Moved, max(s.Largest, x.Largest), max(s.Slowest, x.Slowest)}
+	*s = Sample{s.Time + x.Time, s.Committed + x.Committed, s.Journaled + x.Journaled,
+		s.Moved + x.Moved, s.Read + x.Read, max(s.Largest, x.Largest), max(s.Slowest, x.Slowest)}
 }
 
-// load and rate return bytes a second. A disk with a queue below 20 MB/s is sick, not saturated.
-func (s Sample) load() float64 { return float64(s.Committed) / s.Time.Seconds() }
-func (s Sample) rate() float64 { return max(float64(s.Moved)/s.Time.Seconds(), 20e6) }
+// These return bytes a second. A disk with a queue below 20 MB/s is sick, not saturated. Only writes
+// prove a bandwidth, because the page cache may have served the reads.
+func (s Sample) load() float64    { return float64(s.Committed) / s.Time.Seconds() }
+func (s Sample) rate() float64    { return max(float64(s.Moved)/s.Time.Seconds(), 20e6) }
+func (s Sample) written() float64 { return max(float64(s.Moved-s.Read)/s.Time.Seconds(), 20e6) }
 
 const (
 	SampleTime                      = 10 * time.Millisecond  // the least duration of a Sample
@@ -35,8 +38,8 @@ const (
 	pausing                // the mode has ended, and may not begin yet
 )
 
-// Mode decides whether the busy logs of a disk stay out of the journal, which writes each byte twice
-// and so can take half of the bandwidth. ARCHITECTURE.md has the transitions of this bypass mode.
+// Mode decides whether the busy logs of a disk stay out of the journal, which writes each byte
+// twice and so can take half of the bandwidth. ARCHITECTURE.md has this bypass mode's transitions.
 type Mode struct {
 	Bandwidth          float64 // the limit when the mode was last on, in bytes a second; 0: never
 	state              state
@@ -68,9 +71,9 @@ func (m *Mode) Next(d Disk, s Sample) {
 		return
 	}
 	if m.span.Time >= span {
-		m.limit = max(m.limit, m.span.rate())
+		m.limit = max(m.limit, m.span.written())
 		if !d.hasQueue(m.span.Slowest) { // a commit counts only with its write-back
-			m.carried = max(m.carried, min(m.span.load(), m.span.rate()/2))
+			m.carried = max(m.carried, min(m.span.load(), m.span.written()/2))
 		}
 		if m.span.load() < min(endShare*m.limit, 1.1*m.roundsLoad) {
 			m.pause = 0
@@ -125,17 +128,20 @@ func (m *Mode) isSaturated(d Disk, s Sample) bool {
 	return true
 }
 
-// judgeRounds may end the mode. Rounds keep the disk congested at any load, so a queue tells nothing.
+// judgeRounds may end the mode. Rounds cause a queue at any load, so the queue tells nothing.
 func (m *Mode) judgeRounds() {
 	rounds, load := m.span, m.span.load()
 	if m.used == 0 && rounds.Time >= span/4 { // the first rounds drain a backlog at full speed
-		m.limit = max(m.limit, rounds.rate())
+		m.limit = max(m.limit, rounds.written())
 	}
 	if rounds.Time < max(span, 4*rounds.Slowest) {
 		return
 	}
 	if m.used == 0 && min(m.limit, m.Bandwidth) < 0.8*max(m.limit, m.Bandwidth) {
 		m.trust = 0
+	}
+	if m.since > rounds.Time && (load >= nearShare*m.limit || m.since >= 25*span) { // the rounds have paid
+		m.pause = 0
 	}
 	usual := max(load, m.roundsLoad) // the last span of a spike has a lower load
 	m.span, m.roundsLoad = Sample{}, load

@@ -62,15 +62,16 @@ func (v *volume) step(load float64) {
 	}
 	largest := min(v.waiting, v.inFlight)
 	v.waiting -= committed
-	moved = min(moved+v.reads*dt, budget)
+	read := min(v.reads*dt, budget-moved)
+	moved += read
 	v.Next(Disk{Latency: int64(v.latency), Congested: slowest > v.latency+LongQueue},
-		Sample{SampleTime, int64(committed * 1e6), int64(journaled * 1e6), int64(moved * 1e6), int64(largest * 1e6), slowest})
+		Sample{SampleTime, int64(committed * 1e6), int64(journaled * 1e6), int64(moved * 1e6), int64(read * 1e6), int64(largest * 1e6), slowest})
 }
 
 // stall stops the disk while the load goes on.
 func (v *volume) stall(length time.Duration, load float64) {
 	v.waiting += load * length.Seconds()
-	v.Next(Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 4096, length})
+	v.Next(Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 0, 4096, length})
 }
 
 // run offers a load, and returns a character for each sample: B in the bypass mode, and else a dot.
@@ -114,6 +115,18 @@ func TestASpikeStartsTheModeAtOnce(t *testing.T) {
 		}
 		if during := v.run(length, 45); until(during, 'B') > 50*time.Millisecond || strings.Contains(during, "B.") {
 			t.Errorf("spike %d: %s", i, during)
+		}
+	}
+}
+
+func TestGapsInAHighLoadDoNotCountAsFailures(t *testing.T) {
+	for _, gap := range []time.Duration{250 * time.Millisecond, 500 * time.Millisecond} {
+		v := knownVolume(t)
+		for i := range 10 {
+			if off := lengths(v.run(10*time.Second, 45), false); len(off) > 0 && slices.Max(off) > 1 {
+				t.Errorf("after gap %d of %v, the mode is off for %v s", i, gap, off)
+			}
+			v.run(gap, 0.01)
 		}
 	}
 }
