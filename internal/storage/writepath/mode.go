@@ -22,11 +22,12 @@ func (s Sample) rate() float64    { return max(float64(s.Moved)/s.Time.Seconds()
 func (s Sample) written() float64 { return max(float64(s.Moved-s.Read)/s.Time.Seconds(), 20e6) }
 
 const (
-	SampleTime                      = 10 * time.Millisecond  // the least duration of a Sample
-	span                            = 400 * time.Millisecond // rates are measured over so long, because commits end in lumps
-	endShare, beginShare, nearShare = 0.43, 0.47, 0.55       // of the limit: the journal has room, is full, is a little too small
-	fewLogs, mostLogs               = 128, 4096              // in a round; at a request each, 128 take 40 ms with 3,000 IOPS
-	leastTrust, longest             = 2 * time.Minute, 32 * time.Minute
+	SampleTime           = 10 * time.Millisecond  // the least duration of a Sample
+	span                 = 400 * time.Millisecond // rates are measured over so long, because commits end in lumps
+	endShare, beginShare = 0.43, 0.47             // of the limit: the journal has room, and it is full
+	nearShare            = 0.55                   // the journal is only a little too small
+	fewLogs, mostLogs    = 128, 4096              // in a round; at a request each, 128 take 40 ms with 3,000 IOPS
+	leastTrust, longest  = 2 * time.Minute, 32 * time.Minute
 )
 
 type state uint8

@@ -185,7 +185,10 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 
 func TestFailedAttemptsAreShortAndEverRarer(t *testing.T) {
 	for name, worsen := range map[string]func(v *volume){
-		"slow rounds":               func(v *volume) { v.logs, v.mostInRounds, v.round = 200, 30, 400*time.Millisecond },
+		"slow rounds": func(v *volume) {
+			v.logs = 200
+			v.mostInRounds, v.round = 30, 400*time.Millisecond
+		},
 		"rounds that commit little": func(v *volume) { v.mostInRounds = 20 },
 	} {
 		v := knownVolume(t)
@@ -195,7 +198,8 @@ func TestFailedAttemptsAreShortAndEverRarer(t *testing.T) {
 		if len(attempts) > 8 || slices.Max(attempts) > 6 || slices.Max(pauses) > longest.Seconds()+1 {
 			t.Errorf("%s: attempts of %v s between pauses of %v s", name, attempts, pauses)
 		}
-		v.logs, v.mostInRounds, v.round = 12, 60, 10*time.Millisecond
+		v.logs = 12
+		v.mostInRounds, v.round = 60, 10*time.Millisecond
 		v.run(2*time.Second, 10)
 		if got := until(v.run(time.Second, 45), 'B'); got > 50*time.Millisecond {
 			t.Errorf("%s: after that load, a spike starts the mode after %v", name, got)
