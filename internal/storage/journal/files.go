@@ -15,7 +15,7 @@ import (
 // file is an open file of the journal.
 type file[L any] struct {
 	file    vfs.File
-	direct  bool // the file is open with O_DIRECT
+	direct  bool // the file is open with O_DIRECT, on ext4 or XFS
 	size    int64
 	end     int64  // position of the next write
 	first   uint64 // sequence of the first write; 0: none
@@ -300,7 +300,7 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	if f, err = j.o.FS.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
 		return nil, err
 	}
-	return &file[L]{file: f, direct: direct != 0, size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
+	return &file[L]{file: f, direct: direct != 0 && vfs.MixesDirect(f), size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
 // A journal that grows slowly writes slowStep bytes after each pause of slowPause ns. That is 16 MiB/s,

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -100,6 +101,26 @@ func TestCrashWhileTheJournalIsRemoved(t *testing.T) {
 	left, err := dir.Read(ls.Files)
 	if err != nil || len(ls.Files) != 1 || left.Logs["truncated-0"] != nil {
 		t.Errorf("%v have %+v: %v", ls.Files, left, err)
+	}
+}
+
+// tmpfs accepts O_DIRECT, but writes to the page cache.
+func TestOnlyKnownFileSystemsGetASecondWrite(t *testing.T) {
+	tmpfs, err := os.MkdirTemp("/dev/shm", "journal")
+	if err != nil {
+		t.Skip(err)
+	}
+	defer os.RemoveAll(tmpfs)
+	for want, dir := range map[bool]Dir{true: {FS: vfs.NewMem(), Path: "/"}, false: {FS: vfs.OS, Path: tmpfs}} {
+		j := newTestJournal(dir)
+		j.lock()
+		f, err := j.make()
+		j.unlock()
+		must(t, err)
+		must(t, f.file.Close())
+		if f.direct != want {
+			t.Errorf("a file in %s takes two writes: %v", dir.Path, f.direct)
+		}
 	}
 }
 

@@ -105,7 +105,8 @@ func (j *Journal[L, E]) await(number uint64) {
 //
 // A second write stays in the file of the first, because a recovery applies later files despite a hole.
 // That file must have O_DIRECT. Otherwise Linux reports an error once for each open file, and one write
-// could take the error of the other.
+// could take the error of the other. tmpfs and ZFS give that flag another meaning, and on btrfs a
+// second write raises the p99, so the file must also be on ext4 or XFS.
 func (j *Journal[L, E]) admits(need int) bool {
 	if len(j.running) == 0 {
 		return true
