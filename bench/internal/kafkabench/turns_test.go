@@ -149,7 +149,7 @@ func TestAFailedStepLeavesTheDocumentsOfTheOthers(t *testing.T) {
 	s := &session{dir: t.TempDir()}
 	row := summary.Row{Label: "the only row", Unit: "ms", Pairs: [][2]float64{{1, 2}}}
 	_, errStart := stored(filepath.Join(s.dir, "start.json"), func() (start, error) { return start{Small: true}, nil })
-	_, errStep := stored(s.fileOf(s.documentSteps()[0]), func() (summary.Table, error) { return summary.Table{Rows: []summary.Row{row}}, nil })
+	_, errStep := stored(s.fileOf(s.singleBrokerSteps()[0]), func() (summary.Table, error) { return summary.Table{Rows: []summary.Row{row}}, nil })
 	if err := errors.Join(errStart, errStep); err != nil {
 		t.Fatal(err)
 	}
