@@ -114,7 +114,7 @@ var units = []struct {
 	pattern *regexp.Regexp
 	unit    string
 }{
-	{regexp.MustCompile(`^\S+ 1 when `), "0 or 1"},
+	{regexp.MustCompile(`^\S+ 1 wh(en|ile) `), "0 or 1"},
 	{regexp.MustCompile(`^\S+ 1, with |^go_info `), "always 1"},
 	{regexp.MustCompile(`^\S+_seconds(_total)? `), "seconds"},
 	{regexp.MustCompile(`in milliseconds`), "milliseconds"},
@@ -122,6 +122,7 @@ var units = []struct {
 	{regexp.MustCompile(`^\S+ Share of `), "ratio"},
 	{regexp.MustCompile(`^\S+_percent `), "per cent"},
 	{regexp.MustCompile(`^\S+_records_rate `), "records a second"},
+	{regexp.MustCompile(`^\S+_bytes_per_second `), "bytes a second"},
 	{regexp.MustCompile(`^\S+(_offset(_sum)?|_high_watermark) `), "offset"},
 	{regexp.MustCompile(`^\S+_lag(_sum)? `), "records"},
 	{regexp.MustCompile(`^\S+_leader `), "node id"},
