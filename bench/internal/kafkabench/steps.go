@@ -71,12 +71,12 @@ func (s *session) documentSteps() []step {
 	return slices.DeleteFunc(s.steps(), func(st step) bool { return slices.ContainsFunc(onRequest, st.is) })
 }
 
-// steps returns all steps. The short runs of the tuning come first, because a virtual machine is slow
-// for many seconds after a step has freed gigabytes of memory. The documents can be written from a part
-// of the steps, so those that the README quotes follow, with the steps that share their warm Kafka. The
-// single brokers are idle beside the steps on the volume, until their memory is read. The restart
-// ends them, because the neighbours leave thousands of topics in their brokers. The two steps of the
-// production setup share their Kafka.
+// steps returns all steps. The short runs of the tuning come first, because a virtual machine is
+// slow for many seconds after a step has freed gigabytes of memory. The documents can be written
+// from a part of the steps, so those that the README quotes follow, with the steps that share their
+// warm Kafka. The single brokers are idle beside the steps on the volume, until their memory is
+// read. The restart ends them, because the neighbours leave thousands of topics in their brokers.
+// The two steps of the production setup share their Kafka.
 func (s *session) steps() []step {
 	return slices.Concat(s.tuningSteps(), s.singleBrokerSteps(), s.volumeSteps(),
 		[]step{{"footprint", "memory", 1, s.idleMemory}, {"restart", "kill", 1, s.startAfterKill}}, s.neighbourSteps(),

@@ -39,7 +39,7 @@ type write[L, E any] struct {
 
 	number  uint64 // counts the submitted writes, while a refused one lends its sequence to the next
 	io      vfs.Write
-	direct  bool // the file is open with O_DIRECT
+	direct  bool // the file is open with O_DIRECT, on ext4 or XFS
 	queue   vfs.Queue
 	own     vfs.CallerQueue
 	settled uint64 // as in the header
