@@ -74,6 +74,9 @@ func (d *Dir) start() error {
 	if err := d.claimDirs(entries); err != nil {
 		return err
 	}
+	if err := d.syncIfCopied(); err != nil {
+		return err
+	}
 	marker, markerErr := readFile(d.fs, d.path(cleanName))
 	if markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist) {
 		return markerErr
