@@ -22,15 +22,16 @@ import "github.com/millrace/millrace/wire"
 //	10 commits without the flush of one replica, the log starts of followers
 //	11 the list of replicas that have left the ISR intact
 //	12 the switch to fsync of each topic, the list of replicas that have missed an unclean election
+//	13 the protection of topics against deletion, switches to fsync through the flush settings
 //
-// Level 11 is that of release 0.9.0, and is frozen like the levels before it. New records and new
-// frames between nodes belong to level 12.
+// Level 12 is that of release 0.10.0, and is frozen like the levels before it. New records and new
+// frames between nodes belong to level 13.
 //
 // A single node rises above level 3 only for a feature that needs it (NeedLevel). Until then
 // release 0.3.0 can open its directories.
 const (
 	// NewestLevel is the level of this release.
-	NewestLevel int16 = 12
+	NewestLevel int16 = 13
 	// GroupLevel is the level from which a cluster has the groups of Kafka 4.
 	GroupLevel int16 = 3
 	// BucketLevel is the level from which topics can keep segments in a bucket.

@@ -170,7 +170,7 @@ func TestCopiesThatAreAheadOfADamagedJournalStop(t *testing.T) {
 // with a pinned state.
 func TestBackupsOfAllReleasesAreRestoredAndContinued(t *testing.T) {
 	t.Parallel()
-	for release, flags := range map[string]string{"0.3.0": "", "0.4.0": "", "0.5.0": "", "0.6.0": "", "0.7.0": " --keep 7d", "0.8.0": " --keep 7d", "0.9.0": " --keep 7d"} {
+	for release, flags := range map[string]string{"0.3.0": "", "0.4.0": "", "0.5.0": "", "0.6.0": "", "0.7.0": " --keep 7d", "0.8.0": " --keep 7d", "0.9.0": " --keep 7d", "0.10.0": " --keep 7d"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			program, dir := releaseBinary(t, release), t.TempDir()

@@ -22,7 +22,7 @@ import (
 // The tools see them, and this build and the releases with a journal open the directory whole.
 func TestBatchesThatOnlyTheJournalHas(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"this build", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"} {
+	for _, release := range []string{"this build", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			program := millrace

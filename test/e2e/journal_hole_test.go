@@ -17,7 +17,7 @@ import (
 // that release 0.9.0 leaves in a crash.
 func TestAJournalWithAHole(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ writer, reader string }{{"", ""}, {"", "0.8.0"}, {"", "0.9.0"}, {"0.9.0", ""}} {
+	for _, c := range []struct{ writer, reader string }{{"", ""}, {"", "0.8.0"}, {"", "0.9.0"}, {"0.9.0", ""}, {"0.10.0", ""}} {
 		t.Run(c.writer+" to "+c.reader, func(t *testing.T) {
 			t.Parallel()
 			program := func(release string) string {

@@ -78,7 +78,7 @@ func (p *linkPair) loseAtSource() {
 func TestLinkKeepsTheRecordsThatItsSourceHasLost(t *testing.T) {
 	t.Parallel()
 	t.Run("this build", func(t *testing.T) { followLossesOfSource(t, binary.Path(t)) })
-	for _, release := range []string{"0.7.0", "0.8.0", "0.9.0"} {
+	for _, release := range []string{"0.7.0", "0.8.0", "0.9.0", "0.10.0"} {
 		t.Run(release, func(t *testing.T) { followLossesOfSource(t, releaseBinary(t, release)) })
 	}
 }

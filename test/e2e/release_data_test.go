@@ -68,6 +68,12 @@ func TestDataOfRelease0_9_0(t *testing.T) {
 	openDataOf(t, "0.9.0")
 }
 
+// Release 0.10.0 adds each topic's switch to fsync, and the second write of the journal.
+func TestDataOfRelease0_10_0(t *testing.T) {
+	t.Parallel()
+	openDataOf(t, "0.10.0")
+}
+
 func openDataOf(t *testing.T, release string) {
 	old := releaseBinary(t, release)
 	for _, c := range []struct {

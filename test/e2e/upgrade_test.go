@@ -40,7 +40,7 @@ func (c *three) configure(admin *kadm.Client, topic string, broker int32, name, 
 // and so do the features of the levels 6 and 10.
 func TestUpgradeNodeByNode(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"} {
+	for _, release := range []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"} {
 		t.Run(release, func(t *testing.T) { upgradeNodeByNode(t, release) })
 	}
 }
