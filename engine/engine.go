@@ -155,6 +155,8 @@
 //
 // The first five are held during file work. The last two are held for work in memory, and Log.mu
 // also for the pwrite of an append.
+//
+// docs/design/storage.md describes the design as a whole.
 package engine
 
 import (

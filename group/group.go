@@ -11,6 +11,8 @@
 // back until the records that were emitted before it are durable, so that no response reports a
 // change that a crash can undo. If the records cannot become durable, the caller drops the shard
 // and replays the partition into a new one. Nothing is rolled back here.
+//
+// docs/design/coordinators.md describes the design as a whole.
 package group
 
 import (

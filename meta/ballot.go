@@ -6,7 +6,7 @@ import (
 )
 
 // ballot is the input of a comparison of logs: the partition, the reports, and how long they have waited.
-// Its methods change nothing. ARCHITECTURE.md has their cases as tables, in the same order.
+// Its methods change nothing. docs/design/elections.md has their cases, in the same order.
 type ballot struct {
 	*Partition
 	state      Comparison

@@ -66,7 +66,7 @@ func allStart(b *ballot)  { b.starting = b.silent }
 func bySetting(b *ballot) { b.unclean = UncleanBySetting }
 func byRequest(b *ballot) { b.unclean = UncleanByRequest }
 
-// The rows are those of the table in ARCHITECTURE.md, each with its border to a later one.
+// The rows are those of docs/design/elections.md, each with its border to a later one.
 func TestTheCasesOfAnElection(t *testing.T) {
 	const long = 10 * recoveryWait
 	two, none := []int32{2}, []int32(nil)

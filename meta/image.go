@@ -12,6 +12,8 @@
 //
 // The package reads no clock, draws no random numbers of its own, and depends on no map order. So
 // all nodes that apply the same records have the same image. Image.Hash compares two images.
+//
+// docs/design/cluster.md and docs/design/elections.md describe the design as a whole.
 package meta
 
 import (

@@ -19,6 +19,8 @@
 // Snapshots of the image limit the part of the log that a start must replay. The two newest are
 // kept, with the log after the older one. So one damaged snapshot costs time, but no data. The
 // ballot is a file beside the log with the term and the vote of this voter.
+//
+// docs/design/cluster.md describes the design as a whole.
 package quorum
 
 import (

@@ -22,6 +22,8 @@
 //
 // The package starts no goroutine and reads no clock. Options.Go and FlusherOptions.Go run the jobs
 // that block, and the time arrives as an argument. So a simulator can run this code from a seed.
+//
+// docs/design/cluster.md describes the design as a whole.
 package replica
 
 import (

@@ -9,6 +9,8 @@
 //
 // The package is pure. It gets the time as an argument, starts no goroutine and takes no lock. The
 // members of a share group and their assignments belong to package group.
+//
+// docs/design/coordinators.md describes the design as a whole.
 package share
 
 import (

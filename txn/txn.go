@@ -18,6 +18,8 @@
 // A Prepare record is the decision. From then on the outcome is certain, and the client has its
 // response. Complete follows when all partitions have their marker. Between the two, requests of
 // the producer get CONCURRENT_TRANSACTIONS, and the client repeats them.
+//
+// docs/design/coordinators.md describes the design as a whole.
 package txn
 
 import (

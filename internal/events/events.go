@@ -4,6 +4,8 @@
 // The part of a node that knows an event gives it to the List of that node. The list writes a line
 // to the log, which is the lasting record, and keeps the newest events in memory. Package observe
 // merges the lists of all nodes for `millrace cluster events`, `group describe` and the console.
+//
+// docs/design/monitoring.md describes the design as a whole.
 package events
 
 import (

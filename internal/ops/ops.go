@@ -4,6 +4,8 @@
 // A Snapshot is the state of a cluster, with its age and with the parts that could not be read. Read
 // takes one for a verdict on health, and Survey one for a plan. The checks are pure functions of a
 // snapshot, and Snapshot.Judge runs all of them. The packages below this one change a cluster.
+//
+// docs/design/monitoring.md describes the design as a whole.
 package ops
 
 import (

@@ -5,6 +5,8 @@
 // A request carries a Trace. When its response has left, the event loop calls Loop.Observe, and for
 // a slow request also Recorder.Keep. Neither allocates, except at the first request of an API and
 // the first slow request of a cause. Everything else happens in Tick, once a second.
+//
+// docs/design/monitoring.md describes the design as a whole.
 package recorder
 
 import (

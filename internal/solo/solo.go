@@ -14,6 +14,8 @@
 //
 // A guest opens it again when events are frequent and the process uses little CPU time. A closed
 // thread has neither a goroutine nor a timer, once its writes have ended.
+//
+// docs/design/write-path.md describes the design as a whole.
 package solo
 
 import (

@@ -20,6 +20,8 @@
 // dropped, its clients are told to repeat their requests, and the log is replayed into a new state.
 // The same happens when this broker stops leading the partition. A follower replays the log as its
 // high watermark moves, so a new coordinator has at most 64 KiB left to read.
+//
+// docs/design/coordinators.md describes the design as a whole.
 package coord
 
 import (

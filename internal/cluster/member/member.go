@@ -28,6 +28,8 @@
 //
 // These goroutines belong to a Member: one for the heartbeats, two for each stream, and those of
 // its links and of its listener. The metadata log has its own (package quorum).
+//
+// docs/design/cluster.md describes the design as a whole.
 package member
 
 import (

@@ -12,6 +12,8 @@
 //
 // A node does no work before its first request. It needs no setting for that: the leader also
 // serves other nodes if it has no listener itself.
+//
+// docs/design/coordinators.md describes the design as a whole.
 package schemaleader
 
 import (

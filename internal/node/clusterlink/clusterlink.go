@@ -5,6 +5,8 @@
 // leads. One broker, meta.Image.ActingBroker, also makes the rounds that copy topics, settings,
 // ACLs and group offsets (rounds.go). The rounds keep their state in memory only, so another broker
 // can take them over at any time.
+//
+// docs/design/storage.md describes the design as a whole.
 package clusterlink
 
 import (

@@ -5,6 +5,8 @@
 //
 // A node has one Listeners, and a State for each connection. It reports a connection with Opened
 // and Closed, and passes each frame to Admit before it handles the request.
+//
+// docs/design/cluster.md describes the design as a whole.
 package login
 
 import (

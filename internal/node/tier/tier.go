@@ -12,6 +12,8 @@
 // No caller waits for the bucket. All requests run in jobs, and are repeated without end. The
 // package starts no goroutine and reads no clock, so a simulator can run it. NewOnNode gives it
 // goroutines and timers.
+//
+// docs/design/storage.md describes the design as a whole.
 package tier
 
 import (

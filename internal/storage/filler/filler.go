@@ -4,6 +4,8 @@
 // transactions whose outcome was lost (record.AppendLossMarker). Each of these batches is alone in
 // its segment. So the sizes of the segment files show which ones may record a loss, compaction has no
 // reason to rewrite them, and every copy of the log carries them like any other batch.
+//
+// docs/design/storage.md describes the design as a whole.
 package filler
 
 import (

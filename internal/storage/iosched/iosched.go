@@ -17,6 +17,8 @@
 // measures whether it needs the bypass mode (bypass.go).
 //
 // A permit covers system calls only. Its holder must not wait for a lock whose holder may ask for a permit.
+//
+// docs/design/write-path.md describes the design as a whole.
 package iosched
 
 import (

@@ -15,6 +15,8 @@
 // destroy a void entry and leave the entries before it in the same file. So a file is overwritten
 // only when the disk says that all its writes are settled (see restate). The layout of a write is
 // in docs/format.md.
+//
+// docs/design/write-path.md describes the design as a whole.
 package journal
 
 import (

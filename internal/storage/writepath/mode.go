@@ -40,7 +40,7 @@ const (
 )
 
 // Mode decides whether the busy logs of a disk stay out of the journal, which writes each byte
-// twice and so can take half of the bandwidth. ARCHITECTURE.md has this bypass mode's transitions.
+// twice and so can take half of the bandwidth. docs/design/write-path.md has its transitions.
 type Mode struct {
 	Bandwidth          float64 // the limit when the mode was last on, in bytes a second; 0: never
 	state              state

@@ -1,6 +1,6 @@
 // Package writepath has the rules that choose how appends reach the disk. It is pure: iosched describes
-// the disk, segment and engine report what is appended, and both do what the rules say. ARCHITECTURE.md
-// has them as a table.
+// the disk, segment and engine report what is appended, and both do what the rules say.
+// docs/design/write-path.md has them as a table.
 //
 // There are two independent choices. An append goes to the page cache or to write buffers (Stream). A flush
 // is a write of the journal, which many logs share, or an fsync of the log's own file. The latter is for
