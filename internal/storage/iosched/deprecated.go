@@ -2,7 +2,7 @@ package iosched
 
 // Package segment exports Disk, so these methods stay for its users.
 
-// Behind returns the duration of the fastest write in ns, and whether commits have lately been queued.
+// Behind returns the typical duration of a write in ns, and whether commits have lately been queued.
 //
 // Deprecated: The broker no longer calls it.
 func (d *Disk) Behind() (latency int64, behind bool) {

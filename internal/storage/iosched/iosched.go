@@ -6,7 +6,7 @@
 // are only counted, while all other work asks for a permit first. The window limits the requests that these
 // permits have in flight, and the waiting classes share it by weight, so that none starves.
 //
-// The window needs no setting. It grows while permits end about as fast as the fastest commit did, which
+// The window needs no setting. It grows while permits end about as fast as a write without a queue, which
 // fills an NVMe disk, and shrinks when they or the commits take longer. A large journal write widens it,
 // because its bytes have to be written back at the rate at which they arrive.
 //
@@ -53,7 +53,7 @@ var costs = [Classes]int64{WriteBack: 1, Checkpoint: 2, Growth: 3, Read: 2, Main
 
 const (
 	maxWindow = 64 // requests
-	// A permit may take twice as long as the fastest commit, and slack more. All times are in ns.
+	// A permit may take twice the latency of the disk, and slack more. All times are in ns.
 	slack = 2e6
 	// Without a commit for idleAfter, a permit may take idlePermit.
 	idleAfter  = 2e9
@@ -259,8 +259,8 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	if d.delayed {
 		d.window = max(d.window/2, 1)
 	}
-	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request
-	d.observed.noteCommit(took, journaled, alone, now)
+	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request && StateOf(d).BusyFrom == 0 // fsyncs have no permits
+	d.observed.noteCommit(bytes, took, journaled, alone, now)
 	d.leastWindow = min(bytes/Request/4, maxWindow) // beside direct commits, the other work gets a share
 	if journaled {
 		d.leastWindow = bytes / Request

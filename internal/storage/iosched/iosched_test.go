@@ -1,6 +1,8 @@
 package iosched
 
 import (
+	"math"
+	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -181,18 +183,21 @@ func TestAnOldLatencyIsForgotten(t *testing.T) {
 		other          bool
 		want           int64
 	}{
-		"small commits":            {4096, 0, false, present},
+		"small commits":            {0, 0, false, present},
 		"large commits":            {2 * Request, 0, false, old},
 		"commits that overlap":     {4096, 1, false, old},
 		"commits beside a backlog": {4096, 0, true, old},
 	} {
 		now := int64(time.Hour)
 		d := New(func() int64 { return now })
-		d.Committed(4096, old, true)
+		for range 300 {
+			now += old
+			d.Committed(0, old, true)
+		}
 		if c.other {
 			d.Begin(Read, Request)
 		}
-		for end := now + 3*latencyPeriod; now < end; {
+		for end := now + int64(3*time.Minute); now < end; {
 			now += present - c.overlap
 			d.Committed(c.bytes, present, true)
 		}
@@ -246,4 +251,22 @@ func TestWorkWithoutPermitsRestsOnlyBesideCommits(t *testing.T) {
 			t.Errorf("it rests for %v alone, and for %v and %v beside commits", alone, short, long)
 		}
 	})
+}
+
+func TestAVolumeWhoseLatencyVariesIsLimitedAndOverlapsWrites(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	now, without := int64(time.Hour), 0
+	d := New(func() int64 { return now })
+	for i := range 20_000 {
+		took := int64(800e3 * math.Exp(0.47*r.NormFloat64()))
+		now += took
+		NoteDirectWrite(d, took, i%2 == 1, now)
+		d.Committed(4096, took, true)
+		if state := StateOf(d); i >= 100 && !(state.Limited && state.Overlaps) {
+			without++
+		}
+	}
+	if without > 0 {
+		t.Errorf("the disk is fast or has no second write after %d of the writes", without)
+	}
 }

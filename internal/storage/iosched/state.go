@@ -40,11 +40,6 @@ const (
 
 // Times are in ns.
 const (
-	// The latency is replaced after latencyPeriod, if latencySamples small writes had the disk to themselves.
-	latencyPeriod  = 60e9
-	latencySamples = 16
-	// An fsync of a growing file waits for about so many writes: the records, and the file system's journal.
-	fsyncWrites = 3
 	// A disk that moves enough bytes within sampleTime is fast: 256 MiB/s for a network volume, and 160 MiB/s
 	// for another. One that is congested for twice that time without doing so is limited.
 	volumeSample = 128 << 20
@@ -63,9 +58,8 @@ type observer struct {
 	state atomic.Pointer[writepath.Disk]
 	kind  Kind
 
-	latency     int64 // duration of the fastest write; 0: none yet
-	fromJournal bool  // latency is that of a journal write, and no estimate from an fsync
-	next        struct{ since, latency, samples int64 }
+	estimate writepath.Estimate
+	latency  int64 // estimate.Latency()
 
 	usual          int64 // moving average of the durations of commits
 	usualRead      int64 // moving average of the time that reads take for each request
@@ -119,11 +113,9 @@ func (o *observer) isCommitting(now int64) bool {
 }
 
 // noteCommit counts a commit. alone means that it was one request, and that no other work ran beside it.
-func (o *observer) noteCommit(took int64, journaled, alone bool, now int64) {
-	o.noteLatency(max(took, fsyncWrites), journaled)
-	if journaled && alone {
-		o.renewLatency(max(took, 1), now)
-	}
+func (o *observer) noteCommit(bytes, took int64, journaled, alone bool, now int64) {
+	o.estimate.NoteCommit(bytes, took, journaled, alone, now)
+	o.latency = o.estimate.Latency()
 	o.usual += (took - o.usual) / 32
 	paused := now-took-o.committedAt >= sampleTime
 	o.committedAt = now
@@ -134,34 +126,6 @@ func (o *observer) noteCommit(took int64, journaled, alone bool, now int64) {
 		o.congestedSince = now
 	case now-o.congestedSince >= 2*sampleTime:
 		o.measured(true, now)
-	}
-}
-
-// noteLatency lowers the latency. An fsync may have found nothing to write, so the first journal write
-// replaces its estimate.
-func (o *observer) noteLatency(took int64, journaled bool) {
-	if !journaled {
-		took /= fsyncWrites
-	}
-	if o.latency == 0 || (journaled && !o.fromJournal) || (took < o.latency && journaled == o.fromJournal) {
-		o.latency = took
-		o.fromJournal = journaled
-	}
-}
-
-// renewLatency forgets an old minimum, as after the move of a volume. It gets only writes without a queue,
-// because a long overload would otherwise count as the latency.
-func (o *observer) renewLatency(took, now int64) {
-	next := &o.next
-	if next.samples == 0 {
-		next.since = now
-		next.latency = took
-	}
-	next.latency = min(next.latency, took)
-	next.samples++
-	if next.samples >= latencySamples && now-next.since >= latencyPeriod {
-		o.latency = next.latency
-		next.samples = 0
 	}
 }
 

@@ -11,7 +11,7 @@ type Overlap struct {
 }
 
 const (
-	overlapMemory = 16    // writes in a moving average
+	overlapMemory = 128   // writes in a moving average; with 16, chance alone made second writes look slow
 	overlapPause  = 500e6 // ns without second writes after they have been slow
 )
 

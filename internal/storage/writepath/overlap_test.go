@@ -32,10 +32,10 @@ func TestOverlapPausesWhileSecondWritesAreSlow(t *testing.T) {
 	}{
 		"as fast as the first": {func(int) int64 { return 1.1e6 }, true},
 		"one after the other":  {func(int) int64 { return 1.8e6 }, false},
-		"one stall":            {func(i int) int64 { return 1e6 + 50e6*int64(i/99) }, true},
+		"one stall":            {func(i int) int64 { return 1e6 + 50e6*int64(i/299) }, true},
 	} {
 		var o Overlap
-		for i := range 100 {
+		for i := range 300 {
 			o.Note(1e6, false, 0)
 			o.Note(c.second(i), true, 0)
 		}

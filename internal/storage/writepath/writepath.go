@@ -15,7 +15,7 @@ import (
 
 // Disk describes a disk at one moment. The zero value is idle and fast.
 type Disk struct {
-	Latency int64 // ns that a write takes without a queue; 0: unknown
+	Latency int64 // ns that a small write typically takes without a queue; 0: unknown
 	// Limited means that bandwidth and IOPS are worth more than CPU time, as on most cloud volumes.
 	Limited    bool
 	Congested  bool // commits have lately waited in the disk's queue, or logs sync in the bypass mode

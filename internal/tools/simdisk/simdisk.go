@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/storage/iosched"
+	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
 // These are the latencies of a disk that is not congested.
@@ -71,12 +72,17 @@ const (
 func (d *Disk) SetLoad(load Load) {
 	congested := load != Calm
 	iosched.ForceBypass(d.scheduler(), false)
+	if congested && !d.congested.Load() { // or the scheduler would take the queue for the latency
+		for range writepath.FullWindow {
+			d.scheduler().Committed(1, int64(d.latency), true)
+		}
+	}
 	d.congested.Store(congested)
 	for commits := 0; d.IsCongested() != congested; commits++ {
 		switch {
 		case commits == 10_000:
 			panic("simdisk: the scheduler does not notice the latency of the commits")
-		case congested && commits > 0: // the first one shows the latency without a queue
+		case congested:
 			d.scheduler().Committed(queuedBytes, int64(queuedLatency), true)
 		default:
 			d.scheduler().Committed(1, int64(d.latency), true)

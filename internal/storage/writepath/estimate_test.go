@@ -1,0 +1,46 @@
+package writepath
+
+import (
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/internal/testing/effort"
+)
+
+func TestTheLatencyIsTheTypicalOne(t *testing.T) {
+	const ms = time.Millisecond
+	r := rand.New(rand.NewPCG(uint64(effort.Seed(t)), 1))
+	varying := func(median time.Duration) time.Duration { // the p99 is three times the median
+		return time.Duration(float64(median) * math.Exp(0.47*r.NormFloat64()))
+	}
+	for name, c := range map[string]struct {
+		writes int
+		every  time.Duration
+		bytes  int64
+		took   func(i int) time.Duration
+		want   time.Duration
+	}{
+		"a constant latency":          {1000, 2 * ms, 4096, func(int) time.Duration { return ms }, ms},
+		"a varying latency":           {100_000, 2 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
+		"the same under a light load": {200, 100 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
+		"the first write stalls":      {2, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(1-i)*time.Second) }, ms},
+		"the first two writes stall":  {5, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(2-i)*time.Second) }, ms},
+		"large writes of a SATA disk": {1000, 2 * ms, 128 << 10, func(int) time.Duration { return 520 * time.Microsecond }, ms / 4},
+		"a CPU that is busy for 50 s": {5300, 10 * ms, 4096, func(i int) time.Duration { return ms/5 + time.Duration(min(i/300, 1))*3*ms }, ms / 5},
+		"a volume that became slower": {20_000, 10 * ms, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/300, 1))*3*ms }, 4 * ms},
+		"the same with rare writes":   {300, time.Second, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/100, 1))*3*ms }, 4 * ms},
+		"a volume that became faster": {900, 10 * ms, 4096, func(i int) time.Duration { return 4*ms - time.Duration(min(i/300, 1))*3*ms }, ms},
+	} {
+		var e Estimate
+		for i := range c.writes {
+			e.NoteCommit(c.bytes, int64(c.took(i)), true, true, int64(i)*int64(c.every))
+			e.NoteCommit(c.bytes, int64(time.Second), true, false, int64(i)*int64(c.every))
+			e.NoteCommit(c.bytes, 1, false, true, int64(i)*int64(c.every))
+		}
+		if got := time.Duration(e.Latency()); got < c.want*8/10 || got > c.want*12/10 {
+			t.Errorf("%s: the latency is %v, and not about %v", name, got, c.want)
+		}
+	}
+}
