@@ -188,7 +188,7 @@ func (l *Log) note(why noteReason) error {
 	}
 	written := l.offsets.logEnd.Load()
 	syncedTo := l.offsets.syncedTo.Load()
-	hw := l.HighWatermark()
+	hw := l.files.storableHighWatermark(l.HighWatermark(), l.offsets.flushedTo.Load())
 	moved := written != l.slot.notedEnd || syncedTo != l.slot.record.Durable || hw != l.slot.record.HighWatermark
 	if (why == noteFlush && syncedTo == l.slot.record.Durable) || (why == noteTick && !moved) || (o.isCut && why != noteForce) {
 		l.mu.Unlock()

@@ -93,8 +93,7 @@ func (d *Dir) needsRedo(dirName string, x *redo) bool {
 		x.from = d // see Dirs.ReplayMoved
 		return true
 	}
-	first := x.Spans[0]
-	if durable > 0 || first.Synced != first.Base || first.From != first.Base {
+	if durable > 0 || hadFile(x.Spans[0]) {
 		d.o.Log.Warn("the directory of a partition was removed; its last records in the journal are not used", "topic", x.Topic, "partition", x.Partition)
 		if err := d.keepEndOfRemoved(dirName, x); err != nil {
 			_ = d.fail(err) // each call on a log returns the error

@@ -317,6 +317,9 @@ func (l *Log) prepare(o *opened) (err error) {
 	o.checkEpochsOfMissing()
 	r.LogStart = min(max(l.offsets.logStart.Load(), o.list.segments[0].Base()), end)
 	r.Durable, r.Written = min(l.offsets.syncedTo.Load(), end), end
+	if err := l.reportDurableLoss(end); err != nil {
+		return err
+	}
 	lowered, err := l.lowerHighWatermark(end)
 	if err != nil {
 		return err

@@ -23,13 +23,14 @@ func (l *Log) continueRemovedLocked(d *Dir) bool {
 	if !known {
 		return l.continueFromCheckpointsLocked(d)
 	}
-	// A power cut may take a directory that was never synced. That is no loss of durable records.
-	if f.ID != pf.id || pf.id.IsZero() || (f.Durable == 0 && d.tailLost) {
+	// A power cut may take a directory that was never synced, and whose records were not durable.
+	durableTo := max(f.Durable, pf.durableHighWatermark(&f.Record))
+	if f.ID != pf.id || pf.id.IsZero() || (durableTo == 0 && d.tailLost) {
 		return false
 	}
 	delete(d.mu.records, l.slot.record.Key)
 	l.slot.index, l.slot.record = f.Slot, f.Record
-	l.noteRemovedLocked(Loss{f.LogStart, max(f.Written, f.LogStart)})
+	l.noteRemovedLocked(Loss{f.LogStart, max(f.Written, f.LogStart, durableTo)})
 	return true
 }
 
@@ -101,6 +102,46 @@ func (l *Log) keepEndOfRedo() {
 	r.Written, r.Boot = max(r.Written, l.redo.end()), 0
 	r.Clean = false
 	_ = l.slot.write(l.files.dir.table) // the next sync of the table meets a failed disk, too
+}
+
+// reportDurableLoss reports it if a log opens below an offset up to which it is known to have been
+// durable. No crash leaves that state, but a journal that has lost writes does. The caller holds
+// slot.mu, and removes the evidence afterwards.
+func (l *Log) reportDurableLoss(end int64) error {
+	pf, r := &l.files, &l.slot.record
+	c := pf.config.Load()
+	durableTo := max(l.redo.end(), pf.durableHighWatermark(r))
+	switch {
+	case durableTo <= max(end, r.LogStart):
+		return nil
+	case !c.Alone:
+		return pf.markLostEndDurably(r.HighWatermark)
+	case pf.dir.journalDamaged && slices.ContainsFunc(Losses(l), func(alarm Loss) bool { return alarm.To < 0 }):
+		return nil // noteLostJournal has reported it
+	}
+	pf.logError("the log ends below records that were durable, and new records get their offsets", "from", end, "to", durableTo-1,
+		"remedy", "check the disk, and run millrace cluster accept-loss")
+	return pf.recordLoss(Loss{end, durableTo})
+}
+
+// storableHighWatermark limits the high watermark in the slot of a log without other replicas to
+// the durable records. Such a log does not need more, and so the slot proves what was durable even
+// if the topic has had another durability than at the next start.
+func (pf *partitionFiles) storableHighWatermark(highWatermark, durableTo int64) int64 {
+	if pf.config.Load().Alone {
+		return min(highWatermark, durableTo)
+	}
+	return highWatermark
+}
+
+// durableHighWatermark returns the high watermark of a slot if that proves durable records, and
+// otherwise 0. Other replicas may commit records before this one has flushed them, and releases up
+// to 0.10.0 have not limited the value for topics without Config.Durable.
+func (pf *partitionFiles) durableHighWatermark(r *logtable.Record) int64 {
+	if c := pf.config.Load(); c.Alone && c.Durable {
+		return r.HighWatermark
+	}
+	return 0
 }
 
 // noteLostJournal runs when a log is created after a start that has found the journal damaged.

@@ -134,7 +134,8 @@ func (l *Log) lowerMarks(offset, mark int64) error {
 	}
 	r.Durable, r.Written = min(r.Durable, mark), min(r.Written, mark)
 	r.Through, r.Snapshot = -1, -1 // a start must look for the newest usable file
-	r.LogStart, r.HighWatermark = min(r.LogStart, offset), min(r.HighWatermark, offset)
+	r.LogStart = min(r.LogStart, offset)
+	r.HighWatermark = l.files.storableHighWatermark(min(r.HighWatermark, offset), mark)
 	r.Clean = false
 	l.slot.notedEnd = -1
 	l.mu.Lock()

@@ -164,13 +164,17 @@ type storedWrite struct {
 	entries           []byte
 }
 
-// durableTo returns the sequence up to which the writes were durable when this one began.
+// durableTo returns the last write that was durable when this one began, or 0 if its process had
+// finished none. The first write of a process has the sequence 1 or a multiple of runStep.
 func (w storedWrite) durableTo() uint64 {
 	unfinished := uint64(0)
 	if len(w.entries) >= entryHeader {
 		unfinished = uint64(binary.BigEndian.Uint16(w.entries[6:]))
 	}
-	return w.sequence - min(1+unfinished, w.sequence)
+	if w.sequence%runStep <= unfinished {
+		return 0
+	}
+	return w.sequence - 1 - unfinished
 }
 
 // parseWrite reads the write at the start of b. ok is false if there is no complete write of this

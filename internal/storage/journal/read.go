@@ -143,13 +143,19 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 			newer = x.First
 		}
 	}
+	// A file without a valid first write is removed first, because its other writes would look like
+	// damage without the older files.
 	slices.Reverse(runs)
+	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(a.First, b.First) })
+	isLost := func(sequence uint64) bool {
+		return sequence >= max(settled, 1) && !slices.ContainsFunc(runs, func(x Run) bool { return x.First <= sequence && sequence <= x.Last })
+	}
 	r.Logs = map[string]*Redo{}
 	before := uint64(0)
 	for i := range runs {
 		x := &runs[i]
 		r.files = append(r.files, x.Name)
-		r.Damaged = r.Damaged || x.Behind > last
+		r.Damaged = r.Damaged || isLost(x.Behind)
 		if x.First == 0 {
 			continue
 		}

@@ -49,7 +49,8 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 	}
 	var chains []chain
 	var rests [][]byte
-	var settled, newest uint64
+	var settled uint64
+	inChain := map[uint64]bool{}
 	for _, name := range d.names(".", journalName) {
 		c := readChain(d.read(name), directory)
 		if len(c.writes) == 0 {
@@ -58,7 +59,7 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 		}
 		chains = append(chains, c)
 		for _, w := range c.writes {
-			settled, newest = max(settled, w.settled), max(newest, w.sequence)
+			settled, inChain[w.sequence] = max(settled, w.settled), true
 		}
 	}
 	slices.SortStableFunc(chains, func(a, b chain) int { return cmp.Compare(a.first(), b.first()) })
@@ -81,11 +82,13 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 		}
 	}
 	for _, rest := range rests {
+		declared := uint64(0)
 		for at := 0; at < min(len(rest), searchedForMore); at += journalBlock {
-			if w, valid := readWrite(rest[at:], directory); valid && w.sequence > newest && w.sequence-newest > 1+w.unfinished {
-				d.JournalDamaged = true
+			if w, valid := readWrite(rest[at:], directory); valid && w.sequence%(1<<32) > w.unfinished {
+				declared = max(declared, w.sequence-1-w.unfinished)
 			}
 		}
+		d.JournalDamaged = d.JournalDamaged || (declared > 0 && declared >= settled && !inChain[declared])
 	}
 }
 

@@ -134,7 +134,7 @@ func (r *recovery) findMarks() bool {
 	}
 	if _, err := fs.Stat(r.files, r.dirName); err != nil {
 		if r.synced != 0 || len(r.redo) == 0 ||
-			r.redo[0].synced != r.redo[0].from || r.redo[0].from != r.redo[0].segmentBase {
+			r.redo[0].synced > r.redo[0].segmentBase {
 			return false
 		}
 	}
