@@ -15,7 +15,7 @@ func BenchmarkBatch(b *testing.B) {
 		b.Run("send/"+name, func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				one := ts.take(0)
+				one := ts.take()
 				if _, err := one.ready(&batchFields{producerID: -1, stamp: stamp{run: 7, sequence: int64(i)}}, &seal); err != nil {
 					b.Fatal(err)
 				}

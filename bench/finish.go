@@ -59,6 +59,9 @@ func (r *run) measurements(w *watch) *Result {
 	if c.whole.sent > 0 && r.spec.Codec != "none" {
 		res.Load.Ratio = float64(c.whole.raw) / float64(c.whole.sent)
 	}
+	if r.prepared != nil {
+		res.Load.PreparedBatches = len(r.prepared.batches)
+	}
 	if r.spec.Backlog > 0 {
 		res.Load.CaughtUpAfter = r.caughtUp()
 	}

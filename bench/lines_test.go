@@ -15,10 +15,10 @@ func TestLinesOfAPayloadFileAreSentUnchanged(t *testing.T) {
 	path := writeFile(t, "\ufeff"+strings.Join(want, "\r\n\r\n"))
 	for _, codec := range []string{"none", "lz4"} {
 		s := Spec{PayloadFile: path, BatchRecords: 2, Codec: codec, Consume: "after"}.WithDefaults()
-		ts, tr := must(newTemplates(s, "topic", 7, must(newWorkload(s, 0))(t)))(t), newTracker(0, 0, 7, 1, 0)
+		ts, tr := newTemplates(s, "topic", must(newWorkload(s, 0))(t)), newTracker(0, 0, 7, 1, 0)
 		var got []string
 		for first := int64(0); first < 4; first += 2 {
-			one := ts.take(first)
+			one := ts.take()
 			frame := must(one.ready(&batchFields{producerID: -1, stamp: stamp{run: 7, sequence: first}}, new(sealer)))(t)
 			it := record.NewIterator(record.Batch(frame[one.at.batch:]), record.Limits{})
 			for it.Next() {

@@ -186,6 +186,7 @@ func (l *Load) add(o *Load) {
 	l.MegabytesASecond += o.MegabytesASecond
 	l.PeakBacklog += o.PeakBacklog
 	l.Churned += o.Churned
+	l.PreparedBatches = max(l.PreparedBatches, o.PreparedBatches) // all shards have the same ones
 	l.CaughtUpAfter = max(l.CaughtUpAfter, o.CaughtUpAfter)
 }
 

@@ -15,6 +15,8 @@ type Needs struct {
 	// Disk is the size of one replica of all records. Records without a rate and records that
 	// retention deletes are not counted.
 	Disk int64 `json:"disk_bytes"`
+	// Note says why the generator has to compress each batch during the run, if it has to.
+	Note string `json:"-"`
 }
 
 // Bytes of memory, from the sizes of the buffers and the structures.
@@ -29,10 +31,11 @@ const (
 // Needs estimates what one shard of the workload needs. The Spec must be valid.
 func (s Spec) Needs(shard Shard) (Needs, error) {
 	s = s.WithDefaults()
-	size, err := s.MeanSize()
+	w, err := newWorkload(s, 0)
 	if err != nil {
 		return Needs{}, err
 	}
+	size, plan := w.sizes.Mean(), s.planPreparation(w, shard)
 	topics, shards := float64(s.topics()), float64(max(1, shard.Count))
 	producers, consumers := topics*float64(s.Producers)/shards, topics*float64(s.Groups)*float64(s.Consumers)/shards
 	connections, memory := producers+consumers, producers*rawProducerMemory+consumers*rawConsumerMemory
@@ -44,15 +47,16 @@ func (s Spec) Needs(shard Shard) (Needs, error) {
 	if s.TopicConfigs["retention.bytes"] == "" && s.TopicConfigs["retention.ms"] == "" {
 		disk += s.Rate * size * (s.Warmup + s.Duration).Seconds()
 	}
+	compressed := 1.0
 	switch {
 	case s.Codec == "none":
 	case s.Data == "" && s.PayloadFile == "":
-		disk *= s.Entropy
+		compressed = s.Entropy
 	default:
-		disk /= 20 // hardly any text compresses better
+		compressed = 1.0 / 20 // hardly any text compresses better
 	}
 	whole := func(v float64) int64 { return int64(min(v+0.5, 1<<62)) }
-	return Needs{whole(connections + float64(s.Idle)/shards), whole(memory), whole(disk)}, nil
+	return Needs{whole(connections + float64(s.Idle)/shards), whole(memory + plan.bytes*compressed), whole(disk * compressed), plan.note()}, nil
 }
 
 // Check returns an error that names each limit which the needs exceed. replicas is the number of

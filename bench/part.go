@@ -103,7 +103,7 @@ func checkLedger(s Spec, parts []*Part) (v Verdict, err error) {
 		}
 		log := &sentLog{producer: int32(i)}
 		for _, page := range sent[i].Partitions {
-			log.partitions = append(log.partitions, sentPartition{page.Next, page.gaps()})
+			log.partitions = append(log.partitions, sentPartition{next: page.Next, failed: page.gaps()})
 		}
 		logs = append(logs, log)
 	}
@@ -122,7 +122,7 @@ func checkLedger(s Spec, parts []*Part) (v Verdict, err error) {
 				t.end = -1
 			}
 			for _, of := range one.Producers {
-				t.producers = append(t.producers, progress{of.Next, of.gaps()})
+				t.producers = append(t.producers, progress{next: of.Next, missing: of.gaps()})
 			}
 			v.Add(t.verdict(partOf(logs, t.topic, s.Producers)))
 		}

@@ -11,6 +11,8 @@ type partitioner struct {
 	turn       int
 
 	stock *keyStock // nil when batches have a single record or no keys
+	// order has the partitions in turn if the batches are prepared with their keys.
+	order []int32
 }
 
 // keyStock holds keys drawn in advance. The producers of a thread share one.
@@ -34,6 +36,10 @@ func newKeyStock(s Spec, w *workload) *keyStock {
 	if w.keys.None() || s.BatchRecords == 1 {
 		return nil
 	}
+	return drawKeys(s, w)
+}
+
+func drawKeys(s Spec, w *workload) *keyStock {
 	k := &keyStock{partitions: make([]partitionKeys, s.Partitions), order: make([]int32, stockKeys)}
 	var room [keySize]byte
 	for i := range k.order {
@@ -52,6 +58,9 @@ func newPartitioner(s Spec, w *workload, stock *keyStock, producer int) *partiti
 // next appends the keys of the next batch and returns its partition.
 func (d *partitioner) next(keys []byte) (int32, []byte) {
 	switch {
+	case d.order != nil:
+		d.turn++
+		return d.order[d.turn%len(d.order)], keys
 	case d.keys.None():
 		p := int32(d.turn % d.partitions)
 		d.turn++
@@ -66,10 +75,14 @@ func (d *partitioner) next(keys []byte) (int32, []byte) {
 func (k *keyStock) batch(keys []byte, records int) (int32, []byte) {
 	partition := k.order[k.next]
 	k.next = (k.next + 1) % len(k.order)
-	p := &k.partitions[partition]
+	return partition, k.partitions[partition].take(keys, records)
+}
+
+// take appends the next keys of a partition.
+func (p *partitionKeys) take(keys []byte, records int) []byte {
 	for range records {
 		keys = append(keys, p.keys[p.next:p.next+keySize]...)
 		p.next = (p.next + keySize) % len(p.keys)
 	}
-	return partition, keys
+	return keys
 }

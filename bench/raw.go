@@ -24,6 +24,8 @@ type rawDriver struct {
 	senders []*sendLoop
 	readers []*readLoop
 	procs   int // GOMAXPROCS before the run
+	// isBacklog is set for the driver that produces the backlog.
+	isBacklog bool
 }
 
 func newRawDriver(r *run) *rawDriver {
@@ -87,6 +89,9 @@ func (d *rawDriver) connectProducer(ctx context.Context, id int32, s *sendLoop) 
 		var err error
 		if p.producerID, p.producerEpoch, err = d.producerID(ctx); err != nil {
 			return err
+		}
+		if d.prepared != nil {
+			d.prepared.owners[p.producerID] = owner{p.sentLog, d.isBacklog}
 		}
 	}
 	byLeader := map[string]*sendLink{}
@@ -182,7 +187,7 @@ func (r *run) fill(ctx context.Context) error {
 	}
 	r.setPhase("backlog")
 	c := newCollector()
-	d := &rawDriver{run: r, collect: c}
+	d := &rawDriver{run: r, collect: c, isBacklog: true}
 	defer d.close()
 	if err := d.connectProducers(ctx); err != nil {
 		return err
@@ -201,5 +206,10 @@ func (r *run) fill(ctx context.Context) error {
 	err := d.send(ctx, unmeasured)
 	<-collected
 	r.collect.whole.plus(&c.whole)
+	for _, log := range r.sentLogs {
+		for i := range log.partitions {
+			log.partitions[i].backlog = log.partitions[i].next
+		}
+	}
 	return errors.Join(err, ctx.Err())
 }

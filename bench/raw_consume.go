@@ -249,6 +249,12 @@ func (k *readLink) verify(c fetchedPartition, now time.Duration) {
 			continue
 		}
 		t.startBatch(b)
+		if d, size, ok := t.verifyWhole(b); ok {
+			records += int64(b.Count())
+			bytes += size
+			k.timed(c.behind, now, d, int(b.Count()))
+			continue
+		}
 		k.it.Reset(b, record.LimitsFor(0))
 		for k.it.Next() {
 			r := k.it.Record()
@@ -294,6 +300,9 @@ func (l *readLoop) verifyRecord(t *tracker, r *record.Record) (due time.Duration
 }
 
 func (l *readLoop) timed(behind bool, now, due time.Duration, n int) {
+	if due == never {
+		return
+	}
 	if behind {
 		l.rec.catchingUp(now, due, n)
 	} else {

@@ -19,6 +19,7 @@ type sendLoop struct {
 	workload *workload
 	keys     *keyStock
 	stock    *templates
+	loaded   *template // replaces stock if the batches are prepared
 	seal     sealer
 	senders  []*sender
 	links    []*sendLink // links by their number in the loop
@@ -38,9 +39,6 @@ type sender struct {
 	own           []*sendLink
 	producerID    int64
 	producerEpoch int16
-	// first record, by partition, that was sent under this producer id; above 0 only after a
-	// backlog
-	base []int64
 
 	// Both yield the same times: schedule for sending, ahead for counting the records that are due.
 	schedule, ahead *schedule
@@ -86,17 +84,24 @@ func newSendLoop(r *run, c *collector, thread, threads int) (*sendLoop, error) {
 	w.takeLines(r.setup.Shard.Index, shards)
 	w.takeLines(thread, threads)
 	s := &sendLoop{run: r, rec: c.recorder(produceKind, serviceKind, slipKind), workload: w}
-	s.keys = newKeyStock(r.spec, w)
-	var err error
-	if s.stock, err = newTemplates(r.spec, r.topic.names[0], r.id, w); err != nil {
-		return nil, err
+	if r.prepared != nil {
+		s.loaded = emptyTemplate(r.spec, r.topic.names[0])
+		s.loaded.isPrepared = true
+	} else {
+		s.keys = newKeyStock(r.spec, w)
+		s.stock = newTemplates(r.spec, r.topic.names[0], w)
 	}
+	var err error
 	s.loop, err = newLoop(r.clock)
 	return s, err
 }
 
 func newSender(r *run, id int32, s *sendLoop) *sender {
 	p := &sender{sendLoop: s, sentLog: r.sentLogs[id], producerID: -1, partitioner: newPartitioner(r.spec, s.workload, s.keys, int(id))}
+	if r.prepared != nil && r.prepared.order != nil {
+		p.partitioner.order = r.prepared.order
+		p.partitioner.turn = int(int64(id) * stockKeys / int64(r.producers()))
+	}
 	if r.spec.Rate > 0 {
 		schedule := func() *schedule {
 			source := rand.New(rand.NewPCG(^r.spec.Seed, uint64(id)))
@@ -164,9 +169,6 @@ func (s *sendLoop) sampleNetwork(now time.Duration) {
 
 func (p *sender) start(sp span) {
 	p.due, p.nextDue = sp.begin, sp.begin
-	for i := range p.sentLog.partitions {
-		p.base = append(p.base, p.sentLog.partitions[i].next)
-	}
 	if p.schedule != nil {
 		p.due, p.nextDue = sp.begin+p.schedule.Next(), sp.begin+p.ahead.Next()
 	}
@@ -321,15 +323,22 @@ func (k *sendLink) sendBatch(partition int32, due, now time.Duration) int64 {
 	p.last = k.link
 	k.correlation++
 	first := p.sentLog.reserve(partition, n)
-	t := p.stock.take(first)
+	page := &p.sentLog.partitions[partition]
 	s := &p.fields
 	*s = batchFields{
 		correlation: k.correlation, topic: s.topic, partition: partition, now: p.clock.unixMs(now), keys: s.keys,
 		stamp:      stamp{run: p.id, producer: p.sentLog.producer, sequence: first, due: due},
-		producerID: p.producerID, producerEpoch: p.producerEpoch, sequence: int32((first - p.base[partition]) & 0x7fffffff),
+		producerID: p.producerID, producerEpoch: p.producerEpoch, sequence: int32((first - page.backlog) & sequenceMask),
 	}
-	if t.packed {
-		s.producerEpoch, s.sequence = int16(p.sentLog.producer), int32(first)
+	t := p.loaded
+	if t == nil {
+		t = p.stock.take()
+	} else {
+		t.load(p.prepared.batches[p.prepared.indexOf(p.sentLog.producer, partition, first)])
+		page.dues.add(first/int64(n), due)
+		if p.producerID < 0 {
+			s.producerEpoch, s.sequence = int16(p.sentLog.producer), int32(first&sequenceMask)
+		}
 	}
 	frame, err := t.ready(s, &p.seal)
 	if err != nil {

@@ -23,6 +23,7 @@ type leader struct {
 
 	mu   sync.Mutex
 	came map[int32]int // number of records by partition
+	logs map[int32][]record.Batch
 }
 
 func startLeader(t *testing.T, answer func(partition int32, n int) int16) *leader {
@@ -31,7 +32,7 @@ func startLeader(t *testing.T, answer func(partition int32, n int) int16) *leade
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { listener.Close() })
-	l := &leader{address: listener.Addr().String(), answer: answer, came: map[int32]int{}}
+	l := &leader{address: listener.Addr().String(), answer: answer, came: map[int32]int{}, logs: map[int32][]record.Batch{}}
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -68,6 +69,7 @@ func (l *leader) serve(conn net.Conn) {
 		}
 		l.mu.Lock()
 		l.came[partition] += int(b.Count())
+		l.logs[partition] = append(l.logs[partition], b)
 		l.mu.Unlock()
 		p := append([]byte{0, 0, 0, 0}, frame[4:8]...) // the correlation id
 		p = be.AppendUint32(p, 1)
@@ -103,12 +105,25 @@ func sendTo(t *testing.T, s Spec, leaders ...*leader) (*run, *collector) {
 	for _, l := range leaders {
 		r.topic.leaders = append(r.topic.leaders, l.address)
 	}
+	r.trackers = newTrackers(s, r.id, make([]int64, s.Partitions))
+	if err := r.prepareBatches(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.spec.Idempotent = false // these leaders grant no producer ids
 	d := newRawDriver(r)
 	defer d.close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := d.connectProducers(ctx); err != nil {
 		t.Fatal(err)
+	}
+	for _, loop := range d.senders {
+		for _, p := range loop.senders {
+			if s.Idempotent {
+				p.producerID = 1000 + int64(p.sentLog.producer)
+				r.prepared.owners[p.producerID] = owner{log: p.sentLog}
+			}
+		}
 	}
 	r.span.begin = r.clock.now()
 	r.span.from, r.span.to = r.span.begin, r.span.begin+s.Duration

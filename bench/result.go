@@ -143,6 +143,9 @@ type Load struct {
 	Ratio         float64       `json:"compression_ratio,omitempty"`
 	CaughtUpAfter time.Duration `json:"caught_up_after_ns,omitempty"`
 	Churned       int64         `json:"connections_churned,omitempty"`
+	// PreparedBatches is the number of different batches that were compressed before the run. It is
+	// 0 if they were not compressed, or during the run.
+	PreparedBatches int `json:"prepared_batches,omitempty"`
 	// Redelivered counts the records that a share group delivered again, in the whole run.
 	Redelivered int64 `json:"redelivered,omitempty"`
 }

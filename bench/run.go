@@ -75,6 +75,7 @@ type run struct {
 	clock    runClock
 	span     span // set before produce and consume begin
 	topic    *testTopic
+	prepared *prepared // nil unless the batches are compressed before the run
 
 	sentLogs []*sentLog   // logs by the number of the producer, also for the producers of other shards
 	trackers [][]*tracker // trackers by group and by the partition's number among those of all topics
@@ -163,6 +164,9 @@ func Run(ctx context.Context, s Setup, spec Spec) (res *Result, err error) {
 	r.spec.Partitions = r.topic.partitions()
 	r.sentLogs = newSentLogs(r.producers(), r.spec.Partitions)
 	r.trackers = newTrackers(r.spec, r.id, r.topic.starts)
+	if err := r.prepareBatches(ctx); err != nil {
+		return nil, err
+	}
 	d := r.driver()
 	defer d.close()
 	if err := d.connect(ctx); err != nil {
@@ -200,7 +204,6 @@ func newTrackers(s Spec, run uint64, starts []int64) [][]*tracker {
 			t := newTracker(group, int32(i%s.Partitions), run, s.Producers, offset)
 			t.topic, t.topics = i/s.Partitions, s.Topics
 			t.firstProducer = int32(t.topic * s.Producers)
-			t.packed = s.packedRecords()
 			t.shared = s.GroupType == "share"
 			all[group] = append(all[group], t)
 		}

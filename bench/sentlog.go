@@ -1,7 +1,7 @@
 package bench
 
 // sentLog records which sequence numbers a producer has used in each partition. Only the producer's
-// goroutine writes to it. It is read after that goroutine has ended.
+// goroutine writes to it. It is read after that goroutine has ended, apart from backlog.
 type sentLog struct {
 	producer   int32
 	partitions []sentPartition
@@ -10,6 +10,10 @@ type sentLog struct {
 type sentPartition struct {
 	next   int64  // sequence of the next record, and the number of records attempted so far
 	failed ranges // records without an acknowledgement, which may or may not be in the log
+	// backlog is the number of records in the backlog, once it is complete. The sequences of an
+	// idempotent producer then begin at 0 again, under a new producer id.
+	backlog int64
+	dues    dueLog
 }
 
 func newSentLogs(producers, partitions int) []*sentLog {

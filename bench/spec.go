@@ -51,8 +51,8 @@ type Spec struct {
 	// Entropy is the share of random bytes in a value, above 0 and up to 1. 0 means the default, 1.
 	// The rest is repeating text. See Load.Ratio for the resulting compression.
 	Entropy float64 `json:"entropy"`
-	// Codec is none, gzip, snappy, lz4 or zstd. Mode raw compresses in advance if Consume is after
-	// and Keys is none.
+	// Codec is none, gzip, snappy, lz4 or zstd. Mode raw compresses its batches before the run,
+	// unless Needs.Note says why it cannot.
 	Codec      string `json:"codec"`
 	Acks       string `json:"acks"`       // all, 1, 0
 	Idempotent bool   `json:"idempotent"` // needs acks=all

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -19,10 +20,11 @@ type template struct {
 	records []templateRecord
 	payload int64     // size of keys and values
 	patched *patchSum // updates the checksum; nil when the records are small
-	packed  bool      // compressed in advance: only the header changes
+	// isPrepared is set if load provides the batch. Only its header changes then.
+	isPrepared bool
 	// Codec, builder and coded are used when each batch is compressed again.
 	codec   record.Codec
-	builder record.Builder
+	builder *record.Builder
 	coded   []byte // the frame with the compressed batch
 }
 
@@ -51,13 +53,21 @@ const (
 	batchCount         = 57
 )
 
-// newTemplate encodes a request with one batch.
-func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *template {
-	t := &template{codec: codecs[s.Codec]}
+// emptyTemplate encodes a request up to its batch.
+func emptyTemplate(s Spec, topic string) *template {
+	t := &template{}
 	t.frame, t.at.partition = appendProduce(nil, topic, acksOf(s.Acks), produceTimeoutMs)
 	t.at.length = len(t.frame)
-	p := be.AppendUint32(t.frame, 0)
-	t.at.batch = len(p)
+	t.frame = be.AppendUint32(t.frame, 0)
+	t.at.batch = len(t.frame)
+	return t
+}
+
+// newTemplate encodes a request with one batch.
+func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *template {
+	t := emptyTemplate(s, topic)
+	t.codec = codecs[s.Codec]
+	p := slices.Grow(t.frame, record.HeaderSize+s.BatchRecords*(int(w.sizes.Mean())+keySize))
 	p = append(p, make([]byte, record.HeaderSize)...)
 	for i := range s.BatchRecords {
 		var line string
@@ -110,7 +120,7 @@ func newTemplate(s Spec, topic string, w *workload, values *values, by shifts) *
 	be.PutUint16(b[batchProducerEpoch:], ^uint16(0))
 	be.PutUint32(b[batchSequence:], ^uint32(0))
 	be.PutUint32(b[batchCount:], uint32(s.BatchRecords))
-	if len(b) > patchFrom*(1+len(t.records)) {
+	if t.codec == record.None && len(b) > patchFrom*(1+len(t.records)) {
 		places := [][2]int{{batchBaseTimestamp - batchAttributes, batchCount - batchAttributes}}
 		for _, r := range t.records {
 			places = append(places, [2]int{r.key - t.at.batch - batchAttributes, r.stampEnd - t.at.batch - batchAttributes})
@@ -163,7 +173,7 @@ func (t *template) ready(s *batchFields, seal *sealer) ([]byte, error) {
 	b := p[t.at.batch:]
 	be.PutUint64(b[batchBaseTimestamp:], uint64(s.now))
 	be.PutUint64(b[batchMaxTimestamp:], uint64(s.now))
-	if s.producerID >= 0 || t.packed {
+	if s.producerID >= 0 || t.isPrepared {
 		be.PutUint64(b[batchProducerID:], uint64(s.producerID))
 		be.PutUint16(b[batchProducerEpoch:], uint16(s.producerEpoch))
 		be.PutUint32(b[batchSequence:], uint32(s.sequence))
@@ -179,8 +189,8 @@ func (t *template) ready(s *batchFields, seal *sealer) ([]byte, error) {
 // compressed encodes the batch again, because a compressed batch cannot be patched.
 func (t *template) compressed(s *batchFields) ([]byte, error) {
 	t.builder.Reset(record.BuildOptions{
-		Codec: t.codec, LeaderEpoch: record.NoLeaderEpoch, Idempotent: s.producerID >=
-			0, ProducerID: s.producerID, ProducerEpoch: s.producerEpoch, BaseSequence: s.sequence,
+		Codec: t.codec, LeaderEpoch: record.NoLeaderEpoch, Idempotent: s.producerID >= 0,
+		ProducerID: s.producerID, ProducerEpoch: s.producerEpoch, BaseSequence: s.sequence,
 	})
 	for i := range t.records {
 		r := &t.records[i]
@@ -219,9 +229,6 @@ const produceTimeoutMs = 30_000
 type templates struct {
 	list []*template
 	next int
-	// records in a batch if the templates are packed, else 0; the record number then selects the
-	// template
-	records int64
 }
 
 const (
@@ -230,20 +237,10 @@ const (
 	maxTemplates  = 1024
 )
 
-func newTemplates(s Spec, topic string, run uint64, w *workload) (*templates, error) {
+func newTemplates(s Spec, topic string, w *workload) *templates {
 	ts := &templates{}
 	values, by := w.values(s), shifts{}
-	if s.packed() {
-		ts.records = int64(s.BatchRecords)
-		for i := range packedBatches {
-			t := newTemplate(s, topic, w, values, by)
-			if err := t.pack(run, i); err != nil {
-				return nil, err
-			}
-			ts.list = append(ts.list, t)
-		}
-		return ts, nil
-	}
+	builder := new(record.Builder)
 	// Every line of a payload file is in a template.
 	least := minTemplates
 	if w.lines != nil {
@@ -251,17 +248,15 @@ func newTemplates(s Spec, topic string, run uint64, w *workload) (*templates, er
 	}
 	for bytes := 0; len(ts.list) < least || (w.lines == nil && bytes < templateBytes && len(ts.list) < maxTemplates); {
 		t := newTemplate(s, topic, w, values, by)
+		t.builder = builder
 		bytes += len(t.frame)
 		ts.list = append(ts.list, t)
 	}
-	return ts, nil
+	return ts
 }
 
-// take returns the template for the batch that begins with the given record number of a producer.
-func (ts *templates) take(first int64) *template {
-	if ts.records > 0 {
-		return ts.list[first/ts.records%int64(len(ts.list))]
-	}
+// take returns the template for the next batch.
+func (ts *templates) take() *template {
 	t := ts.list[ts.next]
 	if ts.next++; ts.next == len(ts.list) {
 		ts.next = 0

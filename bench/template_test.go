@@ -17,7 +17,7 @@ func templatesOf(t testing.TB, s Spec) (*templates, Spec) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return must(newTemplates(s, "topic", 7, w))(t), s
+	return newTemplates(s, "topic", w), s
 }
 
 // Each use of a template gives a valid batch with records that a consumer can verify, with every
@@ -47,7 +47,7 @@ func TestTemplateIsABatch(t *testing.T) {
 				ship.keys = w.keys.Draw(ship.keys, w.random)
 			}
 			ship.stamp = stamp{run: 7, producer: 4, sequence: sentLogs[4].reserve(3, s.BatchRecords)}
-			one := ts.take(ship.stamp.sequence)
+			one := ts.take()
 			frame, err := one.ready(&ship, &seal)
 			if err != nil {
 				t.Fatal(err)
@@ -99,7 +99,7 @@ func TestSendingDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() {
 		ship.partition, ship.keys = d.next(ship.keys[:0])
 		ship.producerID, ship.stamp = -1, stamp{run: 7, sequence: sequence}
-		one := ts.take(sequence)
+		one := ts.take()
 		frame, err := one.ready(&ship, &seal)
 		if err != nil {
 			t.Fatal(err)

@@ -16,8 +16,8 @@ type tracker struct {
 	partition int32
 	run       uint64
 	seal      sealer
-	packed    int64        // packedRecords of the spec
-	header    packedHeader // header of the current batch if packed is set
+	prepared  *prepared     // nil if each record has a stamp of its own
+	header    batchIdentity // identity of the current batch if prepared is set
 
 	// shared is set in a share group, where the records of a partition have no order. Its consumers
 	// then hold mu while they verify.
@@ -40,6 +40,7 @@ type tracker struct {
 type progress struct {
 	next    int64  // next expected sequence
 	missing ranges // skipped sequences
+	dues    dueLog
 }
 
 // newTracker starts at the given offset. Earlier records do not belong to the run.
@@ -85,8 +86,8 @@ func (t *tracker) place() string {
 
 // count compares the stamp of a record with the expected one.
 func (t *tracker) count(offset int64, key, value []byte, st stamp, intact bool) (due time.Duration, ok bool) {
-	if intact && t.packed > 0 {
-		st, intact = t.unpacked(st, offset)
+	if intact && t.prepared != nil {
+		st, intact = t.identify(st, offset)
 	}
 	if !intact || st.run != t.run || !t.writes(st.producer) || st.sequence < 0 {
 		t.found.Corrupted++

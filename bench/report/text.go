@@ -145,6 +145,9 @@ func load(r *bench.Result) string {
 	if r.Load.Ratio > 0 && s.Codec != "none" {
 		parts = append(parts, "compressed "+digits(r.Load.Ratio)+":1")
 	}
+	if n := r.Load.PreparedBatches; n > 0 {
+		parts = append(parts, text.Thousands(int64(n))+" batches prepared before the run")
+	}
 	return strings.Join(parts, ", ")
 }
 

@@ -3,10 +3,12 @@ package e2e
 import (
 	"bytes"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/testfile"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -55,6 +57,54 @@ func TestBenchFindsWhatAProxyDoes(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// Prepared batches are verified against a real broker, also if it changes them, and a proxy's faults are found.
+func TestBenchWithPreparedBatches(t *testing.T) {
+	t.Parallel()
+	lines := testfile.Temp(t, "lines", "one\ntwo\nthree\n")
+	for _, c := range []struct {
+		flags            string
+		fate             fate
+		lost, duplicated int64
+	}{
+		{flags: "-z zstd --idempotent --keys zipf:1000:0.9 --groups 2 --backlog 100kB"},
+		{flags: "-z snappy --idempotent --payload-file " + lines + " -c message.timestamp.type=LogAppendTime"},
+		{flags: "-z gzip --idempotent -c compression.type=lz4"},
+		{flags: "-z lz4 -c compression.type=uncompressed -c message.timestamp.type=LogAppendTime"},
+		{flags: "-z zstd", fate: swallowed, lost: 10},
+		{flags: "-z zstd -c compression.type=gzip", fate: repeated, duplicated: 10},
+	} {
+		t.Run(strings.ReplaceAll(c.flags, lines, "lines"), func(t *testing.T) {
+			t.Parallel()
+			m := newMeddler(t, func(*wire.ProduceRequest) fate { return c.fate }, 5)
+			args := strings.Fields("bench run -P 2 -p 3 --rate 2k/s --warmup 0s --duration 1s --batch-records 10 -o json -b " + m.address + " " + c.flags)
+			r, _, said := generate(t, exec.Command(millrace, args...), begin)
+			v := r.Verdict
+			if v.Lost != c.lost || v.Duplicated != c.duplicated || v.Intact() != (c.fate == unfit) || r.Load.PreparedBatches < 100 {
+				t.Errorf("%d prepared batches, and the verdict is %v %v\n%s", r.Load.PreparedBatches, v, v.Examples, said)
+			}
+			var timed int64
+			for _, name := range []string{bench.LatencyEndToEnd, bench.LatencyCatchUp} {
+				if d := r.Latency[name]; d != nil {
+					timed += d.Count
+				}
+			}
+			if want := r.Load.Due*int64(r.Spec.Groups) - c.lost; timed != want {
+				t.Errorf("%d records have a latency, want %d", timed, want)
+			}
+		})
+	}
+}
+
+func TestBenchNamesTheFlagThatPreventsPreparedBatches(t *testing.T) {
+	t.Parallel()
+	args := strings.Fields("bench run -z lz4 --keys uniform:1000000 --rate 100/s --warmup 0s --duration 200ms -o json -b " + startForBench(t).Kafka)
+	r, _, said := generate(t, exec.Command(millrace, args...), begin)
+	const note = "--keys has more than 16,384 keys"
+	if !strings.Contains(said, note) || len(r.Notes) != 1 || !strings.Contains(r.Notes[0], note) || r.Load.PreparedBatches > 0 || !r.Verdict.Intact() {
+		t.Errorf("%d prepared batches, %v, the notes %q\n%s", r.Load.PreparedBatches, r.Verdict, r.Notes, said)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/bench/host"
@@ -52,10 +53,18 @@ func (w *Flags) Begin(s bench.Spec, output string) (run bool, err error) {
 	if err := w.CheckRoom(s); err != nil {
 		return false, err
 	}
-	for _, note := range w.Notes {
+	needs, err := s.Needs(w.Shard)
+	for _, note := range w.notesWith(needs) {
 		cli.Tell("note: %s", note)
 	}
-	return true, nil
+	return err == nil, err
+}
+
+func (w *Flags) notesWith(needs bench.Needs) []string {
+	if needs.Note == "" {
+		return w.Notes
+	}
+	return append(slices.Clip(w.Notes), needs.Note)
 }
 
 // PrintWorkload prints the workload as a workload file or as JSON, with the resources that it needs.
@@ -64,7 +73,7 @@ func (w *Flags) PrintWorkload(out io.Writer, s bench.Spec, output string) error 
 	if err != nil {
 		return err
 	}
-	notes := w.Notes
+	notes := w.notesWith(needs)
 	if err := needs.Check(host.ReadRoom(""), 0); err != nil {
 		notes = append(notes, err.Error())
 	}
