@@ -19,7 +19,8 @@ const (
 	// It covers the default batch size of every client, so a batch of that size may have any ratio.
 	anyRatioRaw = 1 << 20
 
-	// keptOutput is the largest buffer that a pooled inflater keeps for codecs without streams.
+	// keptOutput is the largest buffer that a pooled inflater keeps for output that is decoded
+	// in one step. It has room for the largest batch that most clients send.
 	keptOutput = 1<<20 + 64<<10
 )
 

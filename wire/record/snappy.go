@@ -42,8 +42,16 @@ func (d *inflater) nextSnappy() []byte {
 		d.err = errBadBlock
 		return nil
 	}
-	// The scan checks the length before memory is allocated for it. It also refuses the repeated
-	// offsets of s2, which the decoder accepts although they are not part of snappy.
+	if room := snappyRoom(body, raw); room <= keptOutput && raw <= snappyMaxRatio*len(body) {
+		window := d.hold(int(room))
+		if !decodeSnappy(window, body, raw) {
+			d.err = errBadBlock
+			return nil
+		}
+		return window[:raw]
+	}
+	// A large block takes two passes. The scan checks the length before memory is allocated for it. It
+	// also refuses the repeated offsets of s2, which s2.Decode accepts although snappy has none.
 	if !snappyScan(body, raw) {
 		d.err = errBadBlock
 		return nil

@@ -119,7 +119,7 @@ func declareZstdSize(p []byte, start int, size int64) []byte {
 	return slices.Insert(p, start+h.HeaderSize, binary.LittleEndian.AppendUint32(nil, uint32(size))...)
 }
 
-// nextZstd decodes the frames one by one. A frame that surely fits into the buffer is decoded in
+// nextZstd decodes the frames one by one. A frame that surely fits into keptOutput is decoded in
 // one step, which is faster than a stream and needs no memory for matches. Only the stream refuses
 // a frame, because the errors of the single step do not tell corruption from a lack of room.
 func (d *inflater) nextZstd() []byte {
@@ -137,8 +137,12 @@ func (d *inflater) nextZstd() []byte {
 				return nil
 			}
 		}
-		if z.frame.mostRaw <= windowSize {
-			if p, err := z.pooled.DecodeAll(z.frame.bytes, d.buf[:0:windowSize]); err == nil {
+		if z.frame.mostRaw <= max(windowSize, min(keptOutput, d.limits.MaxRaw-d.raw)) {
+			room := d.buf
+			if z.frame.mostRaw > windowSize {
+				room = d.hold(keptOutput)
+			}
+			if p, err := z.pooled.DecodeAll(z.frame.bytes, room[:0:len(room)]); err == nil {
 				return p
 			}
 		}
