@@ -128,6 +128,7 @@ func (s *session) singleBrokerSteps() []step {
 		s.load("durability", "fsync", load{label: "5 MB/s, disk", spec: flushed, durability: "fsync"}, latencies(cpuPerGB)...),
 		{"peak", "retention", 1, s.shortPeak},
 	}
+	steps = slices.Concat(steps, s.compressedSteps("zstd"), s.compressedSteps("lz4"))
 	if s.old != "" {
 		steps = append(steps, step{"peak", "cost", 1, s.costOfRetention})
 	}
@@ -139,6 +140,17 @@ func (s *session) singleBrokerSteps() []step {
 		step{"slow", "disk", 0, s.slowDisk},
 		step{"footprint", "start", 0, s.starts},
 	)
+}
+
+// compressedSteps measure the records that most applications send: JSON from idempotent producers.
+func (s *session) compressedSteps(codec string) []step {
+	steady := bench.Spec{Rate: 100_000, Codec: codec, Data: "json", Size: "500", BatchRecords: 100, Idempotent: true, Producers: 4, Partitions: 6}
+	peak := steady
+	peak.Rate, peak.Duration = 0, burstRun
+	return []step{
+		s.load("compressed", codec, load{label: codec + " at 50 MB/s", spec: steady}, cpuPerGB),
+		s.load("compressed", codec+"-peak", load{label: codec + " at the peak", spec: peak}, rate),
+	}
 }
 
 func (s *session) replicatedSteps() []step {
