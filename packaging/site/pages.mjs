@@ -67,6 +67,14 @@ for (const file of files) {
   fs.writeFileSync(place, /^docs\/(settings|metrics)\.md$/.test(file) ? withHeadings(text) : text);
 }
 
+/** The address of each page that was merged into another one leads there. */
+const redirects = { "testing.html": "contributing/testing.html", "how-to/restart-all-nodes.html": "upgrade.html" };
+for (const [from, to] of Object.entries(redirects)) {
+  const place = path.join("pages/public", from);
+  fs.mkdirSync(path.dirname(place), { recursive: true });
+  fs.writeFileSync(place, `<!doctype html><meta http-equiv="refresh" content="0; url=${to}"><a href="${to}">This page has moved.</a>\n`);
+}
+
 /** @type {Item[]} */
 const navigation = [];
 const listed = new Set([index]);

@@ -44,7 +44,6 @@ var followed = map[string]func(*page){
 var notFollowed = map[string]string{
 	"benchmark-from-several-machines": "it needs ssh to other machines, or Kubernetes",
 	"install-on-kubernetes":           "it needs Kubernetes",
-	"restart-all-nodes":               "it needs ssh and systemd",
 	"restore-on-kubernetes":           "it needs Kubernetes",
 	"run-with-compose":                "it needs a container engine",
 	"scale-on-kubernetes":             "it needs Kubernetes",

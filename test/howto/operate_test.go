@@ -55,6 +55,7 @@ func removeANode(p *page) {
 // TestUpgradeNodeByNode in test/e2e begins with the binaries of the earlier releases.
 func upgrade(p *page) {
 	c := p.cluster()
+	p.leaveOut("ssh")
 	p.await()
 	c.Nodes[0].Restart()
 	p.until(p.quoted(health))

@@ -48,7 +48,8 @@ func TestReleasedMessagesLeadToPages(t *testing.T) {
 				t.Skip("it needs a clone with the whole history")
 			}
 			args := append([]string{"-C", repository, "grep", "-InF", ".md"}, commit...)
-			found, err := exec.Command("git", append(args, "--", "*.go", "*.yaml", "*.json", "*.js", "*.txt", "deploy", "packaging", ":!*_test.go", ":!*.md")...).Output()
+			args = append(args, "--", "*.go", "*.yaml", "*.json", "*.js", "*.txt", "deploy", "packaging", ":!*_test.go", ":!*.md")
+			found, err := exec.Command("git", append(args, ":!bench/internal/summary/page.txt")...).Output() // the source of a page
 			if err != nil {
 				t.Fatalf("git grep: %v", err)
 			}
