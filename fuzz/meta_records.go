@@ -28,6 +28,7 @@ func metaSeeds() []meta.Record {
 			Comparison: &meta.Comparison{Doubted: []int32{1}, Suspects: []int32{1}}},
 		meta.PartitionChangeRecord{TopicID: id, Leader: meta.LeaderUnchanged, Comparison: &meta.Comparison{Intact: []int32{1}}},
 		meta.PartitionChangeRecord{TopicID: id, Leader: meta.LeaderUnchanged, Comparison: &meta.Comparison{Outdated: []int32{1}}},
+		meta.PartitionChangeRecord{TopicID: id, Leader: meta.LeaderUnchanged, Comparison: &meta.Comparison{Unrestarted: []int32{1}}},
 		meta.PartitionRecord{TopicID: id, Number: 1,
 			Partition: meta.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 2, LastUncleanEpoch: 2,
 				Recovering: true, Dirs: []wire.UUID{{1}, {}, {3}}, Reassignment: &meta.Reassignment{Adding: []int32{3}, Removing: []int32{2}}}},

@@ -29,6 +29,7 @@ type candidate struct {
 	// that it cannot be opened, or knows that it has lost its end.
 	eligible, short          bool
 	suspect, intact, pending bool // Comparison lists the replica
+	unrestarted              bool // likewise
 	full, demoted            bool
 }
 
@@ -62,7 +63,10 @@ func (l candidates) sureCopies() int {
 }
 
 // isConfirmed reports whether the logs have all committed records even if one disk has lost some unnoticed.
-func (l candidates) isConfirmed() bool { return l.sureCopies() >= 2 }
+// That happens only to a stopped broker, so a witness that has not restarted confirms itself.
+func (l candidates) isConfirmed() bool {
+	return l.sureCopies() >= 2 || l.witnesses().any(func(r *candidate) bool { return r.unrestarted && !r.isDamaged() })
+}
 
 // covers reports whether one of the logs has all committed records. Without a sure copy that rests on the
 // commit rule: a record that a late witness lacks is on two other disks, so all but one intact log have it.
@@ -157,7 +161,11 @@ func (b *ballot) decideCleanly() verdict {
 // moment to report. If a witness may have been late, any replica may have the second copy.
 func (b *ballot) awaited() (needed, expected []int32) {
 	if b.logs.isConfirmed() {
-		return nil, pick(b.starting, func(id int32) bool { return contains(b.state.Pending, id) })
+		// The last leader may still run, and it alone may have records with acks=1.
+		mayStillLead := func(id int32) bool {
+			return b.logs.sureCopies() < 2 && contains(b.LastKnownELR, id) && contains(b.state.Unrestarted, id)
+		}
+		return nil, pick(b.starting, func(id int32) bool { return contains(b.state.Pending, id) || mayStillLead(id) })
 	}
 	needed = pick(b.silent, func(id int32) bool { return contains(b.ELR, id) || b.logs.mayBeLate() })
 	return needed, pick(b.silent, func(id int32) bool { return contains(needed, id) || contains(b.starting, id) })

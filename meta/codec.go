@@ -57,7 +57,7 @@ const (
 func (k kind) newest() byte {
 	switch k {
 	case kindPartition, kindPartitionChange:
-		return 7
+		return 8
 	case kindBrokerRegistration:
 		return 2
 	case kindTopicCopy:

@@ -38,6 +38,8 @@ var goldenRecords = []struct {
 		"0306 " + testIDHex + " 00 03 00 00 00 00 00 00 00 00 00 00 01 0206 00 00 00 00 00 00 00 00 030206 00"},
 	{PartitionChangeRecord{TopicID: testID, Leader: LeaderUnchanged, Comparison: &Comparison{Doubted: []int32{3}, Outdated: []int32{1}}},
 		"0307 " + testIDHex + " 00 03 00 00 00 00 00 00 00 00 00 00 01 0206 00 00 00 00 00 00 00 00 00 0202 00"},
+	{PartitionChangeRecord{TopicID: testID, Leader: LeaderUnchanged, Comparison: &Comparison{Doubted: []int32{3}, Unrestarted: []int32{3}}},
+		"0308 " + testIDHex + " 00 03 00 00 00 00 00 00 00 00 00 00 01 0206 00 00 00 00 00 00 00 00 00 00 0206 00"},
 	{RemoveTopicRecord{testID}, "0400 " + testIDHex},
 	{ConfigRecord{Resource{TopicResource, "t"}, "retention.ms", "1", false}, "0500 02 0174 0c726574656e74696f6e2e6d73 0131 00"},
 	{ConfigRecord{Resource{BrokerResource, ""}, "k", "", true}, "0500 04 00 016b 00 01"},

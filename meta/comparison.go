@@ -16,6 +16,9 @@ const bestCopyLevel int16 = 8
 // outdatedLevel is the level from which a partition has Comparison.Outdated.
 const outdatedLevel int16 = 12
 
+// unrestartedLevel is the level from which a partition has Comparison.Unrestarted.
+const unrestartedLevel int16 = 13
+
 // Comparison is the state of a partition whose replicas cannot all be trusted after restarts. A log
 // may have lost its end while its broker was stopped, and the broker may not know that.
 //
@@ -55,6 +58,9 @@ type Comparison struct {
 	Intact []int32 `json:",omitempty"`
 	// Outdated lists the replicas that have not been in the ISR since the last unclean election.
 	Outdated []int32 `json:",omitempty"`
+	// Unrestarted lists the members of Doubted whose brokers have not registered again since they
+	// were in the ISR. The controller only doubts that they still run (see unheard.go).
+	Unrestarted []int32 `json:",omitempty"`
 }
 
 // comparison returns the state of the comparison, or an empty one.
@@ -70,7 +76,8 @@ func (x Comparison) equal(other Comparison) bool {
 		x.UncountedFrom == other.UncountedFrom && x.Substitute == other.Substitute &&
 		x.RefusesProducers == other.RefusesProducers && x.Unclean == other.Unclean &&
 		slices.Equal(x.PassedOver, other.PassedOver) && slices.Equal(x.AtRisk, other.AtRisk) &&
-		slices.Equal(x.Suspects, other.Suspects) && slices.Equal(x.Intact, other.Intact) && slices.Equal(x.Outdated, other.Outdated)
+		slices.Equal(x.Suspects, other.Suspects) && slices.Equal(x.Intact, other.Intact) && slices.Equal(x.Outdated, other.Outdated) &&
+		slices.Equal(x.Unrestarted, other.Unrestarted)
 }
 
 // withoutBestCopy returns the fields that a cluster below bestCopyLevel has.
@@ -83,6 +90,8 @@ func (x *Comparison) version() byte {
 	switch {
 	case x == nil:
 		return 0
+	case len(x.Unrestarted) > 0:
+		return 8
 	case len(x.Outdated) > 0:
 		return 7
 	case len(x.Intact) > 0:
@@ -106,6 +115,9 @@ func (x Comparison) text() string {
 	if x.version() >= 7 {
 		text += fmt.Sprintf(" outdated=%v", x.Outdated)
 	}
+	if x.version() >= 8 {
+		text += fmt.Sprintf(" unrestarted=%v", x.Unrestarted)
+	}
 	return text
 }
 
@@ -124,6 +136,9 @@ func (x Comparison) append(dst []byte, version byte) []byte {
 	}
 	if version >= 7 {
 		dst = appendIDs(dst, x.Outdated)
+	}
+	if version >= 8 {
+		dst = appendIDs(dst, x.Unrestarted)
 	}
 	return dst
 }
@@ -145,6 +160,9 @@ func (d *decoder) comparison(version byte) *Comparison {
 	if version >= 7 {
 		x.Outdated = nilIfEmpty(d.ids())
 	}
+	if version >= 8 {
+		x.Unrestarted = nilIfEmpty(d.ids())
+	}
 	if d.err == nil && (x.Unclean < 0 || x.Unclean > UncleanByRequest) {
 		d.err = fmt.Errorf("meta: an unclean election has the unknown cause %d", x.Unclean)
 	}
@@ -160,7 +178,7 @@ func (s *listPool) shareComparison(x *Comparison) *Comparison {
 	shared.Doubted, shared.Pending = s.share(x.Doubted), s.share(x.Pending)
 	shared.PassedOver, shared.AtRisk = s.share(x.PassedOver), s.share(x.AtRisk)
 	shared.Suspects, shared.Intact = s.share(x.Suspects), s.share(x.Intact)
-	shared.Outdated = s.share(x.Outdated)
+	shared.Outdated, shared.Unrestarted = s.share(x.Outdated), s.share(x.Unrestarted)
 	return &shared
 }
 
@@ -234,6 +252,7 @@ func (c *change) changedComparison(leader int32, dirty bool) *Comparison {
 	}
 	x.Doubted = pick(c.replicas, func(id int32) bool { return contains(x.Doubted, id) && contains(c.elr, id) })
 	x.Suspects = pick(x.Doubted, func(id int32) bool { return contains(x.Suspects, id) })
+	x.Unrestarted = pick(x.Doubted, func(id int32) bool { return contains(x.Unrestarted, id) && c.im.Level() >= unrestartedLevel })
 	if !c.allowsLate && len(x.Suspects) == 0 {
 		x.Intact = nil
 	}

@@ -142,8 +142,10 @@ func (e *LogEnds) ballot(c *change, now int64) *ballot {
 		}
 		log := &candidate{LogEnd: r.LogEnd, id: id, waited: (now - r.first) / e.patience,
 			eligible: contains(p.ISR, id) || contains(p.ELR, id), short: (r.LostEnd || r.Unreadable) && b.level >= bestCopyLevel,
-			suspect: contains(x.Suspects, id), intact: contains(x.Intact, id), pending: contains(x.Pending, id),
+			intact: contains(x.Intact, id), pending: contains(x.Pending, id),
 			full: c.full.holds(p, id), demoted: c.im.demoted(id)}
+		log.unrestarted = contains(x.Unrestarted, id)
+		log.suspect = contains(x.Suspects, id) && !log.unrestarted
 		log.counted = log.endBefore(x.UncountedFrom)
 		b.logs = append(b.logs, log)
 	}

@@ -8,7 +8,7 @@ import "slices"
 func (b *ballot) stateAfter(leader *candidate) (x Comparison, replaced int32) {
 	x, replaced = b.state, NoLeader
 	witnesses := b.logs.witnesses()
-	awaitsWitness := len(witnesses) == 1 && overlap(b.silent, b.ELR)
+	awaitsWitness := len(witnesses) == 1 && overlap(b.silent, b.ELR) && !b.logs.isConfirmed()
 	x.RefusesProducers = awaitsWitness
 	switch {
 	case awaitsWitness:

@@ -194,6 +194,7 @@ func changesOnReturn(im *Image, s *Sessions, r *Registration, now int64, rules *
 		}
 		c.doubtRestarted(b.ID, alive)
 		c.keepEligible([]int32{b.ID}, s)
+		c.comparison.Unrestarted = minus(c.comparison.Unrestarted, b.ID)
 		if !r.StoppedCleanly {
 			c.suspectCrashed(b.ID)
 		}

@@ -8,6 +8,7 @@ import "slices"
 //
 // So if the controller has heard none of the remaining members, all leave the ISR in one change. A
 // member that still runs cannot commit without the others then, and reports its log like them.
+// It has not restarted, so that report needs no confirmation and ends the election.
 //
 // A member that leaves before the last one becomes a suspect. Two suspects elect the better of
 // their logs. One does not lead alone, because its disk may have lost records that the last one
@@ -34,6 +35,7 @@ func (c *change) keepEligible(leaving []int32, s *Sessions) {
 		return
 	}
 	c.isr = nil
+	c.comparison.Unrestarted = slices.Concat(c.comparison.Unrestarted, c.was.ISR)
 	c.comparison.Doubted = slices.Concat(c.comparison.Doubted, members)
 	c.comparison.Suspects = slices.Concat(c.comparison.Suspects, minus(members, staying...))
 }
@@ -42,4 +44,16 @@ func (c *change) keepEligible(leaving []int32, s *Sessions) {
 // to have ended. Unlike live it ignores the time, so a pause of the controller does not change it.
 func (s *Sessions) hasHeard(b *Broker) bool {
 	return b != nil && s.brokers[b.ID] != nil && s.brokers[b.ID].epoch == b.Epoch
+}
+
+// AwaitsFirstHeartbeat reports whether this process has only just started, and a broker that it has
+// not heard yet may be running. Fencing another broker now could empty an ISR, and so interrupt a
+// leader that works. The wait ends before the sessions of the unheard brokers expire.
+func (s *Sessions) AwaitsFirstHeartbeat(im *Image, now int64) (awaits bool) {
+	s.excuseOwnPause(now)
+	im.EachBroker(func(b *Broker) bool {
+		awaits = !b.Fenced && !s.ended[b.ID] && !s.hasHeard(b)
+		return !awaits
+	})
+	return awaits && now-s.began < s.timeout*2/3
 }

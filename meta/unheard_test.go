@@ -83,3 +83,36 @@ func TestAReplicaIsOutdatedUntilItHasCaughtUpWithAnUncleanLeader(t *testing.T) {
 		}
 	}
 }
+
+func TestARunningFollowerLetsItsRunningLeaderReportFirst(t *testing.T) {
+	c := newCompared(t, NewestLevel, 1)
+	c.crash(3)
+	c.sessions = NewSessions(1<<40, 0)
+	c.logs = map[int32]LogEnd{2: logOf(0, 5)}
+	c.fenceUnheard(3)
+	c.pass(0)
+	if p := c.partition(); p.Leader != NoLeader {
+		t.Fatalf("the records with acks=1 are given up: %v", p)
+	}
+	c.beat(1, logOf(0, 6))
+	c.expect(1)
+}
+
+func TestANewControllerAwaitsFirstHeartbeatsForPartOfASession(t *testing.T) {
+	c := newCompared(t, NewestLevel, 1)
+	s := NewSessions(900, 0)
+	s.Forget(2)
+	s.Forget(3)
+	for now := int64(0); now < 900; now += 100 {
+		if got := s.AwaitsFirstHeartbeat(c.im, now); got != (now < 600) {
+			t.Errorf("after %d ms the result is %t", now, got)
+		}
+	}
+	s = NewSessions(900, 0)
+	s.Forget(2)
+	s.Forget(3)
+	s.Touch(c.im, &Heartbeat{Broker: 1, Epoch: c.im.Broker(1).Epoch}, 0)
+	if s.AwaitsFirstHeartbeat(c.im, 0) {
+		t.Error("the controller waits, although each broker was heard or has ended")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -68,6 +69,38 @@ func TestASwitchToFsyncLeavesOtherTopicsOnlineAfterAPowerCut(t *testing.T) {
 	tool.Until(3, "cluster health", "1 partition offline (tuned/0)")
 	tool.Until(0, "topic delete tuned --yes")
 	c.expectAll()
+}
+
+// The leader is paused while the controller starts, so its first heartbeat comes last.
+func TestALeaderThatOutlivesTheControllerAndItsFollowersGoesOn(t *testing.T) {
+	t.Parallel()
+	for name, returning := range map[string][]int{"the followers stay away": {3}, "a follower registers first": {3, 1}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &bestCopy{three: &three{Cluster: brokertest.NewSeparateCluster(t, millrace, 3, 1, brokertest.NoDemotion, "broker.session.timeout.ms=60000")}}
+			c.tool = commands(t, "-b", c.At.Clients[0])
+			brokertest.StartAll(c.Nodes...)
+			c.topic(c.Client(), "t", 1, 2, 3)
+			c.tool.Until(0, "config set topic/t min.insync.replicas=1")
+			c.add(5, 0)
+			for _, i := range []int{3, 2, 1} {
+				c.Nodes[i].Kill()
+			}
+			signalNode(c.Nodes[0], syscall.SIGSTOP)
+			before := metadataLog(t, c.Nodes[3].Dir)
+			c.Start(returning...)
+			signalNode(c.Nodes[0], syscall.SIGCONT)
+			c.add(1, 0)
+			c.expect("t", c.values...)
+			decisions := strings.TrimPrefix(metadataLog(t, c.Nodes[3].Dir), before)
+			if regexp.MustCompile(`pending=\[\d`).MatchString(decisions) {
+				t.Errorf("the leader has waited for a second witness:\n%s", decisions)
+			}
+			if len(returning) == 1 && strings.Contains(decisions, "isr=[]") {
+				t.Errorf("the leadership was interrupted:\n%s", decisions)
+			}
+		})
+	}
 }
 
 func TestTwoOfThreeGoOnAfterAPowerCutWithAMinimumOfOne(t *testing.T) {

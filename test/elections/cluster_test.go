@@ -1,7 +1,7 @@
 // Package elections drives the real controller through histories of one partition, and checks the
 // guarantees that depend on its elections. The replicas are a model: a log is a list of record numbers.
 //
-// The tests use only those names of package meta that release 0.9.0 has, so that they also run
+// The tests use only those names of package meta that release 0.10.0 has, so that they also run
 // against the controller of that release (release_test.go).
 package elections
 
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -21,11 +22,19 @@ const mostNodes = 6
 
 var topicID = wire.UUID{1}
 
-// isRelease is true in the source of release 0.9.0. The model then has the replicas of that
-// release, too.
-const isRelease = meta.NewestLevel < 12
-
 const durability = "millrace.durability"
+
+var defaults, _ = config.Load("", nil) // the defaults are valid
+
+// isFsynced applies the broker's own rule. The controller of the release looks only at the
+// durability.
+func isFsynced(t *meta.Topic) bool {
+	settings, _ := defaults.TopicConfig(t.Config) // the histories have only valid settings
+	if s, ok := any(&settings).(interface{ IsFsynced() bool }); ok {
+		return s.IsFsynced()
+	}
+	return settings.Durability == config.Fsync
+}
 
 // node is a broker with its replica.
 type node struct {
@@ -77,7 +86,7 @@ func newCluster(s setup, story *[]string) *cluster {
 	c := &cluster{setup: s, im: meta.Empty(), sessions: meta.NewSessions(1<<40, 0), ends: meta.NewLogEnds(patience), leaderEpoch: -1}
 	c.rules.Topics = func(*meta.Image) func(*meta.Topic) meta.TopicRules {
 		return func(t *meta.Topic) meta.TopicRules {
-			return meta.TopicRules{MinISR: s.minISR, Fsync: t.Config[durability] != "os"}
+			return meta.TopicRules{MinISR: s.minISR, Fsync: isFsynced(t)}
 		}
 	}
 	c.decided(append(meta.Bootstrap("c"), meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: min(s.level, meta.NewestLevel)}), nil)
@@ -91,14 +100,14 @@ func newCluster(s setup, story *[]string) *cluster {
 		meta.PartitionRecord{TopicID: topicID, Partition: meta.Partition{Replicas: all, ISR: all, Leader: 1}},
 	}, nil)
 	if s.mode == cached {
-		c.setDurability("t", "os")
+		c.set("t", durability, "os")
 	}
 	c.tick()
 	return c
 }
 
-func (c *cluster) setDurability(topic, value string) {
-	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: topic}, Changes: []meta.ConfigChange{{Name: durability, Value: value}}}
+func (c *cluster) set(topic, name, value string) {
+	change := meta.ResourceChange{Resource: meta.Resource{Type: meta.TopicResource, Name: topic}, Changes: []meta.ConfigChange{{Name: name, Value: value}}}
 	rs, _ := meta.AlterConfigs(c.im, []meta.ResourceChange{change}, 1, &c.rules)
 	c.decided(rs, nil)
 }
@@ -107,8 +116,8 @@ func (c *cluster) setDurability(topic, value string) {
 func (c *cluster) switchOtherTopic() {
 	id := wire.UUID{2}
 	c.decided([]meta.Record{meta.TopicRecord{Name: "other", ID: id}}, nil)
-	c.setDurability("other", "os")
-	c.setDurability("other", "fsync")
+	c.set("other", durability, "os")
+	c.set("other", durability, "fsync")
 	c.decided([]meta.Record{meta.RemoveTopicRecord{ID: id}}, nil)
 }
 
@@ -199,10 +208,10 @@ func (c *cluster) noteLoneCandidate() {
 // noteInSync raises the alarm for a lost end, as package engine does.
 func (c *cluster) noteInSync(n *node) {
 	committedTo, end := n.committedTo, len(n.log)
-	if !isRelease && c.mode != cached {
+	if c.mode != cached {
 		committedTo = max(committedTo, n.loweredFrom)
 	}
-	for !isRelease && committedTo > 0 && end > 0 && c.epochOf[n.log[end-1]] > n.knownEpoch {
+	for committedTo > 0 && end > 0 && c.epochOf[n.log[end-1]] > n.knownEpoch {
 		end--
 	}
 	c.Alarm = c.Alarm || committedTo > end
@@ -227,15 +236,12 @@ func (c *cluster) start(id int32) {
 	if n := &c.nodes[id]; !n.runs {
 		n.runs = true
 		n.unsynced = c.mode == cached
-		if isRelease {
-			n.loweredFrom = 0
-		}
 		if n.stored > len(n.log) {
 			n.loweredFrom, n.stored = max(n.loweredFrom, n.stored), len(n.log)
 		}
 		n.highWatermark = n.stored
 		if c.im.TopicCount() > 0 {
-			n.knownEpoch = c.epochBeforeLoss(id)
+			n.knownEpoch = c.partition().EpochBeforeLoss(id)
 		}
 		c.register(id)
 	}
@@ -245,13 +251,6 @@ func (c *cluster) start(id int32) {
 		rs, _, err := meta.BrokerHeartbeat(c.im, c.sessions, h, &c.rules)
 		c.decided(rs, err)
 	}
-}
-
-func (c *cluster) epochBeforeLoss(id int32) int32 {
-	if p, ok := any(c.partition()).(interface{ EpochBeforeLoss(int32) int32 }); ok {
-		return p.EpochBeforeLoss(id)
-	}
-	return 0
 }
 
 func (c *cluster) register(id int32) {
@@ -293,13 +292,7 @@ func (c *cluster) end(id int32, cleanly bool) {
 }
 
 func (c *cluster) fence(id int32) {
-	fence := meta.FenceBrokers
-	if s, ok := any(c.sessions).(interface {
-		Fence(*meta.Image, []*meta.Broker, *meta.Rules) []meta.Record
-	}); ok {
-		fence = s.Fence
-	}
-	c.decided(fence(c.im, []*meta.Broker{c.im.Broker(id)}, &c.rules), nil)
+	c.decided(c.sessions.Fence(c.im, []*meta.Broker{c.im.Broker(id)}, &c.rules), nil)
 }
 
 // report sends the description of a log, as package replica does.
@@ -309,12 +302,9 @@ func (c *cluster) report(id int32) {
 		return
 	}
 	end := meta.LogEnd{Replica: meta.Replica{TopicID: topicID, LeaderEpoch: p.LeaderEpoch}, HighWatermark: int64(n.highWatermark),
-		StoredTo: int64(n.flushed), LostEnd: n.lostEnd, CommittedTo: int64(n.committedTo), DamagedTo: int64(n.damagedTo)}
+		StoredTo: int64(n.flushed), LostEnd: n.lostEnd, CommittedTo: int64(max(n.committedTo, n.loweredFrom)), DamagedTo: int64(n.damagedTo)}
 	if n.damagedTo > 0 {
 		end.StoredTo = -1
-	}
-	if !isRelease || slices.Contains(p.Comparison.Suspects, id) {
-		end.CommittedTo = max(end.CommittedTo, int64(n.loweredFrom))
 	}
 	for offset, record := range slices.Backward(n.log) {
 		if epoch := c.epochOf[record]; len(end.Epochs) == 0 || end.Epochs[len(end.Epochs)-1].Epoch != epoch {

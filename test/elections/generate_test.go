@@ -120,6 +120,34 @@ func shortHistories(length, stride int) iter.Seq[history] {
 	}
 }
 
+// survivorHistories enumerates the histories with a minimum of 1 in which one member of the ISR
+// keeps running, while the controllers and the other two members crash. The new controller fences
+// or registers those two before the first heartbeat of the survivor, and may fence that one, too.
+// Of the histories with a disk fault it takes each stride-th one.
+func survivorHistories(stride int) iter.Seq[history] {
+	ends := func(id int32) [][]step {
+		return [][]step{{{action: fence, node: id}}, {{action: start, node: id}}, {{action: startSlowly, node: id}}}
+	}
+	return func(yield func(history) bool) {
+		count := 0
+		for _, f := range faultsOf(all) {
+			for _, order := range orders {
+				survivor, a, b := order[0], order[1], order[2]
+				outage := []step{{action: start, node: 1}, {action: start, node: 2}, {action: start, node: 3}, {action: run, mask: 1},
+					{action: writeAlone}, {action: crash, node: a}, {action: crash, node: b}, {action: newController}}
+				mayExpire := [][]step{nil, {{action: fence, node: survivor}}}
+				last := []step{{action: start, node: survivor}, {action: goOn}}
+				for steps := range product(pasts(1), [][]step{outage}, harms(f), ends(a), mayExpire, ends(b), [][]step{last}) {
+					count++
+					if (f == noFault || count%stride == 0) && !yield(history{setup{fault: f, replicas: 3, minISR: 1, level: newestLevel}, steps}) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
 // product yields each concatenation of one choice from each list.
 func product(lists ...[][]step) iter.Seq[[]step] {
 	return func(yield func([]step) bool) {
@@ -157,7 +185,7 @@ func drawSetup(r *rand.Rand) setup {
 	s.fault = choose(r, faultsOf(s.mode)...)
 	s.minISR = choose(r, 1, 2, 2, 2, s.replicas/2+1)
 	s.moves = r.IntN(5) == 0
-	s.level = choose[int16](r, 10, 11, newestLevel, newestLevel, newestLevel, newestLevel)
+	s.level = choose[int16](r, 10, 11, 12, newestLevel, newestLevel, newestLevel, newestLevel)
 	s.powerFails = r.IntN(4) == 0 && (s.mode != cached || s.fault == noFault)
 	return s
 }
@@ -183,8 +211,15 @@ func drawPast(r *rand.Rand, s setup) (steps []step) {
 			steps = append(steps, step{action: reassign, mask: choose(r, 0, maskOf(without(ids, id)...), maskOf(without(ids[1:], id)...)|maskOf(1))})
 		case x < 33 && s.mode == allButOne && s.moves:
 			steps = append(steps, step{action: switchMode})
+		case x == 33 && s.level == newestLevel:
+			steps = append(steps, choose(r, step{action: switchToFsync, amount: r.IntN(len(fsyncSettings))}, step{action: switchOtherTopic}))
 		case x == 33:
 			steps = append(steps, step{action: choose(r, switchToFsync, switchOtherTopic)})
+		case x < 36: // the controllers and all nodes but one
+			for _, other := range without(ids, id) {
+				steps = append(steps, step{action: crash, node: other})
+			}
+			steps = append(steps, step{action: newController})
 		default:
 			a := choose(r, catchUp, catchUp, catchUp, catchUp, start, start, start, start, start, report, report, report, tick, tick,
 				store, store, crash, stop, fence, fence, shrink, pass, writeAlone, startSlowly, newController)

@@ -114,6 +114,19 @@ func TestLongHistoriesKeepTheGuarantees(t *testing.T) {
 	check(t, longHistories(effort.Seed(t), effort.Pick(10_000, 300_000)))
 }
 
+func TestAMemberThatKeepsRunningGoesOnAtOnce(t *testing.T) {
+	broken := failures{}
+	for h := range survivorHistories(effort.Pick(11, 1)) {
+		switch o := h.play(nil); {
+		case o.Lost > 0 || o.ShortLeader:
+			broken.add("nothing is lost", h)
+		case o.Waited > 0:
+			broken.add("no producer waits", h)
+		}
+	}
+	broken.report(t)
+}
+
 // The third replica may have a record that nobody has acknowledged.
 func TestACrashWithALateReplicaIsNoFinding(t *testing.T) {
 	broken := failures{}
@@ -128,4 +141,29 @@ func TestACrashWithALateReplicaIsNoFinding(t *testing.T) {
 		}
 	}
 	broken.report(t)
+}
+
+// The controller fences the five nodes in turn, so the ELR has the last ones, as many as the minimum.
+func TestThreeOfFiveNeedAMinimumOfThreeAndAllFlushes(t *testing.T) {
+	for s, mayStayOffline := range map[setup]bool{{mode: all, minISR: 3}: false, {mode: all, minISR: 2}: true, {mode: allButOne, minISR: 3}: true} {
+		s.replicas, s.level = 5, newestLevel
+		each := func(a action, mask int) (steps []step) {
+			for _, id := range s.ids() {
+				if mask&maskOf(id) != 0 {
+					steps = append(steps, step{action: a, node: id})
+				}
+			}
+			return steps
+		}
+		staysOffline := false
+		for returning := 0; returning < 1<<6; returning += 2 {
+			if starts := each(start, returning); len(starts) == 3 {
+				o := history{s, slices.Concat([]step{{action: run, mask: 1}}, each(crash, -1), each(fence, -1), starts, []step{{action: goOn}})}.play(nil)
+				staysOffline = staysOffline || o.Waited == never
+			}
+		}
+		if staysOffline != mayStayOffline {
+			t.Errorf("%+v: some three replicas stay offline: %t", s, staysOffline)
+		}
+	}
 }

@@ -72,10 +72,12 @@ const (
 	goOn
 	reassign // mask has the new replicas, or is 0 for a cancellation
 	switchMode
-	switchToFsync
+	switchToFsync // amount selects one of fsyncSettings
 	switchOtherTopic
 	newController // it has no reports, and has heard no heartbeat
 )
+
+var fsyncSettings = [...][2]string{{durability, "fsync"}, {"flush.messages", "1"}, {"flush.ms", "0"}}
 
 var actionNames = [...]string{"write", "writeAlone", "catchUp", "store", "tick", "shrink", "crash", "stop", "fence", "start", "startSlowly",
 	"report", "harm", "pass", "run", "goOn", "reassign", "switchMode", "switchToFsync", "switchOtherTopic", "newController"}
@@ -214,7 +216,7 @@ func (c *cluster) do(s step) {
 	case switchToFsync:
 		if c.mode == cached {
 			c.mode = all
-			c.setDurability("t", "fsync")
+			c.set("t", fsyncSettings[s.amount][0], fsyncSettings[s.amount][1])
 		}
 	case switchOtherTopic:
 		c.BelowFloor = c.level < 12

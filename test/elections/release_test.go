@@ -16,14 +16,14 @@ import (
 	"github.com/millrace/millrace/internal/testing/effort"
 )
 
-// judge is the commit of release 0.9.0, whose decisions are the measure for later ones.
-const judge = "a840eb96"
+// judge is the commit of release 0.10.0, whose decisions are the measure for later ones.
+const judge = "027f72c4"
 
 var outcomesFile = flag.String("elections.outcomes", "", "file to which TestStoreOutcomes writes")
 
 func judgedHistories(seed uint64) iter.Seq[history] {
 	return func(yield func(history) bool) {
-		for _, histories := range []iter.Seq[history]{shortHistories(1, 5), longHistories(seed, 50_000)} {
+		for _, histories := range []iter.Seq[history]{shortHistories(1, 5), survivorHistories(5), longHistories(seed, 50_000)} {
 			for h := range histories {
 				if !yield(h) {
 					return
@@ -94,7 +94,7 @@ func (s *tally) add(before, now outcome) {
 	s.offline += one(now.TwoIntact && now.Waited == never)
 }
 
-func TestNoHistoryIsWorseThanWithRelease0_9_0(t *testing.T) {
+func TestNoHistoryIsWorseThanWithRelease0_10_0(t *testing.T) {
 	effort.OnlyFull(t, "it compiles the release, and plays 100,000 histories twice")
 	outcomes := outcomesOfRelease(t)
 	broken, tallies := failures{}, map[string]*tally{}
@@ -107,18 +107,14 @@ func TestNoHistoryIsWorseThanWithRelease0_9_0(t *testing.T) {
 		if isComparable && now.Lost > before.Lost {
 			broken.add("no more records are lost", h)
 		}
-		// A log that proves its loss now waits for the others. With a minimum of 1, so does the
-		// last member of the ISR, for a time.
 		waitsLonger := now.Waited > before.Waited || now.Leaderless > before.Leaderless
-		mayWait := h.fault == provablyShort || (h.minISR == 1 && now.Waited <= longestWait)
 		// After an earlier outage that the controllers have ended differently, the last one meets
 		// another ISR.
 		isComparable = isComparable && !now.SmallISR && !now.LoneCandidate
-		isComparable = isComparable && !(h.powerFails && slices.Contains(h.steps, step{action: switchOtherTopic}))
-		if isComparable && waitsLonger && before.Lost == 0 && !mayWait {
+		if isComparable && waitsLonger && before.Lost == 0 {
 			broken.add("no wait is longer", h)
 		}
-		if isComparable && now.Offline && before.Lost == 0 && !now.LostUnsynced {
+		if isComparable && now.Offline && before.Lost == 0 {
 			broken.add("all nodes together go on", h)
 		}
 		for _, name := range []string{fmt.Sprintf("%-11v minimum %d %-14v", h.mode, min(h.minISR, 2), h.fault), "total"} {

@@ -248,10 +248,14 @@ func (c *Controller) fence(why string, brokers ...*meta.Broker) {
 func (c *Controller) onNodeDied(id int32) {
 	c.fenceAfterElection(id)
 	c.quorum.Died(id)
+	im := c.image()
+	b := im.Broker(id)
+	isDue := b != nil && !b.Fenced && c.quorum.Leader() == c.id
 	c.sessions.Lock()
 	c.sessions.Forget(id)
+	isDue = isDue && !c.sessions.AwaitsFirstHeartbeat(im, c.o.Now()) // the next refusal follows soon
 	c.sessions.Unlock()
-	if b := c.image().Broker(id); b != nil && !b.Fenced && c.quorum.Leader() == c.id {
+	if isDue {
 		c.fence("its process has ended", b)
 	}
 }
