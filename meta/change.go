@@ -10,8 +10,8 @@ import (
 type TopicRules struct {
 	MinISR  int  // min.insync.replicas
 	Unclean bool // unclean.leader.election.enable
-	// Fsync is true for millrace.durability=fsync. Then a power cut takes no record that a replica
-	// has acknowledged.
+	// Fsync is true for millrace.durability=fsync, and for flush settings with the same effect. Then
+	// a power cut takes no record that a replica has acknowledged.
 	Fsync bool
 }
 

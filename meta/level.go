@@ -22,7 +22,8 @@ import "github.com/millrace/millrace/wire"
 //	10 commits without the flush of one replica, the log starts of followers
 //	11 the list of replicas that have left the ISR intact
 //	12 the switch to fsync of each topic, the list of replicas that have missed an unclean election
-//	13 the protection of topics against deletion, switches to fsync through the flush settings
+//	13 the protection of topics against deletion, switches to fsync through the flush settings,
+//	   the list of doubted replicas that have not restarted
 //
 // Level 12 is that of release 0.10.0, and is frozen like the levels before it. New records and new
 // frames between nodes belong to level 13.
@@ -70,6 +71,9 @@ const (
 	FillerLevel int16 = 9
 	// FollowerStartLevel is the level from which followers tell their leader where their logs start.
 	FollowerStartLevel int16 = 10
+	// FlushSettingsLevel is the level from which every controller records a switch to fsync through
+	// flush.messages or flush.ms, so that elections can rely on these settings.
+	FlushSettingsLevel int16 = 13
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )
@@ -106,6 +110,14 @@ func RaiseLevel(im *Image, s *Sessions) []Record {
 		return level > im.Level()
 	})
 	return raiseTo(im, level)
+}
+
+// RaiseLevel is the function RaiseLevel for a controller whose rules depend on the level. A topic
+// that counts as fsynced only from the new level on has switched at an unknown time, so the raise
+// is recorded as its switch.
+func (s *Sessions) RaiseLevel(im *Image, rules *Rules) []Record {
+	rs := RaiseLevel(im, s)
+	return append(rs, followSettings(im, rs, rules)...)
 }
 
 // RaiseLevelAlone returns the same records for a node that runs alone.

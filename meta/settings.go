@@ -18,6 +18,7 @@ const (
 // setting.
 //
 // If a topic switches to fsync, the image remembers the offset of that change (see durable.go).
+// The settings flush.* and log.flush.* can do that, too, and so can a higher level.
 func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	if !slices.ContainsFunc(settings, changesMinISROrDurability) {
 		return nil
@@ -42,7 +43,7 @@ func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 			}
 		}
 	}
-	return append(rs, durableRecords(im, switched)...)
+	return append(rs, durableRecords(next, switched)...)
 }
 
 // affectedTopics returns the topics whose rules the settings may change, ordered by name.
@@ -50,7 +51,7 @@ func affectedTopics(im *Image, settings []Record) (topics []*Topic) {
 	for _, r := range settings {
 		c, ok := r.(ConfigRecord)
 		switch {
-		case ok && c.Resource.Type == BrokerResource:
+		case raisesLevel(r), ok && c.Resource.Type == BrokerResource:
 			return slices.Collect(im.EachTopic)
 		case ok && c.Resource.Type == TopicResource:
 			if t := im.TopicByName(c.Resource.Name); t != nil {
@@ -64,5 +65,10 @@ func affectedTopics(im *Image, settings []Record) (topics []*Topic) {
 
 func changesMinISROrDurability(r Record) bool {
 	c, ok := r.(ConfigRecord)
-	return ok && (c.Name == minISRSetting || c.Name == durabilitySetting)
+	return raisesLevel(r) || (ok && (c.Name == minISRSetting || c.Name == durabilitySetting || strings.Contains(c.Name, "flush.")))
+}
+
+func raisesLevel(r Record) bool {
+	f, ok := r.(FeatureLevelRecord)
+	return ok && f.Name == LevelFeature
 }

@@ -442,8 +442,7 @@ func (t *Table) configure(tp *Topic, set map[string]string) bool {
 		defaults, _ := t.o.Config(nil) // without settings of a topic there is no error
 		c.Durability, c.AllButOne = config.Fsync, defaults.AllButOne
 	}
-	if c.FlushMessages == 1 || c.FlushMs <= 0 {
-		// Users of Kafka ask for fsync in this way.
+	if c.IsFsynced() {
 		c.Durability = config.Fsync
 	}
 	if was := tp.Config(); was != nil && *was == c {

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,6 +74,22 @@ type TopicConfig struct {
 	CopyLagMs, CopyLagBytes               int64
 }
 
+// IsFsynced reports whether acks=all waits for an fsync. Users of Kafka ask for that with
+// flush.messages=1 or flush.ms=0.
+func (t TopicConfig) IsFsynced() bool {
+	return t.Durability == Fsync || t.FlushMessages == 1 || t.FlushMs <= 0
+}
+
+// IsFsynced is TopicConfig.IsFsynced for the values of a topic's settings. A missing one asks for
+// no fsync.
+func IsFsynced(values map[string]string) bool {
+	t := TopicConfig{Durability: OS, FlushMs: math.MaxInt64}
+	for key, text := range values {
+		t.apply(key, text)
+	}
+	return t.IsFsynced()
+}
+
 // TopicConfig returns the settings of a topic: its own settings, and for the others the defaults of
 // the broker. The error has Kafka's wording. The result is valid after an error, too, and then has
 // all settings that are valid.
@@ -85,7 +102,21 @@ func (c *Config) TopicConfig(set map[string]string) (TopicConfig, error) {
 // settings. The controller uses it because its image may be newer than the settings in force here.
 // Invalid settings of a topic are ignored.
 func (c *Config) TopicsUnder(broker, cluster map[string]string) func(set map[string]string) TopicConfig {
+	return c.state.Load().topicsUnder(broker, cluster)
+}
+
+// TopicsOfBroker is TopicsUnder for another broker, whose BrokerDefaults take the place of this
+// node's file. If they are not known, its durability is taken to be the weakest.
+func (c *Config) TopicsOfBroker(file, broker, cluster map[string]string) func(set map[string]string) TopicConfig {
 	st := *c.state.Load()
+	st.set, st.adopted = nil, file
+	if file == nil {
+		st.adopted = map[string]string{durability: OS.String()}
+	}
+	return st.topicsUnder(broker, cluster)
+}
+
+func (st state) topicsUnder(broker, cluster map[string]string) func(set map[string]string) TopicConfig {
 	st.dynamic = [2]layer{{broker, DynamicBroker}, {cluster, DynamicDefaultBroker}}
 	defaults := st.topicDefaults()
 	return func(set map[string]string) TopicConfig {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -28,7 +29,7 @@ func (a *AllButOne) Add(topic string, replicas int, values map[string]string) {
 		return
 	}
 	minISR, _ := strconv.Atoi(values["min.insync.replicas"]) // the broker has validated it
-	isDurable := meta.Internal(topic) || values["millrace.durability"] == "fsync" || values["flush.messages"] == "1" || values["flush.ms"] == "0"
+	isDurable := meta.Internal(topic) || config.IsFsynced(values)
 	a.Topics++
 	switch {
 	case !isDurable:

@@ -71,6 +71,22 @@ func TestASwitchToFsyncLeavesOtherTopicsOnlineAfterAPowerCut(t *testing.T) {
 	c.expectAll()
 }
 
+func TestKafkasFlushSettingsKeepATopicOnlineAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	c := newBestCopy(t, 1, 2, 3)
+	for topic, setting := range map[string]string{"messages": "flush.messages=1", "ms": "flush.ms=0", "switched": "flush.ms=60000"} {
+		c.tool.Until(0, "topic create "+topic+" -c millrace.durability=os -c "+setting)
+		c.AwaitInSync(kadm.NewClient(c.Client()), topic)
+		produceValues(t, c.Client(), topic, "acknowledged")
+	}
+	c.tool.Until(0, "config set topic/switched flush.messages=1")
+	c.cutPower(0, 1, 2)
+	c.Start(0, 1, 2)
+	c.tool.Until(3, "cluster health", "1 partition offline (switched/0)")
+	c.expect("messages", "acknowledged")
+	c.expect("ms", "acknowledged")
+}
+
 // The leader is paused while the controller starts, so its first heartbeat comes last.
 func TestALeaderThatOutlivesTheControllerAndItsFollowersGoesOn(t *testing.T) {
 	t.Parallel()

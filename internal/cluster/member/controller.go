@@ -190,7 +190,7 @@ func (c *Controller) raiseLevel() {
 	c.quorum.Propose(func(im *meta.Image, _ int64) ([]meta.Record, error) {
 		c.sessions.Lock()
 		defer c.sessions.Unlock()
-		return meta.RaiseLevel(im, c.sessions.Sessions), nil
+		return c.sessions.RaiseLevel(im, c.Rules()), nil
 	}, func(*meta.Image, error) {}) // the next heartbeat checks the result
 }
 

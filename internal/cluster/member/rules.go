@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/config"
@@ -48,13 +49,32 @@ func (c *Controller) Rules() *meta.Rules {
 // partitions depend.
 func (c *Controller) topicsUnder(im *meta.Image) func(*meta.Topic) meta.TopicRules {
 	settings := c.o.Config.TopicsUnder(im.BrokerConfig(c.id))
+	isFsyncedEverywhere := c.fsyncedByAllBrokers(im)
 	return func(t *meta.Topic) meta.TopicRules {
 		s := settings(t.Config)
 		return meta.TopicRules{
 			MinISR:  int(s.MinInsyncReplicas),
 			Unclean: s.UncleanElection,
-			Fsync:   s.Durability == config.Fsync || meta.Internal(t.Name),
+			Fsync:   s.Durability == config.Fsync || meta.Internal(t.Name) || isFsyncedEverywhere(t),
 		}
+	}
+}
+
+// fsyncedByAllBrokers returns a func that reports whether each broker fsyncs a topic. Brokers may
+// differ in log.flush.*, so the values of this node prove nothing. A broker that returns from a
+// power cut is judged by the file of its previous start, which the image still has.
+func (c *Controller) fsyncedByAllBrokers(im *meta.Image) func(*meta.Topic) bool {
+	brokers := sync.OnceValue(func() (list []func(map[string]string) config.TopicConfig) {
+		im.EachBroker(func(b *meta.Broker) bool {
+			own, shared := im.BrokerConfig(b.ID)
+			list = append(list, c.o.Config.TopicsOfBroker(b.Defaults, own, shared))
+			return true
+		})
+		return list
+	})
+	return func(t *meta.Topic) bool {
+		lacksFsync := func(settings func(map[string]string) config.TopicConfig) bool { return !settings(t.Config).IsFsynced() }
+		return im.ReachableLevel() >= meta.FlushSettingsLevel && !slices.ContainsFunc(brokers(), lacksFsync)
 	}
 }
 

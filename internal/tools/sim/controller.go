@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
@@ -51,7 +52,7 @@ func (c *controller) init(w *world) {
 
 const modeSetting = "millrace.durability"
 
-func isFsync(t *meta.Topic) bool { return t.Config[modeSetting] == "fsync" }
+func isFsync(t *meta.Topic) bool { return config.IsFsynced(t.Config) }
 
 // changeMode gives the topic another durability. Each broker learns of it at its own time.
 func (c *controller) changeMode() {
