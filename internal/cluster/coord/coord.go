@@ -99,11 +99,11 @@ type runner struct {
 	o     Options
 	topic string // the internal topic of the coordinator
 	kind  kind
-	// loading has one element for each log that may be replayed now. Half of the processors remain
+	// loading has the partitions that this broker leads and replays. Half of the processors remain
 	// for the other shards.
-	loading chan struct{}
-	// copying is the same for partitions that other brokers lead. One is replayed at a time,
-	// because no client waits for it.
+	loading loadOrder
+	// copying has one element while no partition of another leader is replayed. One is replayed at a
+	// time, because no client waits for it.
 	copying chan struct{}
 	// stepping has one element while no shard runs steps. So administration uses at most one core
 	// for each coordinator.
@@ -152,19 +152,17 @@ func (r *runner) init(topic string, k kind, o Options) {
 	r.topic = topic
 	r.kind = k
 	r.shards = map[int32]*shard{}
-	loads := max(1, sleep.Cores()/2)
+	r.loading.atOnce = max(1, sleep.Cores()/2)
 	if r.o.Simulation != nil {
-		loads = 1 // on every machine
+		r.loading.atOnce = 1 // on every machine
 	}
-	r.loading, r.copying = newTurns(loads), newTurns(1)
-	r.stepping = newTurns(1)
+	r.copying = newTurn()
+	r.stepping = newTurn()
 }
 
-func newTurns(n int) chan struct{} {
-	c := make(chan struct{}, n)
-	for range n {
-		c <- struct{}{}
-	}
+func newTurn() chan struct{} {
+	c := make(chan struct{}, 1)
+	c <- struct{}{}
 	return c
 }
 

@@ -49,6 +49,8 @@ type world struct {
 	jobs     sync.WaitGroup
 	asked    atomic.Int64
 	reads    atomic.Pointer[chan struct{}] // reads of the topic's logs wait for it
+	ungated  string                        // part of the names of the logs whose reads do not wait
+	gated    atomic.Int64                  // reads that have begun to wait
 	slow     bool                          // no task is quick; otherwise every second one is
 
 	mu      sync.Mutex
@@ -112,7 +114,8 @@ func (f fullFile) WriteAhead(p []byte, off, end int64) error {
 }
 
 func (f fullFile) ReadAt(p []byte, off int64) (int, error) {
-	if gate := f.w.reads.Load(); gate != nil && strings.HasSuffix(f.Name(), ".log") {
+	if gate := f.w.reads.Load(); gate != nil && strings.HasSuffix(f.Name(), ".log") && (f.w.ungated == "" || !strings.Contains(f.Name(), f.w.ungated)) {
+		f.w.gated.Add(1)
 		<-*gate
 	}
 	return f.File.ReadAt(p, off)

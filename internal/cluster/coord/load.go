@@ -32,7 +32,8 @@ type loader struct {
 	began    time.Time // when this broker began to lead
 	late     *time.Timer
 	records  int
-	turn     chan struct{} // gets the turn to replay back, or nil
+	replayed int64 // bytes since the last restart
+	copies   bool  // the loader has the turn of runner.copying
 	buf      []byte
 	iterator record.Iterator
 	upgrader record.Upgrader
@@ -91,6 +92,7 @@ func (l *loader) restart() {
 	l.next = l.s.partition.Log().LogStart()
 	l.last = -1
 	l.records = 0
+	l.replayed = 0
 	l.version = l.s.partition.Log().Version()
 }
 
@@ -158,29 +160,38 @@ func (l *loader) signal() {
 // takeTurn waits until few enough other shards replay. Shards with waiting clients have turns of
 // their own. It returns false when look has to be called first.
 func (l *loader) takeTurn() bool {
-	if l.turn != nil {
+	r := l.s.runner
+	if !l.leads {
+		l.copies = l.copies || l.s.await(r.copying, nil, 0) == isReady
+		return l.copies
+	}
+	if r.loading.admits(l.s, l.bytesLeft()) {
 		return true
 	}
-	turn := l.s.runner.copying
-	if l.leads {
-		turn = l.s.runner.loading
-	}
-	if l.s.await(turn, nil, 0) == isWoken {
-		return false
-	}
-	l.turn = turn
-	return true
+	l.s.await(nil, nil, 0)
+	return false
+}
+
+// bytesLeft estimates the bytes behind the next record. The log may have been compacted or cut since
+// its beginning was replayed, so the share of the offsets that are left gives a second estimate.
+func (l *loader) bytesLeft() int64 {
+	log := l.s.partition.Log()
+	size, end := log.Size(), log.LogEnd()
+	share := min(float64(end-l.next)/float64(max(end-log.LogStart(), 1)), 1)
+	return max(size-l.replayed, int64(share*float64(size)), 0)
 }
 
 func (l *loader) endTurn() {
-	if l.turn != nil {
-		l.turn <- struct{}{}
-		l.turn = nil
+	l.s.runner.loading.leave(l.s)
+	if l.copies {
+		l.s.runner.copying <- struct{}{}
+		l.copies = false
 	}
 }
 
 // work waits for work that the log has to do first.
 func (l *loader) work() {
+	l.s.runner.loading.leave(l.s) // the recovery of one log must not delay the loads of others
 	l.s.partition.WhenReady(l.signal)
 	for l.s.await(l.ready, nil, 0) == isWoken {
 		if l.s.resigned.Load() || l.s.partition.Removed() {
@@ -297,6 +308,7 @@ func (l *loader) dropCopyIfFull() bool {
 // replayBatches replays the batches of a read.
 func (l *loader) replayBatches(r *replica.ReadResult) error {
 	n := r.Slice.Length
+	l.replayed += int64(n)
 	if cap(l.buf) < n {
 		l.buf = make([]byte, n)
 	}
