@@ -49,7 +49,7 @@ func (n *Node) handleSyncGroup(c *call) {
 	for i := range r.Assignments {
 		t.sync.Assignments = append(t.sync.Assignments, group.Assignment{Member: r.Assignments[i].MemberID, Data: r.Assignments[i].Assignment})
 	}
-	n.broker.groups.Submit(r.GroupID, &t.Task)
+	n.broker.groups.Submit(r.GroupID, t.From(c.sender))
 }
 
 func (t *syncTask) decide(s *group.Shard, now int64) {

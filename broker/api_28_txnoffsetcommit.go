@@ -35,6 +35,7 @@ func (n *Node) handleTxnOffsetCommit(c *call) {
 	t.c = c
 	t.Decide = t.decide
 	t.Respond = t.respond
+	t.Sender.Client = c.sender
 	version := c.header.Version
 	if err := t.txn.Decode(version, c.body); err != nil {
 		c.fail(err)

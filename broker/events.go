@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/replica"
@@ -21,6 +23,21 @@ func (c *call) note(e events.Event) {
 		e.Client = *c.sender
 	}
 	c.node.events.Add(e)
+}
+
+// noteLimit records an event if a partition has refused a part of the request at a limit.
+func (c *call) noteLimit(topic, what string, err error) {
+	var e events.Event
+	switch {
+	case errors.Is(err, engine.ErrTooManyProducers):
+		e = capacity.Producers.Refusal(what)
+	case errors.Is(err, engine.ErrTooManyOpen):
+		e = capacity.OpenPartitions.Refusal(what)
+	default:
+		return
+	}
+	e.Topic = topic
+	c.note(e)
 }
 
 // identifyRemote sets the sender of a request that has come to the controller from another node, or
@@ -78,6 +95,7 @@ func (s *produce) noteRefusals() {
 					s.c.note(e)
 				}
 				begun++
+				s.c.noteLimit(topic, "a batch", it.err)
 				last = code
 				e = events.Event{Kind: events.BatchRefused, Object: events.Object{Topic: topic}, Count: 1,
 					Cause: code.String(), Detail: "(" + refusalReason(it.err) + ")"}

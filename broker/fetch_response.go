@@ -152,6 +152,9 @@ func (s *fetch) addPartition(resp *wire.FetchResponse, part *fetchPart) {
 	}
 	if part.err != nil {
 		rp.ErrorCode = s.codeOf(part.err)
+		if part.topic != nil {
+			s.c.noteLimit(part.topic.Name, "a fetch", part.err)
+		}
 		rp.PreferredReadReplica = s.leaderToReturnTo(part)
 		s.explain(resp, rp, part)
 		return

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/diagnosis"
@@ -47,6 +48,7 @@ type (
 	ReportStuckLog      = observe.StuckLog
 	ReportStuckCause    = observe.CompactionCause
 	ReportRebalancing   = observe.RebalancingGroup
+	ReportLimit         = capacity.Use
 	ReportLink          = observe.Link
 	ReportPath          = observe.Path
 	DemotionOrder       = observe.DemotionOrder

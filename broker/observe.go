@@ -101,6 +101,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Load = reporter.NewLoad(&s.Flushes, n.disks.All)
 	node.ListenerFailure = s.ListenerFailure
 	node.Refusals = v.reportRefusals()
+	node.Limits = v.Limits()
 	node.Truncations = n.losses.Truncations(observe.MaxTruncations)
 	node.Unconfirmed = n.losses.Unconfirmed(observe.MaxUnconfirmed)
 	node.Elections = n.losses.Elections(n.registration.ElectionWaits(), observe.MaxUnconfirmed)

@@ -42,6 +42,7 @@ func (s *schemaRegistry) open(h *brokerHalf) {
 	s.coordinator = schemaleader.New(schemaleader.Options{
 		NodeID: h.id, Image: h.appliedImage, Table: h.table, Rules: h.permissions.rules, Now: h.now, Wall: h.wall, Log: h.log,
 		MaxBytes:    h.memoryBudgets().schemas,
+		OnEvent:     h.events.Add,
 		Call:        h.member.Links.Call,
 		CreateTopic: func(done func(error)) { h.member.Client.CreateSchemasTopic(schemas.Topic, done) },
 		CatchUp:     h.member.Client.CatchUp,

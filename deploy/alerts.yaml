@@ -177,6 +177,19 @@ groups:
           summary: "{{ $labels.instance }} does not compact {{ $value }} partitions, so they keep growing."
           description: Run `millrace cluster health` for the partitions, the cause and the remedy.
 
+      - alert: MillraceLimitNearlyReached
+        # A broker counts with the most that it would take over from one failed broker.
+        expr: |
+          max by (job, limit) (
+            (millrace_limit_used + on (job, limit, broker) group_left () max by (job, limit, broker) (millrace_limit_failover))
+            / millrace_limit_capacity
+          ) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A broker of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its limit of {{ $labels.limit }}, or would if another one failed."
+          description: Run `millrace cluster health` for the broker and the remedy.
+
       - alert: MillraceBucketFailing
         expr: millrace_bucket_failing == 1
         for: 5m

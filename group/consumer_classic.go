@@ -66,7 +66,7 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 		}
 		members, bytes = append(members, x), bytes+len(x.owned)*(targetSlotBytes+heldSlotBytes)
 	}
-	if !s.members.FitsGrowth(bytes) {
+	if !s.admitsGrowth(c.id, bytes) {
 		return noMemory
 	}
 	c.endClassic()

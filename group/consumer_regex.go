@@ -153,7 +153,7 @@ func (g *consumerGroup) storeRegex(now int64, pattern string, im *meta.Image, na
 		if size := len(g.id) + len(pattern) + len(encodeValue(&v)) + 8; size > s.options.MaxRecordBytes {
 			obstacle = refuse(wire.InvalidRegularExpression, "SubscribedTopicRegex `%.200s` matches %d topics, whose names take %d bytes. "+
 				"The limit is %d. Use a narrower expression.", pattern, len(names), size, s.options.MaxRecordBytes)
-		} else if !s.members.FitsGrowth(g.listBytes(noTopics.updated(names))) {
+		} else if !s.admitsGrowth(g.id, g.listBytes(noTopics.updated(names))) {
 			obstacle = noMemory
 		}
 		if obstacle.Code != wire.None {

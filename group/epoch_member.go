@@ -146,9 +146,9 @@ func (g *epochGroup[D]) checkSize() Refusal {
 func (g *epochGroup[D]) store(old *epochMember[D], id string, info memberInfo, data D, more int) (*epochMember[D], Refusal) {
 	s, value := g.shard, g.rules.memberValue(info, data)
 	more += info.size() + len(id)
-	fits := s.members.FitsNew
+	fits := s.admitsMember
 	if old != nil {
-		more, fits = more-old.size()-len(old.id), s.members.FitsGrowth
+		more, fits = more-old.size()-len(old.id), s.admitsGrowth
 	}
 	switch size := len(g.id) + len(id) + len(value); {
 	case size > s.options.MaxRecordBytes:
@@ -157,7 +157,7 @@ func (g *epochGroup[D]) store(old *epochMember[D], id string, info memberInfo, d
 	case more > 0 && g.bytes-g.slotBytes()+more > s.options.MaxGroupBytes:
 		return nil, refuse(wire.GroupMaxSizeReached, "The members of a group may take %d bytes of memory. Use fewer members, or smaller subscriptions.",
 			s.options.MaxGroupBytes)
-	case !fits(more):
+	case !fits(g.id, more):
 		return nil, noMemory
 	}
 	var before *epochMember[D] // a copy, because the records change old

@@ -123,7 +123,8 @@ func refuse(code wire.Code, format string, args ...any) Refusal {
 }
 
 // noMemory makes a client repeat its request.
-var noMemory = Refusal{wire.CoordinatorNotAvailable, "The coordinator has no memory left for groups. Delete unused groups, or give the broker more memory."}
+var noMemory = Refusal{wire.CoordinatorNotAvailable, "The coordinator has no memory left for groups or their offsets. " +
+	"Delete unused groups with millrace group delete --match REGEX, or give the broker more memory."}
 
 // Client is the sender of a heartbeat.
 type Client struct {
@@ -156,7 +157,7 @@ func open[T epochMembership](s *Shard, groupID string, kind Kind, joins bool, by
 		return m, refuse(wire.GroupIDNotFound, "%s%s group %s not found.", strings.ToUpper(kind.String()[:1]), kind.String()[1:], groupID)
 	case g != nil && (!joins || kind == Share || g.membership.kind() != Classic || !g.membership.isEmpty()):
 		return m, refuse(wire.GroupIDNotFound, "Group %s is not a %s group.", groupID, kind)
-	case !s.members.FitsNew(groupBytes(groupID) + bytes):
+	case g == nil && !s.admitsGroup(groupID, bytes), g != nil && !s.admitsMember(groupID, bytes):
 		return m, noMemory
 	case g == nil:
 		g = s.create(-1, groupID).group

@@ -43,8 +43,8 @@ type Options struct {
 	OffsetsRetentionMs int64 // retention time for offsets that no member uses; 0: 7 days
 
 	// Members limits the memory of all groups and members, Offsets that of all committed offsets.
-	// Shards may share them. nil: 256 MiB and 1 GiB. Above the limit, new groups, members and
-	// offsets are refused. Existing ones continue, and members may grow by another quarter.
+	// Shards may share them. nil: 256 MiB and 1 GiB. Above either limit, new groups are refused.
+	// Existing ones may take another quarter for their members and offsets.
 	Members, Offsets *Memory
 
 	// Image returns the topics and ACLs of the cluster. nil: there are none.

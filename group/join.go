@@ -50,7 +50,7 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		case r.Member != "":
 			done(refusedJoin(r.Member, wire.UnknownMemberID))
 			return
-		case !s.members.FitsNew(groupBytes(r.Group) + r.size(protocols)):
+		case other == nil && !s.admitsGroup(r.Group, r.size(protocols)), other != nil && !s.admitsMember(r.Group, r.size(protocols)):
 			done(refusedJoin("", wire.CoordinatorNotAvailable)) // clients repeat the request
 			return
 		}
@@ -63,12 +63,12 @@ func (s *Shard) Join(now int64, r *JoinRequest, done func(*JoinResponse)) {
 		s.emitGroup(g.id, g.value())
 	}
 	more := r.size(protocols)
-	room := s.members.FitsNew
+	room := s.admitsMember
 	if m := g.byID[r.Member]; m != nil {
-		more, room = protocolBytes(protocols)-protocolBytes(m.protocols), s.members.FitsGrowth
+		more, room = protocolBytes(protocols)-protocolBytes(m.protocols), s.admitsGrowth
 	}
 	switch {
-	case !room(more):
+	case !room(g.id, more):
 		done(refusedJoin(r.Member, wire.CoordinatorNotAvailable)) // clients repeat the request
 	case !s.accepts(g, r.Member, more):
 		if m := g.byID[r.Member]; m != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -71,7 +72,7 @@ func (s *Shard) StoreLinked(now int64, r *LinkedOffsets) (result LinkedResult) {
 	switch {
 	case len(r.Group) > math.MaxInt16: // the limit of a record's key
 		return LinkedResult{Code: wire.InvalidGroupID}
-	case isNew && !s.members.FitsNew(groupBytes(r.Group)):
+	case isNew && !s.admitsGroup(r.Group, 0):
 		return LinkedResult{Code: wire.CoordinatorNotAvailable}
 	case isNew:
 		g = s.create(wall, r.Group).group
@@ -93,6 +94,9 @@ func (s *Shard) StoreLinked(now int64, r *LinkedOffsets) (result LinkedResult) {
 				g.storeLinked(wall, t, p, committedHere, &result)
 			}
 		}
+	}
+	if result.Code == wire.CoordinatorNotAvailable {
+		s.noteLimit(g.id, capacity.Offsets, "a new offset of a cluster link")
 	}
 	if isNew && len(g.offsets) == 0 {
 		s.drop(g)
@@ -141,7 +145,7 @@ func (g *group) storeLinked(wall int64, t *meta.Topic, p LinkedPartition, commit
 	case unchanged && wall-old.committedAt < s.options.OffsetsRetentionMs/renewalsPerRetention:
 	case len(p.Metadata) > math.MaxInt16: // the limit of a response; the source has applied its own setting
 		result.Code = wire.OffsetMetadataTooLarge
-	case old == nil && !s.offsets.FitsNew(offsetOverhead+len(p.Metadata)):
+	case old == nil && !s.offsets.FitsAddition(offsetOverhead+len(p.Metadata)):
 		result.Code = wire.CoordinatorNotAvailable
 	default:
 		c := &committed{offset: p.Offset, leaderEpoch: -1, linked: true, sourceEnd: firstEnd, metadata: strings.Clone(p.Metadata),

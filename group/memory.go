@@ -1,6 +1,9 @@
 package group
 
-import "github.com/millrace/millrace/internal/base/budget"
+import (
+	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/capacity"
+)
 
 // Memory limits the memory of groups or offsets in all shards that share it. The sizes of maps and
 // structs are estimates.
@@ -27,6 +30,54 @@ func (s *Shard) Release() {
 	for kind := range s.population {
 		s.population[kind].Release()
 	}
+}
+
+// Bytes returns the memory of the shard's groups with their members, and that of its offsets.
+func (s *Shard) Bytes() (members, offsets int) { return s.members.Bytes(), s.offsets.Bytes() }
+
+// admitsGroup reports whether there is room for a new group whose members take so many bytes, and
+// notes a refusal. The offsets need room, too. Otherwise each new group would first join, and then
+// commit into the reserve of the existing groups.
+func (s *Shard) admitsGroup(groupID string, bytes int) bool {
+	switch {
+	case !s.members.FitsNew(groupBytes(groupID) + bytes):
+		s.noteLimit(groupID, capacity.Groups, "a new group")
+	case !s.offsets.FitsNew(offsetOverhead):
+		s.noteLimit(groupID, capacity.Offsets, "a new group")
+	default:
+		return true
+	}
+	return false
+}
+
+// admitsMember is admitsGroup for a new member of an existing group.
+func (s *Shard) admitsMember(groupID string, bytes int) bool {
+	fits := s.members.FitsAddition(bytes)
+	if !fits {
+		s.noteLimit(groupID, capacity.Groups, "a new member")
+	}
+	return fits
+}
+
+// admitsGrowth is admitsGroup for the subscriptions and assignments of existing members.
+func (s *Shard) admitsGrowth(groupID string, bytes int) bool {
+	fits := s.members.FitsGrowth(bytes)
+	if !fits {
+		s.noteLimit(groupID, capacity.Groups, "a larger subscription or assignment")
+	}
+	return fits
+}
+
+// fitsOffset reports whether there is room for the first offset of a group in a partition.
+func (s *Shard) fitsOffset(isNewGroup bool, bytes int) bool {
+	if isNewGroup {
+		return s.offsets.FitsNew(bytes)
+	}
+	return s.offsets.FitsAddition(bytes)
+}
+
+func (s *Shard) noteLimit(groupID string, limit *capacity.Limit, what string) {
+	s.note(groupID, s.sender(), limit.Refusal(what))
 }
 
 // Estimated sizes of structs and map entries, without the bytes of their strings.

@@ -7,6 +7,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/millrace/millrace/internal/base/deadline"
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
@@ -44,7 +45,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	}
 	isNew := g == nil
 	if isNew {
-		if !s.members.FitsNew(groupBytes(r.Group)) {
+		if !s.admitsGroup(r.Group, 0) {
 			return r.refuse(wire.CoordinatorNotAvailable) // clients repeat the request
 		}
 		g = s.create(wall, r.Group).group
@@ -60,7 +61,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		if r.Producer != nil {
-			buf = s.commitUnstable(wall, g, r.Producer, t, buf)
+			buf = s.commitUnstable(wall, g, isNew, r.Producer, t, buf)
 			continue
 		}
 		offsets := g.topicOffsets(t.Name)
@@ -71,7 +72,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 				continue
 			}
 			c := offsets[p.Partition]
-			if c == nil && !s.offsets.FitsNew(offsetOverhead+len(p.Metadata.Value)) {
+			if c == nil && !s.fitsOffset(isNew, offsetOverhead+len(p.Metadata.Value)) {
 				p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 				continue
 			}
@@ -100,6 +101,9 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 		g.tidy(t.Name)
 		move.note(g, t.Name)
 	}
+	if r.lacksRoom() {
+		s.noteLimit(g.id, capacity.Offsets, "a new offset")
+	}
 	if isNew && len(g.offsets)+len(g.unstable) == 0 {
 		s.drop(g) // no offset had room
 	}
@@ -127,6 +131,18 @@ func (r *CommitRequest) refuse(code wire.Code) wire.Code {
 		}
 	}
 	return code
+}
+
+// lacksRoom reports whether a partition of a decided request was refused for a lack of memory.
+func (r *CommitRequest) lacksRoom() bool {
+	for i := range r.Topics {
+		for j := range r.Topics[i].Partitions {
+			if r.Topics[i].Partitions[j].Code == wire.CoordinatorNotAvailable {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // checkCommit returns the code with which a whole commit is refused. g is nil for an unknown group,

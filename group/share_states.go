@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/storage/topicrecords"
 	"github.com/millrace/millrace/meta"
@@ -57,8 +58,11 @@ type ShareChange struct {
 	Delete     bool  // the states are deleted; otherwise they are initialized
 	StateEpoch int32 // state epoch of an initialization
 	Partitions []SharePartition
+	// AtLimit is set with the codes of the partitions, if a share coordinator had no memory for a state.
+	AtLimit bool
 
 	of *shareGroup
+	by actor // the client whose request has begun the change
 	// wholeTopics means that the partitions of a topic count as initialized only together. A later
 	// attempt would take the others for new partitions, which start at offset 0.
 	wholeTopics bool
@@ -238,7 +242,7 @@ func (g *shareGroup) beginInitialize(now int64, c *ShareChange) Refusal {
 			return refuse(wire.UnknownServerError, "The partitions of the share group take %d bytes in its record, more than the limit of %d. "+
 				"Subscribe to fewer topics, or delete the offsets of topics that the group does not read any more.", size, s.options.MaxRecordBytes)
 		}
-		if !s.members.FitsGrowth(len(more) * stateSlotBytes) {
+		if !s.admitsGrowth(g.id, len(more)*stateSlotBytes) {
 			return noMemory
 		}
 		g.write(topicrecords.TypeSharePartitions, "", value)
@@ -256,6 +260,7 @@ func (g *shareGroup) beginInitialize(now int64, c *ShareChange) Refusal {
 
 func (g *shareGroup) begin(now int64, c *ShareChange) {
 	c.Group, c.of = g.id, g
+	c.by = g.shard.sender()
 	g.change, g.nextChange = c, now+changePatienceMs
 }
 
@@ -265,6 +270,9 @@ func (s *Shard) FinishShareChange(now int64, c *ShareChange) bool {
 	g := c.of
 	if g.shard != s || g.released || g.change != c {
 		return false
+	}
+	if c.AtLimit {
+		s.note(g.id, c.by, capacity.ShareStates.Refusal("the state of a partition"))
 	}
 	failed := map[string]bool{}
 	for _, p := range c.Partitions {

@@ -240,7 +240,7 @@ func (g *streamsGroup) checkTopology(t *streams.Topology) Refusal {
 	switch {
 	case g.topology == nil && t == nil: // a failover has cut the first join short
 		return refuse(wire.FencedMemberEpoch, "The streams group has no topology. The member must abandon all its tasks and rejoin.")
-	case g.topology == nil && !g.shard.members.FitsNew(t.Size()):
+	case g.topology == nil && !g.shard.admitsMember(g.id, t.Size()):
 		return noMemory
 	case g.topology == nil, t == nil, t.Epoch() < g.topology.Epoch(), t.Equal(g.topology):
 		return Refusal{}

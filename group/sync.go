@@ -73,7 +73,7 @@ func (s *Shard) assign(now int64, g *classicGroup, assignments []Assignment) {
 			m.assign(a.Data) // a view until the group is stored
 		}
 	}
-	if !s.fits(g, g.value()) || !s.members.FitsGrowth(1) {
+	if !s.fits(g, g.value()) || !s.admitsGrowth(g.id, 1) {
 		s.note(g.id, g.byID[g.leader].actor(), Event{Kind: events.MemberRefused,
 			Cause: "its assignment is too large for the record of the group or for the memory of the coordinator, so the rebalance begins again"})
 		s.refuseSyncs(now, g, wire.UnknownServerError)

@@ -32,7 +32,7 @@ func (g *epochGroup[D]) assign(now int64) {
 	if p.compute == nil {
 		return
 	}
-	if !s.members.FitsGrowth((p.slots - g.targeted) * (targetSlotBytes + heldSlotBytes)) {
+	if !s.admitsGrowth(g.id, (p.slots-g.targeted)*(targetSlotBytes+heldSlotBytes)) {
 		g.obstruct(now, noMemory)
 		return
 	}

@@ -28,7 +28,7 @@ type offsetID struct {
 
 // commitUnstable stores the offsets of a topic in the transaction of a producer. It appends their
 // records to buf, and returns the longer buf.
-func (s *Shard) commitUnstable(wall int64, g *group, of *Producer, t *CommitTopic, buf []byte) []byte {
+func (s *Shard) commitUnstable(wall int64, g *group, isNewGroup bool, of *Producer, t *CommitTopic, buf []byte) []byte {
 	topic := strings.Clone(t.Name)
 	for j := range t.Partitions {
 		p := &t.Partitions[j]
@@ -36,7 +36,9 @@ func (s *Shard) commitUnstable(wall int64, g *group, of *Producer, t *CommitTopi
 			continue
 		}
 		c := &committed{offset: p.Offset, leaderEpoch: p.LeaderEpoch, metadata: p.Metadata.Value, topicID: t.ID, committedAt: wall, expiresAt: -1}
-		if !s.offsets.FitsNew(unstableBytes(topic, c)) {
+		bytes := unstableBytes(topic, c)
+		fits := s.fitsOffset(isNewGroup, bytes) || (g.offsets[topic][p.Partition] != nil && s.offsets.FitsGrowth(bytes))
+		if !fits {
 			p.Code = wire.CoordinatorNotAvailable // clients repeat the request
 			continue
 		}

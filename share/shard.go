@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/millrace/millrace/internal/base/budget"
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -92,6 +93,9 @@ func (s *Shard) Loaded() {
 // Release returns the memory of the shard to the shared limit. Do not use the shard afterwards.
 func (s *Shard) Release() { s.account.Release() }
 
+// Bytes returns the memory of the shard's states.
+func (s *Shard) Bytes() int { return s.account.Bytes() }
+
 // TakeRecords returns the records that were emitted since the last call. The caller owns them.
 func (s *Shard) TakeRecords() []Record {
 	rs := s.records
@@ -119,9 +123,7 @@ var (
 	errReadUninitialized   = &Error{wire.InvalidRequest, "Read operation on uninitialized share partition not allowed."}
 	errWriteUninitialized  = &Error{wire.InvalidRequest, "Write operation on uninitialized share partition not allowed."}
 	errTooManyRanges       = &Error{wire.InvalidRequest, "The state of the share partition does not fit into a record of 1 MB."}
-	errNoMemory            = &Error{
-		wire.CoordinatorNotAvailable, "The states of share groups fill their memory on this broker. Delete share groups that are not in use.",
-	}
+	errNoMemory            = &Error{wire.CoordinatorNotAvailable, capacity.ShareStatesFull}
 )
 
 func refusal(code wire.Code) *Error { return &Error{code, code.Message()} }

@@ -3,12 +3,13 @@ package txn
 import (
 	"fmt"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/events"
 )
 
 type (
-	// Event says why a producer has lost its transactional id. Events are not stored, and a replay
-	// makes none.
+	// Event says why a producer has lost its transactional id, or has not got one. Events are not
+	// stored, and a replay makes none.
 	Event = events.Event
 	// Sender is the client of a request.
 	Sender = events.Sender
@@ -27,6 +28,16 @@ func (s *Shard) noteFenced(t *transaction, consequence string) {
 		e.Client = *by
 	}
 	t.isFenced = true
+	s.options.OnEvent(e)
+}
+
+// noteLimit notes that something was refused for a lack of memory. client may be nil.
+func (s *Shard) noteLimit(id string, client *events.Client, what string) {
+	e := capacity.TransactionalIDs.Refusal(what)
+	e.Transaction = id
+	if client != nil {
+		e.Client = *client
+	}
 	s.options.OnEvent(e)
 }
 

@@ -62,6 +62,7 @@ func (s *Shard) checkInit(t *transaction, r *InitRequest) wire.Code {
 // newProducer creates a transactional id.
 func (s *Shard) newProducer(id string) (*transaction, wire.Code) {
 	if !s.memory.FitsNew(idBytes(id)) {
+		s.noteLimit(id, s.options.Sender().Client, "a new id")
 		return nil, wire.CoordinatorNotAvailable
 	}
 	producerID, ok := s.options.NewProducerID()

@@ -20,6 +20,9 @@ func newAccount(m *Memory) budget.Account { return budget.NewAccount(&m.usage, &
 // Release returns the memory of the shard to the shared limit. Do not use the shard afterwards.
 func (s *Shard) Release() { s.memory.Release() }
 
+// Bytes returns the memory of the shard's transactional ids.
+func (s *Shard) Bytes() int { return s.memory.Bytes() }
+
 // Estimated sizes of structs and map entries, without the bytes of their strings.
 const (
 	idOverhead    = 256

@@ -30,6 +30,7 @@ func (s *Shard) AddPartitions(now int64, r *PartitionsRequest) wire.Code {
 		return wire.UnknownServerError // as in Kafka, where the append fails
 	}
 	if !s.memory.FitsGrowth(all.memory() - t.partitions.memory()) {
+		s.noteLimit(t.id, t.client, "a further partition of the transaction")
 		return wire.CoordinatorNotAvailable
 	}
 	if t.state != Ongoing {

@@ -131,7 +131,7 @@ func groupKinds(out *sink, n *broker.NodeStats) {
 	}{{"members", n.GroupMemory}, {"offsets", n.OffsetMemory}} {
 		out.gauge("millrace_group_memory_bytes", "Memory of the members, or of the committed offsets, of the groups that this broker coordinates.",
 			float64(m.Used), "use", m.use)
-		out.gauge("millrace_group_memory_limit_bytes", "Limit of that memory. At the limit new groups, members and offsets are refused.",
+		out.gauge("millrace_group_memory_limit_bytes", "Limit of that memory. At the limit new groups are refused.",
 			float64(m.Limit), "use", m.use)
 	}
 }

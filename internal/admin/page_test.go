@@ -119,6 +119,7 @@ var units = []struct {
 	{regexp.MustCompile(`^\S+_seconds(_total)? `), "seconds"},
 	{regexp.MustCompile(`in milliseconds`), "milliseconds"},
 	{regexp.MustCompile(`^\S+(_bytes(in|out|rejected)?(_total)?|_log_size|(copy|fetch|size|lag)bytes(_total)?) `), "bytes"},
+	{regexp.MustCompile(`^millrace_limit_`), "[bytes or count](limits.md#limits-that-fill-up)"},
 	{regexp.MustCompile(`^\S+ Share of `), "ratio"},
 	{regexp.MustCompile(`^\S+_percent `), "per cent"},
 	{regexp.MustCompile(`^\S+_records_rate `), "records a second"},

@@ -45,6 +45,7 @@ func (s *scrape) collect(out *sink, detail bool) {
 	demotions(out, node.Brokers, s.view.Demotions())
 	if node.IsBroker() {
 		compaction(out, s.view.Compaction())
+		limits(out, node.ID, s.view.Limits())
 		out.gauge("millrace_replicas_out_of_sync", "Replicas on this broker that are not in the ISR, "+
 			"without those that a reassignment adds and those without a leader.", float64(s.view.ReplicasOutOfSync()))
 	}

@@ -49,7 +49,7 @@ func (f *Filter) selectsKind(k Kind) bool {
 func (f *Filter) selectsObject(e *Event) bool {
 	if e.Omitted && e.Object == (Object{}) {
 		subject := e.Kind.Subject()
-		return (f.Group == "" || subject == OfGroups || subject == OfOffsets) && (f.Topic == "" || subject != OfGroups)
+		return (f.Group == "" || subject == OfGroups || subject == OfOffsets || subject == OfLimits) && (f.Topic == "" || subject != OfGroups)
 	}
 	return (f.Group == "" || Shorten(f.Group) == e.Group) && (f.Topic == "" || f.Topic == e.Topic)
 }

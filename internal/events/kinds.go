@@ -45,6 +45,8 @@ const (
 	NodeBack      Kind = "node-back"
 	LeaderChanged Kind = "leader-changed"
 	ISRChanged    Kind = "isr-changed"
+
+	LimitReached Kind = "limit-reached"
 )
 
 // The subjects group the kinds. A filter accepts a subject in place of its kinds.
@@ -55,6 +57,7 @@ const (
 	OfRecords        = "records"
 	OfProducers      = "producers"
 	OfCluster        = "cluster"
+	OfLimits         = "limits"
 )
 
 type kindInfo struct {
@@ -97,6 +100,7 @@ var kinds = [...]kindInfo{
 	{NodeBack, OfCluster, "a broker is in service"},
 	{LeaderChanged, OfCluster, "partitions have changed their leader"},
 	{ISRChanged, OfCluster, "the in-sync replicas of partitions have changed"},
+	{LimitReached, OfLimits, "a request was refused at a limit"},
 }
 
 // info returns the zero value for the kind of a later release.

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/cluster/walltime"
 	"github.com/millrace/millrace/internal/events"
@@ -36,6 +37,7 @@ import (
 //	stuck BROKER TOPIC CAUSE [error=TEXT]  its compaction has been due for 90 minutes
 //	rebalancing BROKER GROUP KIND [reason=TEXT]   the user may not describe the group "hidden"
 //	link BROKER [PROBLEM]...
+//	limit BROKER NAME used=N [of=N] [SUCCESSOR=N]...   the limit is 1000 by default
 //	unconfirmed BROKER TOPIC               its replica waits for a second witness
 //	short BROKER TOPIC                     its replica has lost records
 //	election BROKER TOPIC REASON awaited=IDS [limited]
@@ -150,6 +152,12 @@ func (c *tracedCluster) apply(words []string) {
 				Client: events.Client{ClientID: "app", Host: "10.0.3.17"}}
 		}
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Rebalancing: []observe.RebalancingGroup{g}})
+	case "limit":
+		u := capacity.Use{Name: words[2], Used: int64(number("used", 0)), Capacity: int64(number("of", 1000)), Failover: map[int32]int64{}}
+		for _, successor := range s.IDs() {
+			u.Failover[successor] = int64(number(fmt.Sprint(successor), 0))
+		}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Limits: []capacity.Use{u}})
 	case "unconfirmed":
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Unconfirmed: []observe.Replica{{Topic: words[2]}}})
 	case "short":

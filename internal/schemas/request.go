@@ -78,7 +78,8 @@ type Response struct {
 // Env has all that a decision depends on, besides the state and the request.
 type Env struct {
 	Parser   *Parser
-	MaxBytes int // the registry accepts nothing new above this value of Counts.Bytes
+	MaxBytes int    // the registry accepts nothing new above this value of Counts.Bytes
+	OnFull   func() // is called when a request is refused at MaxBytes; it may be nil
 	// Expired returns an error when nobody waits for the response any more. It is called between two
 	// schemas that are parsed or compared.
 	Expired func() error
@@ -226,6 +227,9 @@ func (d *decision) checkGrowth(bytes int) error {
 	case d.Subject == "." || d.Subject == "..":
 		return Errorf(InvalidSubject, "The subject %q cannot be part of a URL, so most clients could not read it. Use another name.", d.Subject)
 	case used+bytes > d.MaxBytes:
+		if d.OnFull != nil {
+			d.OnFull()
+		}
 		return Errorf(TooLarge, "The registry is full: it uses %d of %d bytes of memory. Delete subjects permanently to make room.", used, d.MaxBytes)
 	}
 	return nil

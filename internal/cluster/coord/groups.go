@@ -167,6 +167,7 @@ func (s *groupState) endTransaction(producerID int64, commit bool) {
 func (s *groupState) machine() any { return s.Shard }
 
 func (s *groupState) emit(r *round) {
+	s.shard.memory.set(s.Bytes())
 	for _, x := range s.TakeRecords() {
 		r.add(keyValue{Key: x.Key, Value: x.Value, producer: x.Producer})
 	}

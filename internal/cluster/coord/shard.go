@@ -48,6 +48,7 @@ type shard struct {
 
 	wake     chan struct{} // the channel has one element when there is work
 	resigned atomic.Bool
+	memory   shardMemory
 
 	inbox struct {
 		sync.Mutex
@@ -624,6 +625,7 @@ func (s *shard) drop(err error) {
 		s.state.Release()
 	}
 	s.state = nil
+	s.memory.set(0, 0)
 	s.scratch = nil
 	s.events = nil
 	s.armed = 0

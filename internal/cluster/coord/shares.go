@@ -75,6 +75,7 @@ func (s *shareState) replay(_ int64, key, value []byte) error { return s.Replay(
 func (s *shareState) endTransaction(int64, bool) {}
 
 func (s *shareState) emit(r *round) {
+	s.shard.memory.set(s.Bytes(), 0)
 	checkpoint := s.Checkpoint()
 	for _, x := range s.TakeRecords() {
 		r.add(keyValue{Key: x.Key, Value: x.Value})

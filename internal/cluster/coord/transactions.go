@@ -196,6 +196,7 @@ func (s *txnState) machine() any { return s.Shard }
 // emit sends markers like responses: when the records that were emitted before are durable. If they
 // are lost, the next coordinator decides about the transaction.
 func (s *txnState) emit(r *round) {
+	s.shard.memory.set(s.Bytes(), 0)
 	if n := s.Len(); n != s.ids {
 		s.all.ids.Add(int64(n - s.ids))
 		s.ids = n

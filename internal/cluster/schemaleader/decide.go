@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"runtime/debug"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/security/acl"
 )
@@ -48,12 +49,27 @@ func (r *Registry) decide(ctx context.Context, state *schemas.State, who acl.Cal
 		}
 	}()
 	env := schemas.Env{Parser: r.parser, MaxBytes: r.o.MaxBytes, Expired: ctx.Err, AwaitTurn: turn, Rules: r.o.Rules, Image: r.o.Image(), Caller: who}
+	env.OnFull = func() { r.noteFull(who, q.Subject) }
 	o.Status = http.StatusOK
 	o.Body, o.records, err = schemas.Decide(state, q, &env)
 	if refusal := (*schemas.Error)(nil); errors.As(err, &refusal) {
 		return outcome{Response: refusal.Response()}, nil
 	}
 	return o, err
+}
+
+// noteFull records that a request was refused for a lack of memory.
+func (r *Registry) noteFull(who acl.Caller, subject string) {
+	if r.o.OnEvent == nil {
+		return
+	}
+	e := capacity.Schemas.Refusal("a change")
+	e.Resource = "subject " + subject
+	e.Principal = who.Principal
+	if who.Host.IsValid() {
+		e.Host = who.Host.String()
+	}
+	r.o.OnEvent(e)
 }
 
 // decideInTurn is decide within the limits of requests that parse at the same time.

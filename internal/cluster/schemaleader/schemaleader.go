@@ -27,6 +27,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/nodecall"
 	"github.com/millrace/millrace/internal/schemas"
 	"github.com/millrace/millrace/internal/schemas/types"
@@ -58,6 +59,7 @@ type Options struct {
 	Log    *slog.Logger
 	// MaxBytes limits the memory of the state. The cache of parsed schemas has an eighth of that.
 	MaxBytes int
+	OnEvent  func(events.Event) // gets the refusals at MaxBytes; it may be nil
 
 	// Call sends a request to another node.
 	Call nodecall.Func

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/group"
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/share"
 	"github.com/millrace/millrace/wire"
@@ -62,6 +63,7 @@ func (l *Link) Change(c *group.ShareChange, then func(s *group.Shard, now int64)
 			case call.Code == wire.None, c.Delete && !l.exists(call.TopicPartition): // a deleted topic has no states
 			case call.Retriable(): // NOT_COORDINATOR would mean the group coordinator
 				p.Code, failed = wire.CoordinatorNotAvailable, call
+				c.AtLimit = c.AtLimit || call.Message == capacity.ShareStatesFull
 			default:
 				p.Code, failed = call.Code, call
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/diagnosis"
@@ -137,6 +138,9 @@ type Node struct {
 	ListenerFailure string `json:"listener_failure,omitempty"`
 	// Refusals has the reasons for which the machine has made requests fail in the last minute.
 	Refusals []Refusal `json:"refusals,omitempty"`
+	// Limits has the limits that fill up over time. Releases up to 0.10.0 leave it out, also when they
+	// collect the reports of later ones.
+	Limits []capacity.Use `json:"limits,omitempty"`
 	// FailedKeytabs has the listeners whose keytab cannot be used.
 	FailedKeytabs []string `json:"failed_keytabs,omitempty"`
 	// Scrub is nil in releases up to 0.4.0.

@@ -198,6 +198,7 @@ var packages = []rule{
 	{0, "internal/recorder", ""},
 	{0, "internal/node/diagnosis", ""},
 	{0, "internal/events", ""},
+	{0, "internal/capacity", ""},
 	{0, "internal/base/invariant", ""},
 	{0, "internal/vfs", ""},
 	{0, "internal/storage/iosched", ""},

@@ -224,6 +224,26 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="MillraceControllerDown", id="9001"}', value: 1}]
 
+  - name: a limit is nearly reached now, or after the failure of one broker but not of two
+    interval: 1m
+    input_series:
+      - {series: 'millrace_limit_used{job="millrace", instance="n1", broker="1", limit="producers"}', values: 80+0x9}
+      - {series: 'millrace_limit_capacity{job="millrace", instance="n1", broker="1", limit="producers"}', values: 100+0x9}
+      - {series: 'millrace_limit_failover{job="millrace", instance="n1", broker="1", limit="producers"}', values: 0+0x9}
+      - {series: 'millrace_limit_used{job="millrace", instance="n1", broker="1", limit="groups"}', values: 70+0x9}
+      - {series: 'millrace_limit_capacity{job="millrace", instance="n1", broker="1", limit="groups"}', values: 100+0x9}
+      - {series: 'millrace_limit_failover{job="millrace", instance="n2", broker="1", limit="groups"}', values: 35+0x9}
+      - {series: 'millrace_limit_used{job="millrace", instance="n1", broker="1", limit="offsets"}', values: 50+0x9}
+      - {series: 'millrace_limit_capacity{job="millrace", instance="n1", broker="1", limit="offsets"}', values: 100+0x9}
+      - {series: 'millrace_limit_failover{job="millrace", instance="n2", broker="1", limit="offsets"}', values: 25+0x9}
+      - {series: 'millrace_limit_failover{job="millrace", instance="n3", broker="1", limit="offsets"}', values: 25+0x9}
+    promql_expr_test:
+      - expr: count by (alertname, limit) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="MillraceLimitNearlyReached", limit="producers"}', value: 1}
+          - {labels: '{alertname="MillraceLimitNearlyReached", limit="groups"}', value: 1}
+
   - name: a group keeps rebalancing at two coordinators in turn, and a stuck compaction changes its cause
     interval: 1m
     input_series:
