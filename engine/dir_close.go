@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
+	"github.com/millrace/millrace/internal/vfs"
 )
 
 // Close closes all logs. A clean close flushes and trims them, and the next start scans nothing.
@@ -17,7 +18,6 @@ import (
 func (d *Dir) Close(clean bool) error {
 	if clean && d.Err() == nil && !d.closed.Load() {
 		d.finishReplay()
-		d.syncUnrecovered()
 		_ = d.finishRemovals() // an error takes the directory offline, unless its disk is full
 	}
 	if d.closed.Swap(true) {
@@ -124,5 +124,8 @@ func (d *Dir) markClean() error {
 		return err
 	}
 	h.Running = false
+	if info, err := d.fs.Stat(d.o.Path); err == nil {
+		h.StoppedAt = vfs.ChangeTime(info) // see syncChanged
+	}
 	return d.table.WriteHeader(h)
 }

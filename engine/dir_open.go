@@ -31,7 +31,8 @@ func (s previousStop) String() string {
 }
 
 // OpenDir locks and opens a log directory. It formats an empty directory, and refuses one with
-// other files. It reads the data that all logs need, and scans no partition.
+// other files. It reads the data that all logs need, and scans no partition. The files are durable
+// when it returns.
 func OpenDir(o DirOptions) (*Dir, error) {
 	o = o.withDefaults()
 	if o.Go == nil || o.Path == "" {
@@ -74,9 +75,6 @@ func (d *Dir) start() error {
 	if err := d.claimDirs(entries); err != nil {
 		return err
 	}
-	if err := d.syncIfCopied(); err != nil {
-		return err
-	}
 	marker, markerErr := readFile(d.fs, d.path(cleanName))
 	if markerErr != nil && !errors.Is(markerErr, fs.ErrNotExist) {
 		return markerErr
@@ -87,6 +85,9 @@ func (d *Dir) start() error {
 	}
 	d.table, t.WithReserve = t, d.withReserve
 	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.DirectoryID == d.meta.directoryID)
+	if err := d.syncAtStart(entries, h); err != nil {
+		return err
+	}
 	d.brokerEpoch.Store(-1)
 	if d.how == stopClean {
 		d.brokerEpoch.Store(parseCleanEpoch(marker))
@@ -108,9 +109,6 @@ func (d *Dir) start() error {
 		d.readKafkaCheckpoints(&d.mu.kafka)
 	}
 	d.mu.records = records
-	if info, err := d.fs.Stat(d.o.Path); err == nil {
-		d.device = vfs.Device(info)
-	}
 	d.disk = d.o.Disks.Of(d.device)
 	d.writeBack.run = d.o.Background
 	if d.tailLost && d.how == stopCrash {
@@ -128,7 +126,7 @@ func (d *Dir) start() error {
 	}
 	note := logtable.Note{Starts: h.Starts + 1, OldStarts: d.keepOldStarts(h)}
 	h = logtable.Header{Starts: h.Starts + 1, DirectoryID: d.meta.directoryID, Running: true, Lost: d.tailLost, BootID: d.o.BootID, Mount: mount}
-	h.Note = note
+	h.Note, h.StoppedAt = note, t.Header().StoppedAt
 	if err := t.WriteHeader(h); err != nil {
 		return err
 	}
@@ -227,17 +225,12 @@ func (d *Dir) TailLost() bool { return d.tailLost }
 // ended before MarkLossReported. Then even logs with Config.Durable may have lost flushed records.
 func (d *Dir) JournalWasDamaged() bool { return d.journalDamaged }
 
-// SyncTail makes the records durable that a crashed process has left in the page cache. It blocks,
-// and may wait for other files on the volume.
+// SyncTail returns nil, or ErrClosed after Close.
+//
+// Deprecated: OpenDir makes the records durable that a crashed process has left in the page cache.
 func (d *Dir) SyncTail() error {
 	if d.closed.Load() {
 		return ErrClosed
-	}
-	if d.how != stopCrash || d.tailLost {
-		return nil // these records are durable already, or lost
-	}
-	if err := d.syncVolumes(); err != nil {
-		return d.fail(err)
 	}
 	return nil
 }

@@ -88,10 +88,6 @@ func (d *Dir) replayMoved(dirName string, x *redo) error {
 		return err
 	}
 	l.redo = x
-	// The marks will say that the copied files are durable.
-	if err := d.fs.SyncFS(l.files.path("")); err != nil {
-		return d.fail(err)
-	}
 	l.files.logWarn("a partition directory was moved after a crash; it gets its last records from the journal", "from", x.from.o.Path, "to", d.o.Path)
 	return l.open(false)
 }

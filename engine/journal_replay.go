@@ -37,12 +37,6 @@ func (d *Dir) startJournal(entries []fs.DirEntry) error {
 		return err
 	}
 	d.journal = d.newJournal()
-	if d.journalFiles.Marked {
-		// A killed process may have removed files a moment ago.
-		if err := d.fs.SyncDir(d.o.Path); err != nil {
-			return err
-		}
-	}
 	d.readLossMark(entries)
 	if len(ls.Missing) > 0 {
 		if err := d.markJournalDamaged(); err != nil {

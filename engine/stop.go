@@ -60,23 +60,6 @@ func (rc *recovery) interrupt(bytes int64) error {
 	return nil
 }
 
-// syncUnrecovered makes the records of logs durable whose recovery is left to the next start.
-func (d *Dir) syncUnrecovered() {
-	if d.stop.spent.Load() <= stopAllowance {
-		return
-	}
-	left := 0
-	for _, l := range d.allLogs() {
-		if !l.exact() && l.files.offline() == nil {
-			left++
-		}
-	}
-	if left > 0 {
-		d.o.Log.Info("the next start continues the recovery", "path", d.o.Path, "partitions", left)
-		_ = d.SyncTail() // an error takes the directory offline
-	}
-}
-
 // postponeRemoval reports whether finishRemovals completes the removal of a log whose partition
 // directory was just renamed. So a stop needs two syncs for all partitions of a deleted topic, and
 // not two for each. The caller holds slot.mu.

@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"github.com/millrace/millrace/internal/base/diskspace"
-	"github.com/millrace/millrace/internal/storage/logtable"
 	"github.com/millrace/millrace/internal/vfs"
 )
 
@@ -63,43 +62,6 @@ func (pf *partitionFiles) noteOtherVolume(entries []fs.DirEntry) {
 func (d *Dir) otherVolume(path string) bool {
 	info, err := d.fs.Stat(path)
 	return err == nil && vfs.Device(info) != d.device
-}
-
-// syncVolumes syncs the volume of the log directory, and all other volumes that hold directories or
-// files of partitions. It reads the directories of all logs that were not closed cleanly.
-func (d *Dir) syncVolumes() error {
-	if err := d.fs.SyncFS(d.o.Path); err != nil || d.device == 0 {
-		return err
-	}
-	synced := map[uint64]bool{d.device: true}
-	sync := func(path string, info fs.FileInfo) error {
-		if device := vfs.Device(info); !synced[device] {
-			synced[device] = true
-			return d.fs.SyncFS(path)
-		}
-		return nil
-	}
-	for _, dirName := range d.unsyncedDirs() {
-		info, err := d.fs.Stat(d.path(dirName))
-		if err != nil {
-			continue // an unreachable directory has no new data to sync
-		}
-		if err := sync(d.path(dirName), info); err != nil {
-			return err
-		}
-		entries, _ := d.fs.ReadDir(d.path(dirName)) // as above
-		for _, e := range entries {
-			if !vfs.IsLink(e) || !strings.HasSuffix(e.Name(), logSuffix) {
-				continue
-			}
-			if info, err := e.Info(); err == nil {
-				if err := sync(d.path(dirName, e.Name()), info); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // removePartitionDir deletes a partition directory. If files in it are symbolic links, their
@@ -176,23 +138,4 @@ func isPartitionFile(name string) bool {
 		strings.HasPrefix(name, marksName) || strings.HasPrefix(name, "next.") ||
 		strings.HasPrefix(name, AbortSumsName) || strings.HasPrefix(name, OwnerName) || strings.HasPrefix(name, ManifestName) ||
 		strings.HasPrefix(name, GivenUpName)
-}
-
-// unsyncedDirs returns the directories of all logs that were not closed cleanly. The files of the
-// others are durable.
-func (d *Dir) unsyncedDirs() (names []string) {
-	d.mu.Lock()
-	for name := range d.mu.partitionDirs {
-		if !d.mu.records[logtable.KeyOf(name)].Clean {
-			names = append(names, name)
-		}
-	}
-	d.mu.Unlock()
-	for _, l := range d.allLogs() {
-		if !l.slot.recordCopy().Clean {
-			names = append(names, l.files.dirName)
-		}
-	}
-	slices.Sort(names)
-	return names
 }

@@ -673,9 +673,7 @@ func (w *world) start(syncsTail bool) error {
 		errs = append(errs, x.Discard())
 	}
 	for _, d := range w.dirs {
-		if syncsTail = syncsTail && !d.TailLost(); syncsTail {
-			errs = append(errs, d.SyncTail())
-		}
+		syncsTail = syncsTail && !d.TailLost()
 		errs = append(errs, d.MarkLossReported(), d.Err())
 	}
 	err := errors.Join(errs...)

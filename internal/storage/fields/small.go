@@ -94,7 +94,7 @@ func (w *walker) table() {
 				w.read(hex64("mount"))
 			}
 			w.padding(start + tableHeaderUsed)
-			w.read(hex32("noteCrc"), flags(4, "oldStarts"), u64("noteStarts"))
+			w.read(hex32("noteCrc"), flags(4, "oldStarts"), u64("noteStarts"), i64("stoppedAt"))
 			w.padding(w.end)
 		})
 	}

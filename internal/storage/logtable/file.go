@@ -1,6 +1,7 @@
 package logtable
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -122,7 +123,8 @@ func (t *Table) WriteHeader(h Header) error {
 	t.mu.header = h
 	t.mu.Unlock()
 	err := t.WithReserve(func() error {
-		_, err := t.File.WriteAt(h.Note.append(h.Encode()), int64(h.Sequence%2)*HeaderSize)
+		b := binary.BigEndian.AppendUint64(h.Note.append(h.Encode()), uint64(h.StoppedAt))
+		_, err := t.File.WriteAt(b, int64(h.Sequence%2)*HeaderSize)
 		return err
 	})
 	if err != nil {

@@ -32,6 +32,7 @@ const (
 	SlotSize     = 2 * CopySize
 	maxBootID    = HeaderUsed - 44
 	tableMountAt = HeaderUsed - 8 // a longer boot ID takes the place of the mount
+	stoppedAt    = HeaderUsed + NoteSize
 
 	flagRunning = 1 // the directory is open, or was not closed cleanly
 	// flagLost means that unsynced records may be lost. Versions without this flag reject the
@@ -166,6 +167,8 @@ type Header struct {
 	BootID      string
 	Mount       uint64 // identifies the mount of the volume; 0: unknown
 	Note        Note
+	// StoppedAt is the change time of the log directory at its last clean stop, in ns; 0: unknown.
+	StoppedAt int64
 }
 
 // Encode returns the header without its note.
@@ -203,6 +206,9 @@ func (h *Header) decode(b []byte) bool {
 	h.BootID = string(b[44 : 44+int(b[43])])
 	if 44+len(h.BootID) <= tableMountAt {
 		h.Mount = binary.BigEndian.Uint64(b[tableMountAt:])
+	}
+	if len(b) >= stoppedAt+8 {
+		h.StoppedAt = int64(binary.BigEndian.Uint64(b[stoppedAt:]))
 	}
 	return true
 }

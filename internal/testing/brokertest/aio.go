@@ -17,7 +17,7 @@ import (
 const forbidFlag = "-forbid-system-call"
 
 var forbiddable = map[string]uint32{
-	"io_setup": unix.SYS_IO_SETUP, "io_submit": unix.SYS_IO_SUBMIT,
+	"io_setup": unix.SYS_IO_SETUP, "io_submit": unix.SYS_IO_SUBMIT, "syncfs": unix.SYS_SYNCFS,
 	"mincore": unix.SYS_MINCORE, "sendfile": unix.SYS_SENDFILE, "fadvise64": unix.SYS_FADVISE64,
 }
 

@@ -1,0 +1,93 @@
+package engine
+
+import (
+	"io/fs"
+
+	"github.com/millrace/millrace/internal/storage/logtable"
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// The table calls records durable, but their files may be only in the page cache, because an operator
+// has restored or moved them. So a start syncs each volume with files of the log directory.
+//
+// Such a sync also waits for the files of other programs, so a start leaves out a volume that is
+// provably unchanged since a clean stop. The proof is the change time of the inodes, which no program
+// can set. The stop stores that of the log directory in the table. If the directory still has exactly
+// that time, it is no copy and has the same entries. A file with no later time was synced by the stop.
+
+// volumeSync is the state of one call of Dir.syncChanged.
+type volumeSync struct {
+	fs        vfs.FS
+	stoppedAt int64           // files with no later change time are durable; -1: unknown
+	synced    map[uint64]bool // by device
+	err       error
+}
+
+// syncAtStart makes the files durable that the start is going to trust.
+func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header) error {
+	self, err := d.fs.Stat(d.o.Path)
+	if err != nil {
+		return err
+	}
+	d.device = vfs.Device(self)
+	if d.how == stopFresh {
+		return nil
+	}
+	err = d.syncChanged(self, entries, h)
+	if err != nil && h.Lost {
+		// The first sync of a volume also reports the write error that the previous process has met.
+		return d.syncChanged(self, entries, h)
+	}
+	if err != nil && d.how == stopCrash {
+		_ = d.table.NoteLost(true) // as in Dir.fail
+	}
+	return err
+}
+
+func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header) error {
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}}
+	// A time in whole seconds comes from a file system that is too coarse for the proof.
+	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
+		s.stoppedAt = h.StoppedAt
+	}
+	// To check a partition directory takes about as long as to write a dirty page.
+	isLarge := len(entries) > syncEach && int64(len(entries)) > vfs.DirtyPages()
+	if s.stoppedAt < 0 || isLarge {
+		s.synced[d.device] = true
+		if err := d.fs.SyncFS(d.o.Path); err != nil || d.device == 0 {
+			return err
+		}
+	}
+	for _, e := range entries {
+		if e.Name() == tableName || e.Name() == cleanName {
+			continue // the stop has written them last, and the start syncs or removes them
+		}
+		info := s.visit(d.path(e.Name()))
+		if info == nil || !info.IsDir() || (isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt) {
+			continue // an unchanged directory has no new links to other volumes
+		}
+		files, _ := d.fs.ReadDir(d.path(e.Name())) // a directory that cannot be read takes only its log offline
+		for _, file := range files {
+			if vfs.IsLink(file) || !s.synced[vfs.Device(info)] {
+				s.visit(d.path(e.Name(), file.Name()))
+			}
+		}
+	}
+	return s.err
+}
+
+// visit syncs the volume of a file or directory that may have changed. It follows links, and returns
+// nil if the path cannot be reached.
+func (s *volumeSync) visit(path string) fs.FileInfo {
+	info, err := s.fs.Stat(path)
+	if err != nil || s.err != nil {
+		return nil
+	}
+	if s.synced[vfs.Device(info)] || vfs.ChangeTime(info) <= s.stoppedAt || (!info.IsDir() && !info.Mode().IsRegular()) {
+		return info
+	}
+	if err := s.fs.SyncFS(path); !isUnreachable(err) {
+		s.synced[vfs.Device(info)], s.err = true, err
+	}
+	return info
+}

@@ -1,0 +1,166 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/millrace/millrace/internal/storage/logtable"
+	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/internal/vfs"
+)
+
+// volumes counts the syncs of two volumes. The files below the path other are on the second one.
+type volumes struct {
+	vfs.FS
+	other string
+	syncs [2]int
+}
+
+func (v *volumes) of(name string) int {
+	resolved, _ := filepath.EvalSymlinks(name)
+	if below, err := filepath.Rel(v.other, resolved); err == nil && filepath.IsLocal(below) {
+		return 1
+	}
+	return 0
+}
+
+func (v *volumes) Stat(name string) (fs.FileInfo, error) {
+	info, err := v.FS.Stat(name)
+	if err == nil && v.of(name) == 1 {
+		info.Sys().(*syscall.Stat_t).Dev++
+	}
+	return info, err
+}
+
+func (v *volumes) SyncFS(name string) error {
+	v.syncs[v.of(name)]++
+	return nil
+}
+
+// runLater runs a script in root, as soon as the coarse clock of the file system has moved.
+func runLater(t *testing.T, root, script string) {
+	t.Helper()
+	now := func() int64 {
+		probe := filepath.Join(root, "probe")
+		must(t, os.WriteFile(probe, []byte{0}, 0o644))
+		info, err := os.Stat(probe)
+		must(t, err)
+		return vfs.ChangeTime(info)
+	}
+	before := now()
+	wait.For(t, "the next tick of the clock", func() bool { return now() > before })
+	c := exec.Command("sh", "-ec", script)
+	c.Dir = root
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
+	const segment = "00000000000000000000.log"
+	const linkPartition = "mv data/t-0 other; ln -s ../other/t-0 data"
+	const linkSegment = "mv data/t-0/" + segment + " other; ln -s ../../other/" + segment + " data/t-0"
+	for name, c := range map[string]struct {
+		earlier, script string
+		want            [2]int
+	}{
+		"untouched":                {"", "", [2]int{0, 0}},
+		"untouched, with a link":   {linkPartition, "", [2]int{0, 0}},
+		"read by a backup":         {"", "cp -a data copy", [2]int{0, 0}},
+		"cp -a":                    {"", "cp -a data copy; rm -r data; cp -a copy data", [2]int{1, 0}},
+		"cp -r":                    {"", "cp -r data copy; rm -r data; cp -r copy data", [2]int{1, 0}},
+		"a partition put back":     {"", "cp -a data/t-0 copy; rm -r data/t-0; cp -a copy data/t-0", [2]int{1, 0}},
+		"a partition overwritten":  {"", "cp -a data/t-0 .; cp -a t-0 data", [2]int{1, 0}},
+		"a file overwritten":       {"", "cp -a data/meta.properties .; cp -a meta.properties data", [2]int{1, 0}},
+		"a linked partition":       {"", linkPartition, [2]int{1, 1}},
+		"a linked segment":         {"", linkSegment, [2]int{1, 1}},
+		"the target of a link":     {linkPartition, "cp -a other/t-0 .; cp -a t-0 other", [2]int{0, 1}},
+		"a link without a target":  {linkPartition, "rm -r other/t-0", [2]int{0, 0}},
+		"a link to a named pipe":   {"", "mkfifo other/pipe; ln -s ../other/pipe data", [2]int{1, 0}},
+		"without its clean marker": {linkPartition, "rm data/" + cleanName, [2]int{1, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root, err := filepath.EvalSymlinks(t.TempDir())
+			must(t, err)
+			disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+			must(t, os.Mkdir(disk.other, 0o755))
+			w := newWorld(t, disk, filepath.Join(root, "data")).open()
+			w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+			w.close()
+			runLater(t, root, c.earlier)
+			w.open().close()
+			runLater(t, root, c.script)
+			for start, want := range [][2]int{c.want, {}} {
+				disk.syncs = [2]int{}
+				w.open()
+				if disk.syncs != want {
+					t.Errorf("start %d has synced the volumes %v times, want %v", start, disk.syncs, want)
+				}
+				_ = w.d.Log("t", testID, 0, Config{}).Ready()
+				w.pump()
+				if w.close(); !exists(w, cleanName) {
+					break // a log is offline
+				}
+			}
+		})
+	}
+}
+
+// A start may sync a large directory without a look at its files, but still finds new links.
+func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
+	root, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	for i := range 2 * syncEach {
+		must(t, os.Mkdir(w.d.path(fmt.Sprint("t-", i)), 0o755))
+	}
+	w.close()
+	runLater(t, root, "mkdir other; touch other/0.log; ln -s ../../other/0.log data/t-99")
+	w.open().kill()
+	if disk.syncs != [2]int{1, 1} {
+		t.Errorf("the start has synced the volumes %v times", disk.syncs)
+	}
+}
+
+func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {
+	w := memWorld(t).open()
+	w.mustAppend(w.d.Log("t", testID, 0, aloneOS), batch(3, 10, w.now), 0)
+	w.kill()
+	if l := w.open().powerOff().recovered(aloneOS); l.LogEnd() != 3 {
+		t.Errorf("the log ends at %d", l.LogEnd())
+	}
+}
+
+// The sync of a volume reports an earlier write error once, whichever process has met it.
+func TestAFailedSyncOfAStartCountsAsALostTail(t *testing.T) {
+	w := memWorld(t).open()
+	w.kill()
+	failures := 0
+	w.mem().SetHook(func(op, _ string) error {
+		if op == "syncfs" && failures > 0 {
+			failures--
+			return syscall.EIO
+		}
+		return nil
+	})
+	failures = 1
+	if _, err := OpenDir(w.options()); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("the start returns %v", err)
+	}
+	table, err := readFile(w.fs, join(w.path, tableName))
+	must(t, err)
+	if h, _, _, _ := logtable.Parse(table); !h.Lost {
+		t.Error("the table does not know of the failed sync")
+	}
+	failures = 1
+	if !w.open().d.TailLost() {
+		t.Error("the next start trusts the page cache")
+	}
+}

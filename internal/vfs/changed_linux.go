@@ -1,0 +1,26 @@
+package vfs
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"syscall"
+)
+
+// ChangeTime returns the last change of a file's inode in ns since 1970, or 0 if it is unknown. Each
+// write, copy and rename sets it to the present, and no program can choose its value.
+func ChangeTime(info fs.FileInfo) int64 {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return st.Ctim.Nano()
+	}
+	return 0
+}
+
+// DirtyPages returns the number of pages that wait for write-back on this machine, or 0 if it is unknown.
+func DirtyPages() (pages int64) {
+	text, _ := os.ReadFile("/proc/vmstat")
+	_, value, _ := strings.Cut(string(text), "\nnr_dirty ")
+	_, _ = fmt.Sscan(value, &pages) // after an error the result is 0
+	return pages
+}
