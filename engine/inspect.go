@@ -40,14 +40,22 @@ type Folder struct {
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
+	// FlushedTo is the end of the log's records in the journal, if Look has got the result of
+	// WithJournal, and otherwise 0. These records were durable, too.
+	FlushedTo int64
+	// HighWatermark is the stored one. For a log without other replicas it covers only durable records.
+	HighWatermark int64
 	// EndedBelow means that all transactions which begin below it have ended below Durable. 0:
 	// unknown.
 	EndedBelow int64
 	// Unclean means that the log was open when its broker crashed, or is open now. Its transaction
 	// indexes may lag behind the batches from Durable on, and the next start completes them.
 	Unclean bool
-	Holes   bool  // the log may have gaps, because it was compacted
-	Err     error // why the partition directory cannot be read, or nil
+	// LostCache means that the page cache may not have survived since the log was open, so any
+	// unsynced part of its files may be missing.
+	LostCache bool
+	Holes     bool  // the log may have gaps, because it was compacted
+	Err       error // why the partition directory cannot be read, or nil
 	// MarksErr is the reason why a file with the marks of the log cannot be read, or nil. LogStart
 	// and Durable may then be too low.
 	MarksErr error
@@ -189,19 +197,20 @@ func listPartitionDir(path string, entries []fs.DirEntry) Folder {
 
 // marks holds the marks of a log directory for its logs. Marks that cannot be read are missing.
 type marks struct {
-	ours    bool  // the table of logs is as new as the logs
-	unclean bool  // the directory has no marker of a clean stop
-	stopped bool  // the last stop was a clean one of Millrace
-	err     error // error of the first file that exists and cannot be read
-	records map[uint64]logtable.Found
-	boot    uint32
-	kafka   kafkaCheckpoints
-	cleaned logstate.OffsetCheckpoint
-	fs      vfs.FS // for the manifests; nil if they do not count
+	ours         bool  // the table of logs is as new as the logs
+	unclean      bool  // the directory has no marker of a clean stop
+	stopped      bool  // the last stop was a clean one of Millrace
+	err          error // error of the first file that exists and cannot be read
+	records      map[uint64]logtable.Found
+	boot         uint32
+	kafka        kafkaCheckpoints
+	cleaned      logstate.OffsetCheckpoint
+	files        vfs.FS
+	hasManifests bool // the manifests count
 }
 
 func readMarks(fsys vfs.FS, path, bootID string) marks {
-	m := marks{boot: logtable.BootTag(bootID)}
+	m := marks{boot: logtable.BootTag(bootID), files: fsys}
 	read := func(name string) []byte {
 		b, err := readFile(fsys, filepath.Join(path, name))
 		if m.err == nil && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EIO) || errors.Is(err, vfs.ErrNoTarget)) {
@@ -224,9 +233,7 @@ func readMarks(fsys vfs.FS, path, bootID string) marks {
 	}
 	h, records, _, known := logtable.Parse(read(tableName))
 	how := howItStopped(false, err == nil, marker, h, known && h.DirectoryID == meta.directoryID)
-	if !wasUsedByOthers(how, h) {
-		m.fs = fsys
-	}
+	m.hasManifests = !wasUsedByOthers(how, h)
 	m.stopped = how == stopClean
 	m.ours, m.records = how == stopClean || how == stopCrash, records
 	entries, _ := fsys.ReadDir(path) // without them the mount differs, or there are no links
@@ -242,10 +249,14 @@ func (m marks) tell(f *Folder) {
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping
 	f.Unclean, f.MarksErr = m.unclean, m.err
+	f.LostCache = m.unclean
+	for j, ok := m.files.(*journaled); ok; j, ok = j.FS.(*journaled) {
+		f.FlushedTo = max(f.FlushedTo, j.ends[f.Path])
+	}
 	if r, ok := m.records[logtable.KeyOf(f.Name)]; ok && m.ours {
 		f.ID = r.ID
 		f.LogStart = r.LogStart
-		f.Durable = r.Durable
+		f.Durable, f.HighWatermark = r.Durable, r.HighWatermark
 		f.Holes = f.Holes || r.HasOffsetGaps
 		if r.Boot != 0 && r.Boot == m.boot { // the page cache still has the written records
 			f.Durable = r.Written
@@ -257,6 +268,7 @@ func (m marks) tell(f *Folder) {
 		// Retention writes the slot before it renames files, but a power cut may lose that write.
 		f.StartIsExact = (m.stopped && r.Clean) || (r.Boot != 0 && r.Boot == m.boot)
 		f.Unclean = !r.Clean || !f.StartIsExact // it may also lose the note that the log was opened
+		f.LostCache = !f.StartIsExact
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]
@@ -264,10 +276,10 @@ func (m marks) tell(f *Folder) {
 
 // tellStart applies the start in the manifest of a log.
 func (m marks) tellStart(f *Folder) {
-	if m.fs == nil {
+	if !m.hasManifests {
 		return
 	}
-	b, _ := readFile(m.fs, filepath.Join(f.Path, ManifestName)) // without the file, the other marks count
+	b, _ := readFile(m.files, filepath.Join(f.Path, ManifestName)) // without the file, the other marks count
 	if listed, ok := manifest.Parse(b); ok {
 		f.LogStart, f.StartIsExact = max(f.LogStart, listed.Start), true
 	}

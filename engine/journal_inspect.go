@@ -33,7 +33,7 @@ func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 	if err != nil {
 		return nil, err
 	}
-	j := &journaled{FS: d.fs, segments: map[string]*journaledSegment{}, dirs: map[string]bool{}, inside: map[string][]string{}}
+	j := &journaled{FS: d.fs, segments: map[string]*journaledSegment{}, dirs: map[string]bool{}, inside: map[string][]string{}, ends: map[string]int64{}}
 	m := readMarks(d.fs, path, "")
 	for _, dirName := range slices.Sorted(maps.Keys(r.Logs)) {
 		x := r.Logs[dirName]
@@ -45,6 +45,7 @@ func WithJournal(fsys vfs.FS, path string) (vfs.FS, error) {
 			j.dirs[d.path(dirName)] = true
 			j.inside[filepath.Clean(path)] = append(j.inside[filepath.Clean(path)], d.path(dirName))
 		}
+		j.ends[d.path(dirName)] = x.Spans[len(x.Spans)-1].To
 		for _, s := range x.Spans {
 			if known && s.To <= f.Durable {
 				continue
@@ -103,6 +104,7 @@ type journaled struct {
 	segments map[string]*journaledSegment // segments by path
 	dirs     map[string]bool              // partition directories that do not exist
 	inside   map[string][]string          // paths of these segments and partition directories, by the parent directory
+	ends     map[string]int64             // end of the last batch in the journal, by the path of the partition directory
 }
 
 // journaledSegment is the content of a segment that differs from its file.

@@ -45,6 +45,7 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 				t.Errorf("partition %d: %d records are acknowledged, but log stat shows %d", partition, want, stored[partition])
 			}
 		}
+		tool.Expect(0, "log verify", "no damage")
 		tool.Expect(1, "log repair --yes", "start the broker once")
 		nodes[0].StartAndAwait()
 		ends := endOffsets(t, nodes)

@@ -3,6 +3,7 @@
 package logcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/storage/inspect"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/quorum"
 )
 
 type (
@@ -45,6 +47,8 @@ type (
 		Allocated int64                 `json:"allocated_bytes"`
 		Classes   map[inspect.Class]int `json:"classes"`
 		Damages   []damageRow           `json:"damages"`
+		// Recoverable has the unsynced writes that a crash has left incomplete. They are not damage.
+		Recoverable []damageRow `json:"recoverable"`
 		// Accepted has the offsets that fillers have taken. They are not damage.
 		Accepted []acceptedRow `json:"accepted_losses"`
 		// Unread: partitions, or parts of them, that could not be read, with the error
@@ -64,7 +68,8 @@ func newVerify() *cobra.Command {
 		Long: `The command checks checksums, records, and the order of offsets and leader epochs. It also compares indexes, producer snapshots,
 the leader-epoch-checkpoint and the end of the log with the batches. LOST are the offsets whose records cannot be read. "none"
 means that millrace log repair can repair the damage without a loss. Space that a broker has allocated after the last batch is
-not damage. After a crash the command checks the journal, too. millrace log dump --all checks the other files of a log directory.
+not damage. After a crash the command checks the journal, too. Incomplete writes that the next start resolves without a loss of
+durable records only get a note. millrace log dump --all checks the other files of a log directory.
 Offsets that were given up, by millrace log repair or millrace cluster accept-loss, are listed as accepted losses. They are not
 damage either.
 
@@ -87,7 +92,8 @@ Classes of damage:
 			return err
 		}
 		document := verifyDocument{Schema: "millrace.log.verify/v1", Partitions: len(list), Classes: map[inspect.Class]int{}, Damages: []damageRow{},
-			Accepted: []acceptedRow{}}
+			Recoverable: []damageRow{}, Accepted: []acceptedRow{}}
+		countHighWatermarks(files, list)
 		results, err := verifyAll(c.Context(), args, list, files)
 		if err != nil {
 			return err
@@ -118,6 +124,10 @@ Classes of damage:
 		if err := document.print(*output); err != nil {
 			return err
 		}
+		if list := document.Recoverable; len(list) > 0 {
+			fmt.Fprintf(os.Stderr, "note: a crash has left %s, such as %s (%s); the next start recovers all durable records there\n",
+				cli.Counted(len(list), "incomplete write"), cli.Printable(shortPath(list[0].File)), list[0].Class)
+		}
 		if len(document.Damages) == 0 {
 			missed.list = document.Unread
 			if missed.partitions == 0 && len(tooLarge.list) > 0 {
@@ -146,6 +156,28 @@ func classHelp() string {
 		fmt.Fprintf(&b, "  %-16s %s\n", class, what[i])
 	}
 	return b.String()
+}
+
+// countHighWatermarks raises FlushedTo to the stored high watermark where a start would report a log
+// that ends below it: after a crash, for a partition without other replicas and with fsync.
+func countHighWatermarks(files vfs.FS, list []engine.Folder) {
+	images := map[string]*meta.Image{} // by log directory
+	for i := range list {
+		f, dir := &list[i], filepath.Dir(list[i].Path)
+		if f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
+			continue
+		}
+		if images[dir] == nil {
+			images[dir] = quorum.Look(files, dir)
+		}
+		t := images[dir].TopicByID(f.ID)
+		if t == nil || cmp.Or(t.Config["millrace.durability"], "fsync") != "fsync" {
+			continue
+		}
+		if p := t.Partition(f.Partition); p != nil && len(p.Replicas) == 1 {
+			f.FlushedTo = f.HighWatermark
+		}
+	}
 }
 
 // verifyAll verifies the partitions in the directories of the arguments.
@@ -196,7 +228,7 @@ func (d *verifyDocument) addDirs(files vfs.FS, args []string, list []engine.Fold
 		partitions[list[i].Path] = true
 	}
 	for _, dir := range logDirectories(args) {
-		if path, lost := lostMetadataLog(dir); lost {
+		if path, lost := lostMetadataLog(dir); lost && !partitions[path] { // the journal may have all of that log
 			d.Classes[inspect.MissingSegment]++
 			d.Damages = append(d.Damages, damageRow{File: path, Class: inspect.MissingSegment, From: new(int64),
 				Detail: "the directory of the metadata log is missing, so the node does not start; restore the node, or empty this log directory"})
@@ -226,6 +258,11 @@ func (d *verifyDocument) add(c *inspect.Checked) {
 	d.Batches += c.Batches
 	d.Bytes += c.Bytes
 	d.Allocated += c.Allocated
+	if !vfs.Locked(filepath.Join(filepath.Dir(c.Folder.Path), ".lock")) {
+		for _, one := range c.TakeCrashRemains() {
+			d.Recoverable = append(d.Recoverable, damageRow{File: one.File, Position: one.Position, Class: one.Class, Detail: one.Detail})
+		}
+	}
 	for class, n := range c.Counts {
 		d.Classes[class] += n
 	}

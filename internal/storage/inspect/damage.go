@@ -64,6 +64,8 @@ type Damage struct {
 	// is unknown.
 	From, To int64
 	Mendable bool // Repair restores the records
+
+	isLeftByCrash bool // see TakeCrashRemains
 }
 
 // Lost reports whether records are lost because of this damage.

@@ -265,6 +265,8 @@ type verifier struct {
 	// incomplete means that some of the log is unknown, so files that depend on all of it are not
 	// compared.
 	incomplete bool
+	// isTruncated means that the next start ends the log at an earlier finding, which a crash has left.
+	isTruncated bool
 
 	replay    engine.Replay
 	snapshots []named         // snapshots that are not compared yet, by offset
@@ -328,6 +330,7 @@ func (v *verifier) last() bool { return v.nextBase == math.MaxInt64 }
 
 // report records a damage. Above maxDamages it only counts.
 func (v *verifier) report(d Damage) {
+	d.isLeftByCrash = v.isLeftByCrash(&d)
 	v.out.Counts[d.Class]++
 	if len(v.out.Damages) < maxDamages {
 		v.out.Damages = append(v.out.Damages, d)
@@ -509,9 +512,9 @@ func (v *verifier) end() {
 	if v.out.noLogFile && len(v.out.Folder.Bases) == 1 {
 		v.report(Damage{File: v.path, Class: MissingSegment, From: v.out.Folder.LogStart, To: durable,
 			Detail: fmt.Sprintf("the partition directory has no log file, but the log was on disk up to offset %d", durable)})
-	} else if v.next < durable && len(v.out.Folder.Bases) > 0 {
-		v.report(Damage{File: v.path, Position: int64(v.lastWhole), Class: LostTail, From: v.next, To: durable,
-			Detail: fmt.Sprintf("the log ends at offset %d, but it was on disk up to %d", v.next, durable)})
+	} else if flushed := max(durable, v.out.Folder.FlushedTo); v.next < flushed && len(v.out.Folder.Bases) > 0 {
+		v.report(Damage{File: v.path, Position: int64(v.lastWhole), Class: LostTail, From: v.next, To: flushed,
+			Detail: fmt.Sprintf("the log ends at offset %d, but it was on disk up to %d", v.next, flushed)})
 	}
 }
 
