@@ -228,6 +228,46 @@ func TestCommandsGoOnWhenAHostVanishes(t *testing.T) {
 	}
 }
 
+// One node keeps responding, but cannot become the coordinator without a quorum.
+func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
+	t.Parallel()
+	for _, protocol := range effort.Pick([]string{"classic"}, []string{"classic", "consumer"}) {
+		t.Run(protocol, func(t *testing.T) {
+			t.Parallel()
+			c := startProxiedCluster(t, 3, 1, "PLAINTEXT", "offsets.topic.num.partitions=1")
+			c.flags = []string{"-b", strings.Join(c.At.Clients, ","), "--timeout", "4s", "--protocol", protocol}
+			c.direct.Succeed("first\n", "produce", "t")
+			idle, counting := c.startPiped("consume t -g idle"), c.startPiped("consume t -g counting -n 2")
+			idle.read(1)
+			counting.read(1)
+			c.direct.Until(0, "group lag idle", "lag 0")
+			// This member blocks on its output, so it has offsets to commit during the outage.
+			c.direct.Must(0, "topic create large -p 1")
+			c.direct.Succeed(kilobyteLines(0, 300), "produce", "large")
+			committing := c.startPiped("consume large -g committing")
+			committing.read(1)
+			coordinator := int(kadm.NewClient(c.Client()).FindGroupCoordinators(t.Context(), "idle")["idle"].NodeID) - 1
+			away := []int{coordinator, (coordinator + 1) % 3}
+			for _, i := range away {
+				c.Nodes[i].Kill()
+			}
+			committing.read(99)
+			counting.wantEnd(t, 5, "has had no coordinator for 4s")
+			c.direct.Run("", "consume", "t", "-g", "late", "-e", "--timeout", "4s") // the outage lasts for another timeout
+			c.Start(away...)
+			for topic, member := range map[string]*pipedCommand{"t": idle, "large": committing} {
+				c.direct.Succeed("later\n", "produce", topic, "--timeout", "1m")
+				for line := member.read(1); line != "later\n" && line != ""; {
+					line = member.read(1)
+				}
+				_ = member.Process.Signal(os.Interrupt) // fails if the member has ended, which wantEnd reports
+				member.read(-1)
+				member.wantEnd(t, 130, "waiting for it")
+			}
+		})
+	}
+}
+
 func TestProduceReplacesAConnectionThatHasStalled(t *testing.T) {
 	t.Parallel()
 	c := startProxiedCluster(t, 1, 1, "PLAINTEXT")

@@ -10,7 +10,6 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -70,7 +69,8 @@ With -e the command stops at the end that each partition had when the command be
 added later, from their start. The exit code is 1 if the topic is deleted, or if records are deleted before they were read.
 
 A slow link or a quota does not end the command. It exits with 5 if no broker responds for --timeout, and it names a leader that it cannot
-reach. With -e it gives up the partitions of that leader after --timeout, reads the others, and exits with 1.
+reach. With -e it gives up the partitions of that leader after --timeout, reads the others, and exits with 1. A member of a group waits for
+its coordinator, with -e or -n only for --timeout.
 
 With -g the command joins a consumer group. The members share the partitions, and each partition continues at the committed offset of the
 group. OFFSET applies only to partitions without one, and the group commits where it starts. Further offsets are committed after the records
@@ -231,7 +231,6 @@ type reading struct {
 
 	flushing   context.Context           // ends when the time for output and commits after a signal is over
 	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
-	toldLoss   sync.Once                 // see coordinatorLost
 	lostAt     atomic.Pointer[time.Time] // time since which the coordinator is lost, or nil
 	leaders    readrange.Leaders
 	wake       atomic.Pointer[context.CancelFunc] // ends the current poll

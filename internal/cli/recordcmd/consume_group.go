@@ -180,50 +180,50 @@ func (r *reading) commitPrinted(offsets client.Partitions[kgo.EpochOffset]) erro
 	return err
 }
 
-// coordinatorLost reports whether a member has lost its coordinator, as in a restart or a failover.
-// The first time it prints a note.
-func (r *reading) coordinatorLost(err error) bool {
-	if !membership.CoordinatorLost(err) || !r.joined.Load() {
-		return false
-	}
-	r.toldLoss.Do(func() { cli.Tell("note: the coordinator of the group cannot be reached; waiting for it") })
-	return true
-}
-
 // handleGroupError returns the failure for an error of a poll that belongs to no partition. It
-// returns nil if the client joins the group again, and the timeout has not passed.
+// returns nil if the client joins the group again.
 func (r *reading) handleGroupError(err error) error {
 	if membership.GroupChanged(err) {
 		return nil
 	}
-	if !r.coordinatorLost(err) {
+	return r.awaitCoordinator(err, time.Now())
+}
+
+// awaitCoordinator returns nil if the command may repeat a request that began at a time, and has
+// failed because the coordinator is lost. A command without an end waits while any broker responds.
+// The others wait for the timeout, and only for a coordinator that they have reached before.
+func (r *reading) awaitCoordinator(err error, began time.Time) error {
+	hasEnd := r.flags.exit || r.flags.count > 0
+	if !membership.CoordinatorLost(err) || (hasEnd && !r.joined.Load()) {
 		return err
 	}
-	if silent := r.checkPulse(); silent != nil {
-		return silent
+	if r.lostAt.CompareAndSwap(nil, &began) {
+		cli.Tell("note: the coordinator of the group cannot be reached; waiting for it (%s)", cli.Printable(cli.Explain(err).Message))
 	}
-	r.lostAt.CompareAndSwap(nil, new(time.Now()))
-	if lostAt := r.lostAt.Load(); lostAt == nil || time.Since(*lostAt) < r.timeout {
-		return nil
+	if lostAt := r.lostAt.Load(); !hasEnd || lostAt == nil || time.Since(*lostAt) < r.timeout {
+		return r.checkPulse()
 	}
 	return cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("group %q has had no coordinator for %s: %v", r.flags.group, r.timeout, err),
 		"millrace cluster health shows the brokers that are down")
 }
 
-// commit commits offsets, and waits for a coordinator that restarts. It also works after the user
-// has interrupted the command.
+// commit commits offsets, and waits for a lost coordinator. It also works after the user has
+// interrupted the command.
 func (r *reading) commit(offsets client.Partitions[kgo.EpochOffset]) error {
-	ctx, cancel := context.WithTimeout(r.flushing, r.timeout)
-	defer cancel()
-	err := membership.Commit(ctx, r.client, offsets)
-	for r.coordinatorLost(err) {
-		if err = clock.Sleep(ctx, 250*time.Millisecond); err != nil {
+	for began := time.Now(); len(offsets) > 0; {
+		ctx, cancel := context.WithTimeout(r.flushing, r.timeout)
+		err := membership.Commit(ctx, r.client, offsets)
+		cancel()
+		if err == nil {
+			r.lostAt.Store(nil)
 			break
 		}
-		err = membership.Commit(ctx, r.client, offsets)
-	}
-	if err != nil {
-		return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
+		if err = r.awaitCoordinator(err, began); err == nil {
+			err = clock.Sleep(r.flushing, 250*time.Millisecond)
+		}
+		if err != nil {
+			return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
+		}
 	}
 	return nil
 }
