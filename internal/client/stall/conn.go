@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -15,22 +17,31 @@ const checkInterval = 250 * time.Millisecond
 // Dial opens a TCP connection whose deadlines limit silence. TLS belongs on top of it, because a
 // TLS connection is unusable after a write has timed out. The connection already has a deadline,
 // which limits the TLS handshake.
+//
+// The DNS lookup is no silence of the broker, so it gets the whole timeout. Each lookup takes 5 s
+// while the first name server is down.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	began := time.Now()
+	var lookup atomic.Int64 // duration of the lookup, or 0 until its end
+	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error {
+		lookup.CompareAndSwap(0, int64(time.Since(began)))
+		return nil
+	}}
 	var tcp net.Conn
 	result := make(chan error, 1)
 	go func() {
 		var err error
-		tcp, err = new(net.Dialer).DialContext(ctx, network, address)
+		tcp, err = dialer.DialContext(ctx, network, address)
 		result <- err
 	}()
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	for began, stalled := time.Now(), false; ; {
+	for stalled := false; ; {
 		select {
 		case <-tick.C:
-			if !stalled && m.isStalled(address, began, m.silence, false) {
+			if took := time.Duration(lookup.Load()); !stalled && m.isStalled(address, began.Add(took), m.silence, took == 0) {
 				stalled = true
 				cancel()
 			}
@@ -40,6 +51,7 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 			} else if err != nil {
 				return nil, err
 			}
+			m.noteLookup(address, time.Duration(lookup.Load()))
 			c := &conn{Conn: tcp, monitor: m, address: address}
 			c.read.setDeadline, c.write.setDeadline = tcp.SetReadDeadline, tcp.SetWriteDeadline
 			_ = c.SetDeadline(time.Now().Add(m.silence)) // fails only for a closed connection

@@ -39,7 +39,7 @@ type Monitor struct {
 	client         *kgo.Client
 	brokers        map[string]*broker // by address
 	addresses      map[int32]string   // by broker id
-	slowestConnect time.Duration      // includes TLS and the login; 0 before the first connection
+	slowestConnect time.Duration      // includes TLS and the login, but no DNS lookup; 0 before the first connection
 	cluster        membership
 }
 
@@ -58,8 +58,9 @@ type Activity struct {
 // broker is the state of one address.
 type broker struct {
 	throttledUntil time.Time
-	transferredAt  time.Time // the last time at which a slow transfer has advanced
-	stalledAt      time.Time // the last time at which a silent connection was given up
+	transferredAt  time.Time     // the last time at which a slow transfer has advanced
+	stalledAt      time.Time     // the last time at which a silent connection was given up
+	lookup         time.Duration // the DNS lookup of the last connection
 	requests       int
 	failures       int // consecutive Produce and Fetch requests that have failed
 	err            error
@@ -173,7 +174,7 @@ func (m *Monitor) OnBrokerConnect(meta kgo.BrokerMetadata, took time.Duration, _
 	defer m.mu.Unlock()
 	b := m.describedLocked(meta)
 	if err == nil {
-		m.slowestConnect = max(m.slowestConnect, took)
+		m.slowestConnect = max(m.slowestConnect, took-b.lookup)
 	} else if !isCancellation(err) {
 		b.fail(err, took)
 	}
@@ -217,6 +218,12 @@ func (b *broker) fail(err error, took time.Duration) {
 		b.failingSince = time.Now().Add(-took)
 	}
 	b.err = err
+}
+
+func (m *Monitor) noteLookup(address string, took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.brokerLocked(address).lookup = took
 }
 
 func (m *Monitor) noteTransfer(address string) {

@@ -1,0 +1,80 @@
+package stall
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// useSlowNameServer resolves each name to 127.0.0.1 after a delay.
+func useSlowNameServer(t *testing.T, delay time.Duration) {
+	system := net.DefaultResolver
+	t.Cleanup(func() { net.DefaultResolver = system })
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		time.AfterFunc(delay, func() { respondToQuery(server) })
+		return client, nil
+	}}
+}
+
+// respondToQuery responds to one DNS query in the framing of TCP.
+func respondToQuery(conn net.Conn) {
+	defer conn.Close()
+	var size uint16
+	_ = binary.Read(conn, binary.BigEndian, &size) // the next check fails, too
+	message := make([]byte, size)
+	if _, err := io.ReadFull(conn, message); err != nil || size == 0 {
+		return
+	}
+	end := 12
+	for message[end] != 0 {
+		end += 1 + int(message[end])
+	}
+	message = message[:end+5] // the header and the question
+	copy(message[2:], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0})
+	if isIPv4 := message[end+2] == 1; isIPv4 {
+		message[7] = 1
+		message = append(message, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1)
+	}
+	_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(message))), message...)) // the dial fails, too
+}
+
+func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
+	const lookup = time.Second
+	useSlowNameServer(t, lookup)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	named := kgo.BrokerMetadata{Host: "broker.test.", Port: int32(listener.Addr().(*net.TCPAddr).Port)}
+	m := NewMonitor(time.Minute, true)
+	m.silence = lookup / 4
+	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
+	began := time.Now()
+	conn, err := m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	took := time.Since(began)
+	m.OnBrokerConnect(named, took, conn, nil)
+	if m.slowestConnect > max(took-lookup, time.Millisecond) {
+		t.Errorf("the lookup delays the failover: the connection has taken %s of %s", m.slowestConnect, took)
+	}
+}
+
+func TestALookupEndsWithTheTimeout(t *testing.T) {
+	useSlowNameServer(t, time.Hour)
+	_, err := NewMonitor(100*time.Millisecond, true).Dial(t.Context(), "tcp", "broker.test.:9092")
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error(err)
+	}
+}
