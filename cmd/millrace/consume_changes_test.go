@@ -309,7 +309,7 @@ func TestMaxLagFailsBeforeTheFirstCommit(t *testing.T) {
 }
 
 // librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
-func TestMaxLagPassesForAMemberThatCommitsElsewhere(t *testing.T) {
+func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	t.Parallel()
 	k := kafkatest.Start(t)
 	k.CreateTopic("t", 3)
@@ -320,27 +320,47 @@ func TestMaxLagPassesForAMemberThatCommitsElsewhere(t *testing.T) {
 	member := clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
 	commands := tool(t, "-b", k.Addr())
 	commands.Until(0, "group describe g", "Stable", " t:0")
-	if err := member.CommitRecords(t.Context(), &kgo.Record{Topic: "t", Offset: 14, LeaderEpoch: -1}); err != nil {
-		t.Fatal(err)
+	produce := func(topic string, at time.Time) *kgo.Record {
+		t.Helper()
+		one, err := member.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Timestamp: at}).First()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return one
 	}
+	commit := func(offset int64) {
+		t.Helper()
+		if err := member.CommitRecords(t.Context(), &kgo.Record{Topic: "t", Offset: offset, LeaderEpoch: -1}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit(19)
+	commands.Must(1, "group lag g --max-lag 5", "no committed offset in t/1") // an old commit proves nothing
+
+	commit(produce("t", time.Now()).Offset)
+	produce("t", time.Now())
 	const note = `note: --max-lag has not judged t:1-2 of group "g"`
 	commands.Must(0, "group lag g --max-lag 5", note)
 	commands.Must(0, "group lag --max-lag 5 -o json", note)
 	commands.Must(0, "group lag g --max-lag 5 --watch --count 1", note)
 	commands.Must(0, "group lag g --max-lag 5 --watch --count 1 -o json", note)
 	commands.Must(0, "group lag g --max-lag 5 --topic t:2", "has not judged t:2 of")
-	commands.Must(3, "group lag g --max-lag 4")
+	commands.Must(3, "group lag g --max-lag 0")
 	for _, line := range []string{"group lag g --max-lag 20", "group lag g"} {
 		if out := commands.Must(0, line); strings.Contains(out, "judged") {
 			t.Errorf("%s prints %s", line, out)
 		}
 	}
 
-	// The commits of one member say nothing about another.
-	if err := member.ProduceSync(t.Context(), &kgo.Record{Topic: "other"}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	// A second member has only a quiet partition.
+	produce("other", modelEpoch)
 	clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("other"), kgo.DisableAutoCommit())
 	commands.Until(0, "group describe g", "Stable", " other:0", " t:0")
-	commands.Must(1, "group lag g --max-lag 0 --topic other", `no committed offset in other/0`)
+	commands.Must(0, "group lag g --max-lag 0 --topic other", "has not judged other:0 of")
+
+	// It ignores a new record, and the later commits of the first member do not hide that.
+	ignored := produce("other", time.Now())
+	commands.Must(1, "group lag g --max-lag 0 --topic other", "no committed offset in other/0")
+	commit(produce("t", ignored.Timestamp.Add(time.Second)).Offset)
+	commands.Must(1, "group lag g --max-lag 0 --topic other", "no committed offset in other/0")
 }

@@ -98,6 +98,7 @@ type lagQuery struct {
 	timer *groupinfo.Timer
 	names []string
 	has   func(topic string, partition int32) bool
+	limit int64 // value of --max-lag
 }
 
 func newLag() *cobra.Command {
@@ -110,9 +111,9 @@ Without GROUP the command prints one line for each group, else one line for each
 lag of a partition is larger than N; that also ends --watch. A partition with the AGE 0 does not count. With --watch and -o json each update is one line.
 
 --max-lag passes only if each lag is known. The exit code is 1 if a partition or a coordinator is offline, or if an assigned partition
-without a committed offset has more than N records. If its member has an offset in another partition, a note names the partition instead,
-because some clients commit only where they have read. The exit code is 6 if ACLs may hide a group, or a topic of a group without members;
-name the groups and use --topic then.`,
+without a committed offset has more than N records. Some clients commit only where they have read, so a note names the partition instead if
+its records are older than its member, and than a record that the group has committed elsewhere. Kafka does not tell the age of a member.
+The exit code is 6 if ACLs may hide a group, or a topic of a group without members; name the groups and use --topic then.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,
@@ -146,10 +147,10 @@ name the groups and use --topic then.`,
 			return err
 		}
 		defer cl.Close()
-		q := lagQuery{cl, groupinfo.NewTimer(cl), names, chosen.Has}
+		q := lagQuery{cl, groupinfo.NewTimer(cl), names, chosen.Has, *limit}
 		defer q.timer.Close()
 		if *watching {
-			return q.watch(c.Context(), watch, *output, chosen, *limit)
+			return q.watch(c.Context(), watch, *output, chosen)
 		}
 		document, gaps, err := q.ask(c.Context(), noteNoTimes)
 		if err != nil {
@@ -158,11 +159,11 @@ name the groups and use --topic then.`,
 		if err := document.print(os.Stdout, *output, len(names) > 0); err != nil {
 			return err
 		}
-		fmt.Fprint(os.Stderr, document.unjudged(*limit))
+		fmt.Fprint(os.Stderr, document.unjudged())
 		if err := cmp.Or(document.exceeds(*limit), gaps); err != nil {
 			return err
 		}
-		return q.unseen(c.Context(), document, chosen, *limit)
+		return q.unseen(c.Context(), document, chosen)
 	}
 	return c
 }
@@ -175,6 +176,9 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 		return d, nil, err
 	}
 	for i := range groups {
+		groupinfo.MarkQuiet(ctx, q.cl, &groups[i], func(p groupinfo.PartitionLag) bool {
+			return q.limit >= 0 && *p.End-*p.Start > q.limit && q.has(p.Topic, p.Partition)
+		})
 		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
 	}
 	noTimes(q.timer.Add(ctx, groups))
@@ -188,7 +192,7 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 }
 
 // watch goes on after errors, except after one at its start, such as a wrong name.
-func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chosen client.Selection, limit int64) error {
+func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chosen client.Selection) error {
 	begun := false
 	return w.Run(ctx, output == "table", func(ctx context.Context, _ int) (f cli.Frame, _ error) {
 		var noTimes error
@@ -197,7 +201,7 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 			return f, err
 		}
 		if err == nil && gaps == nil {
-			gaps = q.unseen(ctx, d, chosen, limit)
+			gaps = q.unseen(ctx, d, chosen)
 		}
 		begun = true
 		d.At = time.Now()
@@ -206,13 +210,13 @@ func (q *lagQuery) watch(ctx context.Context, w *cli.Watch, output string, chose
 		case err != nil:
 		case output == "json":
 			f.Document = d
-			fmt.Fprint(os.Stderr, d.unjudged(limit))
+			fmt.Fprint(os.Stderr, d.unjudged())
 		default:
 			var b strings.Builder
 			_ = d.print(&b, output, len(q.names) > 0) // a builder returns no error
-			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String() + d.unjudged(limit)
+			f.Text = d.At.Format(time.TimeOnly) + "\n" + b.String() + d.unjudged()
 		}
-		return f, d.exceeds(limit)
+		return f, d.exceeds(q.limit)
 	})
 }
 

@@ -12,17 +12,17 @@ import (
 )
 
 // unseen returns an error if a lag that the document lacks could be above the limit of --max-lag.
-func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Selection, limit int64) error {
-	if limit < 0 {
+func (q *lagQuery) unseen(ctx context.Context, d lagDocument, chosen client.Selection) error {
+	if q.limit < 0 {
 		return nil
 	}
-	return cli.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", limit),
-		d.unknownLags(limit), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx), q.cl.OutdatedGap(ctx))
+	return cli.NoVerdict(fmt.Sprintf("it is unknown whether each lag is within %d", q.limit),
+		d.unknownLags(q.limit), q.hiddenOffsets(ctx, d, chosen), q.unlistedGroups(ctx), q.cl.OutdatedGap(ctx))
 }
 
 // unknownLags returns a gap if a partition of a group has not told its end. It also returns one for
 // an assigned partition without a committed offset that has more records than the limit: its member
-// may have started at the end, or may be stuck at the start, unless it commits elsewhere.
+// may have started at the end, or may be stuck at the start, unless the partition is quiet.
 func (d lagDocument) unknownLags(limit int64) error {
 	for _, g := range d.Groups {
 		for _, p := range g.Partitions {
@@ -32,7 +32,7 @@ func (d lagDocument) unknownLags(limit int64) error {
 			case p.End == nil:
 				return cli.NewFailure(cli.ExitFailed, "incomplete", fmt.Sprintf("%s: %s", name, p.Note),
 					"millrace cluster health shows the problems of brokers and partitions")
-			case *p.End-*p.Start > limit && !p.MemberHasCommit:
+			case *p.End-*p.Start > limit && !p.Quiet:
 				return cli.NewFailure(cli.ExitFailed, "incomplete",
 					fmt.Sprintf("group %q has no committed offset in %s, which has %s", g.Name, name, cli.Counted(int(*p.End-*p.Start), "record")),
 					"its member may be stuck before its first commit; millrace group describe shows the member")
@@ -42,10 +42,10 @@ func (d lagDocument) unknownLags(limit int64) error {
 	return nil
 }
 
-// unjudged returns a line for each group that unknownLags lets pass because of commits elsewhere.
-func (d lagDocument) unjudged(limit int64) (notes string) {
+// unjudged returns a line for each group that unknownLags lets pass because of quiet partitions.
+func (d lagDocument) unjudged() (notes string) {
 	for _, g := range d.Groups {
-		notes += groupinfo.UnjudgedNote(g.Name, g.Partitions, limit)
+		notes += groupinfo.QuietNote(g.Name, g.Partitions)
 	}
 	return notes
 }

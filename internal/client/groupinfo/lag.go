@@ -29,10 +29,7 @@ type PartitionLag struct {
 	Member    string `json:"-"`
 	Deleted   bool   `json:"-"` // the partition does not exist any more
 	readers   int    // members with the partition; only a share group has several
-
-	// MemberHasCommit means that a member with this partition has a committed offset in any of its
-	// partitions, so it is not stuck before its first commit.
-	MemberHasCommit bool `json:"-"`
+	Quiet     bool   `json:"-"` // it has no committed offset, and no record has arrived since its member began; set by MarkQuiet
 }
 
 // Lags returns groups with the lag of each partition that has a committed offset or a member.
@@ -126,19 +123,6 @@ func partitionLags(members []Member, committed kadm.OffsetResponses, all client.
 			p.Committed, p.Metadata = &o.At, o.Metadata
 		}
 	})
-	for _, m := range members {
-		var own []*PartitionLag
-		for _, t := range m.Assignment {
-			for _, partition := range t.Partitions {
-				own = append(own, at(t.Topic, partition))
-			}
-		}
-		if slices.ContainsFunc(own, func(p *PartitionLag) bool { return p.Committed != nil }) {
-			for _, p := range own {
-				p.MemberHasCommit = true
-			}
-		}
-	}
 	sorted := []PartitionLag{}
 	for topic, ofTopic := range lags {
 		for partition, p := range ofTopic {
@@ -196,25 +180,4 @@ func SumLag(partitions []PartitionLag) (sum, furthest *int64) {
 // Timer.Add finds those. Kafka does not tell them, so there the result is that of SumLag.
 func SumUnread(partitions []PartitionLag) (sum, furthest *int64) {
 	return SumLag(slices.DeleteFunc(slices.Clone(partitions), func(p PartitionLag) bool { return p.AgeMs != nil && *p.AgeMs == 0 }))
-}
-
-// UnjudgedNote returns a line with the partitions that have no committed offset and more records
-// than limit, although their members commit, or "". librdkafka commits only where it has read, so
-// these may be quiet partitions with old records. A negative limit means none.
-func UnjudgedNote(group string, partitions []PartitionLag, limit int64) string {
-	var set kadm.TopicsSet
-	for _, p := range partitions {
-		if limit >= 0 && p.MemberHasCommit && p.Lag == nil && p.End != nil && *p.End-*p.Start > limit {
-			set.Add(p.Topic, p.Partition)
-		}
-	}
-	var topics []string
-	for _, t := range client.PartitionsByTopic(set) {
-		topics = append(topics, text.Printable(t.Topic)+":"+text.Ranges(t.Partitions))
-	}
-	if len(topics) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: their members have committed offsets only in other partitions\n",
-		strings.Join(topics, " "), group)
 }
