@@ -57,7 +57,13 @@ func (s *Shard) endWithNextEpoch(now int64, t *transaction, r *EndRequest) Produ
 	case r.ProducerID != t.producerID && !replaced:
 		code = wire.InvalidProducerIDMapping
 	case (raised || replaced) && t.endedWithEpoch():
-		if t.state != complete(r.Commit) { // else the response was lost, and the client gets it again
+		switch {
+		case t.state == complete(r.Commit): // the response was lost, and the client gets it again
+		case r.Commit:
+			// The coordinator has aborted the transaction, as after its timeout. Kafka Streams recovers from
+			// this code, while INVALID_TXN_STATE would end its thread (KAFKA-20785).
+			code = wire.ProducerFenced
+		default:
 			code = wire.InvalidTxnState
 		}
 	case r.ProducerEpoch != t.producerEpoch:

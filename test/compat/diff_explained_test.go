@@ -83,6 +83,8 @@ func explanations() explanationTable {
 			why: "A Metadata request may name some topics by id and others by name. Kafka then ignores the names."},
 		{in: "lists", at: `.*\["lists\.stable"\(2\)\]`, other: none,
 			why: "A group that is named twice in one DescribeGroups request is described once, so that a small request cannot cause a large response."},
+		{in: "txn-(end|late|fenced)", at: `.*EndTxn v5.*ErrorCode`, kafka: "48", other: "90",
+			why: "A commit that arrives after the timeout of its transaction gets PRODUCER_FENCED, as in later releases (KAFKA-20785). Kafka 4.4.0 responds with INVALID_TXN_STATE, which ends a thread of Kafka Streams."},
 		{in: "txn-read", at: `.*\.AbortedTransactions\[.*`, other: none,
 			why: "A fetch of committed records lists the aborted transactions of the records in the response. Kafka may list later ones, too."},
 		{in: "fetch", at: `.*the same partition twice: .*`,
