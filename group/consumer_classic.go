@@ -69,6 +69,7 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 	if !s.admitsGrowth(c.id, bytes) {
 		return noMemory
 	}
+	wasStable := c.state == Stable
 	c.endClassic()
 	for _, m := range c.members {
 		m.respondToJoin(refusedJoin(m.id, wire.RebalanceInProgress))
@@ -83,7 +84,31 @@ func (s *Shard) upgrade(now int64, c *classicGroup) Refusal {
 		g.writeProgress(g.members[x.id], &progress{epoch: c.generation, previousEpoch: c.generation, assigned: x.owned})
 		g.prolong(now, g.members[x.id])
 	}
+	if wasStable && g.hasCompleteAssignment() {
+		// The assignor need not run, so a static member changes its protocol without a rebalance.
+		g.writeEpoch(epoch, g.fingerprint()+g.memberHash)
+	}
 	return Refusal{}
+}
+
+// hasCompleteAssignment reports whether each subscribed partition has exactly one owner, and no
+// member has any other. A client has computed the assignment of a classic group, and may have
+// missed a new partition or subscription.
+func (g *consumerGroup) hasCompleteAssignment() bool {
+	im, partitions := g.shard.image(), 0
+	for name := range g.wanted {
+		if t := im.TopicByName(name); t != nil {
+			partitions += len(t.Partitions)
+		}
+	}
+	for _, m := range g.order {
+		for _, x := range m.assigned {
+			if t := im.TopicByID(topicID(x.set)); t == nil || t.Partition(x.partition) == nil || !m.data.topics.has(t.Name) {
+				return false
+			}
+		}
+	}
+	return len(g.holders) == partitions && g.held == partitions
 }
 
 func (g *consumerGroup) departed(now int64) { g.downgrade(now, nil, true) }
