@@ -71,7 +71,9 @@ func (h *brokerHalf) runBackgroundTasks() {
 		}
 		if now := recorder.Now(); now >= nextSample.Load() {
 			nextSample.Store(math.MaxInt64)
-			h.reporter.Go(func(ctx context.Context) { nextSample.Store(now + int64(h.lags.sample(ctx)-time.Second/2)) })
+			h.reporter.Go(func(ctx context.Context) {
+				nextSample.Store(now + int64(h.lags.sample(ctx, h.onLagSample)-time.Second/2))
+			})
 		}
 		if alone {
 			h.registration.Look() // in a cluster the heartbeats do that

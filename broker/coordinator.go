@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
 	"github.com/millrace/millrace/internal/node/churn"
+	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -36,6 +37,10 @@ func (h *brokerHalf) newGroups() *coord.Groups {
 func (h *brokerHalf) onGroupEvent(e group.Event) {
 	h.churn.Observe(e)
 	h.events.Add(e)
+}
+
+func (h *brokerHalf) onLagSample(groups []observe.Group) {
+	h.churn.Sample(groups, h.image(), h.reporter.SetAges)
 }
 
 func (h *brokerHalf) groupOptions() coord.GroupOptions {

@@ -17,12 +17,14 @@ const (
 	offsetsPerSample = 5000
 )
 
-// sample adds a sample to the history of all groups, and returns the time until the next one.
-func (gl *groupLags) sample(ctx context.Context) time.Duration {
+// sample adds a sample to the history of all groups, and returns the time until the next one. It
+// also passes the groups to sampled.
+func (gl *groupLags) sample(ctx context.Context, sampled func([]observe.Group)) time.Duration {
 	if len(gl.groups.Running()) == 0 {
 		return observe.SampleEvery
 	}
 	list, groups := gl.withRates(ctx, nil, true, reportedOffsets, 0)
+	sampled(groups)
 	offsets := 0
 	for _, g := range groups {
 		for _, t := range g.Topics {

@@ -24,26 +24,43 @@ type (
 	Sender = events.Sender
 	// EventClient is the type of Sender.Client.
 	EventClient = events.Client
+	// LastMember is the type of Event.LastMember.
+	LastMember = events.LastMember
 )
 
 // actor is a member as events name it.
 type actor struct {
 	client events.Client
 	member string
+	// The other fields are only set for a member of the group.
+	rebalanceTimeoutMs int32
+	silentSessionMs    int64 // its session timeout if it sends no leave request when it is closed, else 0
 }
 
 // actorOf prefers the client that this coordinator has seen, which may be nil. The record of a
 // member has no principal, and that of a classic static member keeps its first client.
 func actorOf(seen *events.Client, clientID, clientHost, member string) actor {
 	if seen != nil {
-		return actor{*seen, member}
+		return actor{client: *seen, member: member}
 	}
-	return actor{events.Client{ClientID: clientID, Host: strings.TrimPrefix(clientHost, "/")}, member}
+	return actor{client: events.Client{ClientID: clientID, Host: strings.TrimPrefix(clientHost, "/")}, member: member}
 }
 
-func (m *member) actor() actor { return actorOf(m.client, m.clientID, m.clientHost, m.id) }
+func (m *member) actor() actor {
+	const streamsAssignor = "stream"
+	a := actorOf(m.client, m.clientID, m.clientHost, m.id)
+	a.rebalanceTimeoutMs = m.rebalanceTimeoutMs
+	if m.instance.Valid || m.group.protocol.Value == streamsAssignor {
+		a.silentSessionMs = int64(m.sessionTimeoutMs)
+	}
+	return a
+}
 
-func (m *epochMember[D]) actor() actor { return actorOf(m.client, m.clientID, m.clientHost, m.id) }
+func (m *epochMember[D]) actor() actor {
+	a := actorOf(m.client, m.clientID, m.clientHost, m.id)
+	a.rebalanceTimeoutMs = m.rebalanceTimeoutMs
+	return a
+}
 
 // sender returns the client of the present request.
 func (s *Shard) sender() actor { return actorOf(s.options.Sender().Client, "", "", "") }
@@ -54,6 +71,10 @@ func (s *Shard) note(groupID string, who actor, e Event) {
 	e.Member = who.member
 	if g := s.groups[groupID]; g != nil {
 		e.GroupType, e.GroupSize = g.membership.kind().String(), g.membership.count()
+		if e.GroupSize == 1 && (e.Kind == events.Left || e.Kind == events.SessionExpired) {
+			e.LastMember = &events.LastMember{Topics: g.someTopics(who.member), PollInterval: time.Duration(who.rebalanceTimeoutMs) * time.Millisecond,
+				SilentSession: time.Duration(who.silentSessionMs) * time.Millisecond}
+		}
 	}
 	s.options.OnEvent(e)
 }
@@ -379,7 +400,10 @@ const (
 // noteExpiry notes why a member is about to be removed. The timer that has fired is no longer
 // planned.
 func (g *epochGroup[D]) noteExpiry(m *epochMember[D]) {
-	e := timedOutEvent(revokeStep, int64(m.rebalanceTimeoutMs))
+	who, e := m.actor(), timedOutEvent(revokeStep, int64(m.rebalanceTimeoutMs))
+	if m.instance.Valid || g.kind() == Streams {
+		who.silentSessionMs = g.sessionMs(m)
+	}
 	switch {
 	case !m.session.Planned():
 		e = sessionExpiredEvent(g.sessionMs(m))
@@ -387,9 +411,9 @@ func (g *epochGroup[D]) noteExpiry(m *epochMember[D]) {
 		e = timedOutEvent("rejoin and fetch its assignment", int64(m.rebalanceTimeoutMs))
 	}
 	if g.watch.running && !g.atTarget(m) {
-		g.watch.awaited, g.watch.step = m.actor(), "respond"
+		g.watch.awaited, g.watch.step = who, "respond"
 	}
-	g.noteCause(m.actor(), e)
+	g.noteCause(who, e)
 }
 
 // senderHash returns committed.committer for the present request. It allocates nothing.

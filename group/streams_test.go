@@ -62,7 +62,12 @@ func (a *application) failOver(log []Record) {
 func TestStreamsGroupsHaveEvents(t *testing.T) {
 	a := newApplication(t, 2, StreamsSettings{})
 	var got []string
-	a.shard.options.OnEvent = func(e Event) { got = append(got, string(e.Kind)+" "+e.Name()) }
+	a.shard.options.OnEvent = func(e Event) {
+		got = append(got, string(e.Kind)+" "+e.Name())
+		if e.Kind == "session-expired" && (e.LastMember == nil || e.LastMember.SilentSession == 0) {
+			t.Errorf("the expiry of a thread counts as a crash: %+v", e.LastMember)
+		}
+	}
 	a.beat("a", "active [0 1] standby []")
 	a.shard.Advance(a.now + 60_000)
 	if want := "joined c on h, rebalanced c on h, session-expired c on h"; strings.Join(got, ", ") != want {

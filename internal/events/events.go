@@ -60,6 +60,17 @@ type Event struct {
 	// member that is departing.
 	GroupType string `json:"-"`
 	GroupSize int    `json:"-"`
+	// LastMember is set if the last member of the group leaves, or its session expires.
+	LastMember *LastMember `json:"-"`
+}
+
+// LastMember has the facts that tell the end of a scheduled job from the failure of a consumer.
+type LastMember struct {
+	Topics       []string      // some of the subscribed topics
+	PollInterval time.Duration // the rebalance timeout, which clients set to max.poll.interval.ms
+	// SilentSession is the session timeout of a member that ends by its expiry also when it is closed in
+	// good order, as static members and Kafka Streams do. It is 0 for any other.
+	SilentSession time.Duration
 }
 
 // Object is what an event is about. An event about the offsets of a group has a group and a topic.

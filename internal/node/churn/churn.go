@@ -9,6 +9,9 @@
 //
 // Members can also start rebalances without departing. Cooperative assignors do so after each change of
 // the membership, so these rejoins count only while the members stay the same.
+//
+// Each run of a scheduled job ends a round, too. So a pause without members begins the count again, unless
+// the group is stuck (progress.go).
 package churn
 
 import (
@@ -64,9 +67,11 @@ type history struct {
 	// resubscribed means that the running rebalance was counted already. Each member reports the same
 	// change of a subscription.
 	resubscribed bool
-	// emptiedAt is the time at which the last member has left in good order, if isEmptied.
+	// emptiedAt is the time at which the last member has stopped in good order, if isEmptied.
 	isEmptied bool
 	emptiedAt time.Duration
+	joinedAt  time.Duration // time of the latest join
+	progress
 }
 
 // A series has the times of the latest incidents, the oldest first, and the event of the last one.
@@ -110,13 +115,20 @@ func (w *Watch) Observe(e events.Event) {
 }
 
 func (w *Watch) changeMembersLocked(h *history, now time.Duration, e *events.Event) {
-	if h.isEmptied && now-h.emptiedAt >= jobPause {
+	if h.isEmptied && now-h.emptiedAt >= jobPause && !h.isStuck {
 		h.rounds = series{}
 	}
 	// A consumer that misses its poll timeout leaves, too. Java gives that reason, and the others are
-	// recognised by their early return.
-	h.isEmptied = e.Kind == events.Left && e.GroupSize == 1 && !observe.MissedPoll(e)
+	// recognised by their early return, or because the group is stuck.
+	last := e.LastMember
+	h.isEmptied = last != nil && (e.Kind == events.Left || last.SilentSession > 0) && !observe.MissedPoll(e)
 	h.emptiedAt = now
+	if h.isEmptied {
+		h.ended = &run{topics: last.Topics, isLong: now-h.joinedAt >= last.PollInterval}
+		if e.Kind == events.SessionExpired {
+			h.emptiedAt -= last.SilentSession
+		}
+	}
 	h.rejoins = series{}
 
 	departed := e.Member
@@ -128,6 +140,7 @@ func (w *Watch) changeMembersLocked(h *history, now time.Duration, e *events.Eve
 		w.clearNewcomersLocked(h)
 	}
 	if e.Kind == events.Joined || e.Kind == events.Replaced {
+		h.joinedAt = now
 		w.addNewcomerLocked(h, e.Member)
 		w.addNewcomerLocked(h, departed)
 	}
@@ -231,7 +244,7 @@ func (w *Watch) Rebalancing() (groups []observe.RebalancingGroup) {
 	for _, h := range w.groups {
 		s := &h.rounds
 		switch {
-		case h.isEmptied:
+		case h.isEmptied && !h.isStuck:
 			continue
 		case s.continues(now, rounds, roundsWindow):
 		case h.rejoins.continues(now, rejoins, rejoinsWindow):

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/events"
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/meta"
+	"github.com/millrace/millrace/wire"
 )
 
 // stage sends the events of the group g, whose members all have the same client ID and host.
@@ -14,6 +17,7 @@ type stage struct {
 	now     time.Duration
 	members []string // the oldest first
 	joins   int
+	last    events.LastMember
 	warned  bool // the group was reported after some event
 }
 
@@ -26,6 +30,9 @@ func newStage(members int) *stage {
 
 func (s *stage) send(e events.Event) {
 	e.Group, e.GroupSize = "g", len(s.members)
+	if e.GroupSize == 1 && (e.Kind == events.Left || e.Kind == events.SessionExpired) {
+		e.LastMember = new(s.last)
+	}
 	s.Observe(e)
 	s.warned = s.warned || s.Rebalancing() != nil
 }
@@ -106,6 +113,70 @@ func TestWhichGroupsKeepRebalancing(t *testing.T) {
 		test.play(s)
 		if s.warned != test.warns {
 			t.Errorf("%s: warned is %t", name, s.warned)
+		}
+	}
+}
+
+// Each group has one member at a time, which stays for 20 s and is away for a minute.
+func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
+	im, err := meta.Empty().Apply([]meta.Record{meta.TopicRecord{Name: "t", ID: wire.UUID{1}},
+		meta.PartitionRecord{TopicID: wire.UUID{1}, Partition: meta.Partition{Replicas: []int32{1}, ISR: []int32{1}, Leader: 1}}}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, test := range map[string]struct {
+		topic      string // the topic of the committed offset; the member reads t
+		moves, lag int64
+		onlyMarker bool
+		expires    bool
+		silent     time.Duration
+		isLong     bool // the member stays for longer than its poll interval
+		warns      bool
+	}{
+		"records wait without a commit":  {isLong: true, warns: true},
+		"a job starts at the end":        {},
+		"a long job is at its end":       {topic: "t", isLong: true},
+		"records wait":                   {topic: "t", lag: 9, warns: true},
+		"a job commits":                  {topic: "t", lag: 9, moves: 1},
+		"a job finds nothing":            {topic: "t"},
+		"a job finds only a marker":      {topic: "t", lag: 1, onlyMarker: true},
+		"a job has given up a topic":     {topic: "former", lag: 9},
+		"a static job expires":           {topic: "t", lag: 9, moves: 1, expires: true, silent: 45 * time.Second},
+		"a stuck static member expires":  {topic: "t", lag: 9, expires: true, silent: 45 * time.Second, warns: true},
+		"a member crashes after commits": {topic: "t", moves: 1, expires: true, warns: true},
+	} {
+		s := newStage(0)
+		s.last = events.LastMember{Topics: []string{"t"}, PollInterval: time.Minute, SilentSession: test.silent}
+		if test.isLong {
+			s.last.PollInterval = 10 * time.Second
+		}
+		at := observe.Committed{Offset: 5, Lag: test.lag}
+		sample := func() {
+			g := observe.Group{Name: "g", Topics: []observe.GroupTopic{{Topic: test.topic, Partitions: []observe.Committed{at}}}}
+			s.Sample([]observe.Group{g}, im, func(groups []observe.Group) {
+				if p := groups[0].Topics[0].Partitions; len(p) > 0 && p[0].Lag > 0 && !test.onlyMarker {
+					p[0].Age = time.Hour
+				}
+			})
+		}
+		for range 4 {
+			s.join()
+			sample()
+			at.Offset += test.moves
+			s.now += 20 * time.Second
+			away := time.Minute
+			if test.expires {
+				s.now += 45 * time.Second
+				away -= 45 * time.Second
+				s.oldestDeparts(events.SessionExpired)
+			} else {
+				s.oldestDeparts(events.Left)
+			}
+			sample()
+			s.now += away
+		}
+		if warns := s.Rebalancing() != nil; warns != test.warns || s.warned != test.warns {
+			t.Errorf("%s: warns is %t, and %t after some event", name, warns, s.warned)
 		}
 	}
 }

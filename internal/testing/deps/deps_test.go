@@ -107,7 +107,7 @@ var packages = []rule{
 	{5, "internal/node/login", "engine meta netio internal/security/delegation internal/peer internal/security/join"},
 	{5, "internal/node/clusterlink/source", "internal/node/clusterlink/diff internal/node/linkapi meta"},
 	{5, "internal/node/clusterlink/diff", "internal/node/linkapi internal/schemas internal/security/acl meta"},
-	{5, "internal/node/churn", "internal/node/observe"},
+	{5, "internal/node/churn", "internal/node/observe meta"},
 	{5, "internal/node/oldclients", "internal/node/observe"},
 	{5, "internal/node/fetchsession", "replica"},
 	{5, "internal/node/logdirs", "quorum engine meta"},

@@ -1,0 +1,96 @@
+package churn
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/meta"
+)
+
+// progress tells a scheduled job from a lone consumer that exceeds its poll interval with each record.
+// Both leave without a reason and return much later, but a job commits what it finds. A run is the time
+// until a group loses its last member.
+type progress struct {
+	isStuck bool // the last judged run has moved no offset, although records wait
+	// offsets is a sum over the committed offsets after that run, or at the first sample. It is 0 before.
+	offsets int64
+	ended   *run // the run that the next sample judges, or nil
+}
+
+type run struct {
+	topics []string // some of the subscribed topics; nil if they are unknown
+	// isLong means that the member has stayed long enough to exceed its poll interval. Only then do records
+	// wait in partitions without a commit, because a job that starts at the end ignores the old ones.
+	isLong bool
+}
+
+// Sample takes the lags of the groups, and judges the runs that have ended since the last call. setAges
+// sets the ages of the oldest unread records, which tell them from transaction markers. It may block.
+func (w *Watch) Sample(groups []observe.Group, im *meta.Image, setAges func([]observe.Group)) {
+	var unmoved []observe.Group
+	for _, g := range groups {
+		if r := w.takeUnmovedRun(g); r != nil {
+			unmoved = append(unmoved, r.nextOffsets(g, im))
+		}
+	}
+	if unmoved == nil {
+		return
+	}
+	setAges(unmoved)
+	hasRecord := func(t observe.GroupTopic) bool {
+		return slices.ContainsFunc(t.Partitions, func(p observe.Committed) bool { return p.Age > 0 })
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, g := range unmoved {
+		if h := w.groups[g.Name]; h != nil {
+			h.isStuck = slices.ContainsFunc(g.Topics, hasRecord)
+		}
+	}
+}
+
+// takeUnmovedRun returns the run that has ended since the last sample, unless it has moved an offset.
+func (w *Watch) takeUnmovedRun(g observe.Group) *run {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	h := w.groups[g.Name]
+	if h == nil || (h.offsets != 0 && h.ended == nil) {
+		return nil
+	}
+	before, ended := h.offsets, h.ended
+	h.offsets, h.ended = 1, nil
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			h.offsets += p.Offset
+		}
+	}
+	if h.offsets != before {
+		h.isStuck = false
+		return nil
+	}
+	return ended
+}
+
+// nextOffsets returns a copy of a group with the offsets at which the run should have read.
+func (r *run) nextOffsets(g observe.Group, im *meta.Image) observe.Group {
+	next := observe.Group{Name: g.Name}
+	committed := map[observe.Record]bool{}
+	for _, t := range g.Topics {
+		if r.topics == nil || slices.Contains(r.topics, t.Topic) {
+			next.Topics = append(next.Topics, observe.GroupTopic{Topic: t.Topic, Partitions: slices.Clone(t.Partitions)})
+			for _, p := range t.Partitions {
+				committed[observe.Record{Topic: t.Topic, Partition: p.Partition}] = true
+			}
+		}
+	}
+	for _, name := range r.topics {
+		t, starts := im.TopicByName(name), observe.GroupTopic{Topic: name}
+		for i := int32(0); r.isLong && t != nil && t.Partition(i) != nil; i++ {
+			if !committed[observe.Record{Topic: name, Partition: i}] {
+				starts.Partitions = append(starts.Partitions, observe.Committed{Partition: i, Lag: 1})
+			}
+		}
+		next.Topics = append(next.Topics, starts)
+	}
+	return next
+}
