@@ -199,7 +199,8 @@ func TestPreparedBatchesHaveEveryLine(t *testing.T) {
 }
 
 func TestPreparedBatchesKeepTheDistributionOfKeys(t *testing.T) {
-	const keys, partitions, sent = 20, 7, 100_000
+	const keys, partitions = 20, 7
+	const sent = 100_000
 	s := Spec{Codec: "snappy", Size: "20", Keys: "zipf:20:1", Producers: 2, BatchRecords: 10, Rate: 100 * sent, Duration: 10 * time.Millisecond}
 	_, logs := sendPrepared(t, s, partitions)
 	counts, total := map[string]float64{}, 0.0

@@ -38,7 +38,8 @@ func TestSnappyDecoderAgreesWithTheLibrary(t *testing.T) {
 			switch kind := r.IntN(5); {
 			case raw == 0 || kind == 0:
 				length = 1 + r.IntN(100)
-				if following := 1 + r.IntN(4); length > 60 || r.IntN(8) == 0 {
+				following := 1 + r.IntN(4)
+				if length > 60 || r.IntN(8) == 0 {
 					body = append(append(body, byte(59+following)<<2, byte(length-1)), make([]byte, following-1)...)
 				} else {
 					body = append(body, byte(length-1)<<2)
