@@ -40,6 +40,9 @@ func (l *Log) adoptReturnedFiles() error {
 		for _, r := range missing {
 			l.files.forgetDamage(r.From, r.To, damagelist.Missing)
 		}
+		if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil { // the marks call the returned files durable
+			return l.files.dir.fail(err)
+		}
 		return nil
 	})
 }

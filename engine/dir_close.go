@@ -124,7 +124,9 @@ func (d *Dir) markClean() error {
 		return err
 	}
 	h.Running = false
-	if info, err := d.fs.Stat(d.o.Path); err == nil {
+	// An operator may have put back files that a log lacks, and this stop has not synced those.
+	mayGetFiles := func(l *Log) bool { return l.Damaged() || len(Losses(l)) > 0 }
+	if info, err := d.fs.Stat(d.o.Path); err == nil && !slices.ContainsFunc(d.allLogs(), mayGetFiles) {
 		h.StoppedAt = vfs.ChangeTime(info) // see syncChanged
 	}
 	return d.table.WriteHeader(h)

@@ -112,6 +112,23 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 	}
 }
 
+func TestAStartSyncsADirectoryThatHasReturnedBeforeTheStop(t *testing.T) {
+	root := t.TempDir()
+	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	w.mustAppend(w.d.Log("t", testID, 0, aloneFsync), batch(1, 10, w.now), 0)
+	w.close()
+	runLater(t, root, "mv data/t-0 .")
+	w.recovered(aloneFsync)
+	runLater(t, root, "cp -a t-0 data")
+	w.close()
+	disk.syncs = [2]int{}
+	if l := w.recovered(aloneFsync); disk.syncs[0] != 1 || len(Losses(l)) > 0 {
+		t.Errorf("the start has synced the volume %d times, and reports the losses %v", disk.syncs[0], Losses(l))
+	}
+	w.close()
+}
+
 // A start may sync a large directory without a look at its files, but still finds new links.
 func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())

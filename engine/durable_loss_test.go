@@ -44,10 +44,13 @@ func (w *world) overwriteJournal(number uint64, position int64, b []byte) {
 	must(w.t, errors.Join(err, f.Sync(), f.Close()))
 }
 
+func journalMarker(number uint64) string {
+	return strings.Replace(journal.Name(number), journal.Prefix, journal.MarkerPrefix, 1)
+}
+
 func (w *world) removeJournal(number uint64) {
-	name := journal.Name(number)
-	must(w.t, w.fs.Remove(join(w.path, name)))
-	must(w.t, w.fs.Remove(join(w.path, strings.Replace(name, journal.Prefix, journal.MarkerPrefix, 1))))
+	must(w.t, w.fs.Remove(join(w.path, journal.Name(number))))
+	must(w.t, w.fs.Remove(join(w.path, journalMarker(number))))
 	must(w.t, w.fs.SyncDir(w.path))
 }
 
@@ -106,6 +109,7 @@ func TestALogBelowItsDurableEndReportsALoss(t *testing.T) {
 				if got := Losses(w.recovered(c)); !slices.Equal(got, []Loss{want}) {
 					t.Errorf("%s %s, start %d: losses %v, want %v", what, name, start, got, want)
 				}
+				must(t, w.d.MarkLossReported())
 				w = w.powerOff()
 			}
 		}
@@ -114,7 +118,11 @@ func TestALogBelowItsDurableEndReportsALoss(t *testing.T) {
 				w, l, _ := twoJournalFiles(t, c, hasDir)
 				next := w.powerOff()
 				lose(next, 1)
-				check("the oldest file", next, c, Loss{0, l.LogEnd()})
+				check("the oldest file", next, c, Loss{0, -1})
+				next = w.powerOff()
+				lose(next, 1)
+				must(t, next.fs.Remove(join(next.path, journalMarker(2))))
+				check("without markers, the oldest file", next, c, Loss{0, l.LogEnd()})
 			}
 
 			w, l, inFirst := twoJournalFiles(t, aloneFsync, hasDir)
@@ -130,9 +138,28 @@ func TestALogBelowItsDurableEndReportsALoss(t *testing.T) {
 			w, _, _ = twoJournalFiles(t, Config{Durable: true}, hasDir)
 			next = w.powerOff()
 			lose(next, 1)
+			must(t, next.fs.Remove(join(next.path, journalMarker(2))))
 			if _, lost := next.recovered(Config{Durable: true}).LostEnd(); !lost {
 				t.Errorf("the oldest file %s: a log with other replicas has no lost end", name)
 			}
+		}
+	}
+}
+
+func TestALostEndOfTheMetadataLogCountsAsADamagedJournal(t *testing.T) {
+	for _, isLost := range []bool{false, true} {
+		w := journalWorld(t)
+		l := w.d.Log(metadataTopic, testID, 0, Config{Durable: true})
+		w.mustAppend(l, batch(1, 30, w.now), 1)
+		w.flush(l)
+		w.acknowledge(l, 3)
+		must(t, w.d.Tick(w.now))
+		if w = w.powerOff(); isLost {
+			w.removeJournal(1)
+		}
+		must(t, w.ready(w.open().d.Log(metadataTopic, testID, 0, Config{Durable: true})))
+		if w.d.JournalWasDamaged() != isLost {
+			t.Errorf("the journal is lost: %v, the start finds damage: %v", isLost, !isLost)
 		}
 	}
 }

@@ -108,6 +108,7 @@ func TestFilesThatReturnToAnOpenLogAreServedAndNotFilled(t *testing.T) {
 			wantLosses(t, l)
 			w.wantAccepted(l)
 			w.wantReadable(l, Loss{})
+			wantLosses(t, w.powerOff().openLog(oneReplica))
 		}
 	}
 }

@@ -109,12 +109,14 @@ func (l *Log) keepEndOfRedo() {
 // slot.mu, and removes the evidence afterwards.
 func (l *Log) reportDurableLoss(end int64) error {
 	pf, r := &l.files, &l.slot.record
-	c := pf.config.Load()
 	durableTo := max(l.redo.end(), pf.durableHighWatermark(r))
 	switch {
 	case durableTo <= max(end, r.LogStart):
 		return nil
-	case !c.Alone:
+	case pf.topic == metadataTopic: // it opens first, so the quorum and all other logs learn of the damage
+		pf.logError("the journal has lost the last entries of the metadata log", "from", end, "to", durableTo-1)
+		return pf.dir.markJournalDamaged()
+	case !pf.config.Load().Alone:
 		return pf.markLostEndDurably(r.HighWatermark)
 	case pf.dir.journalDamaged && slices.ContainsFunc(Losses(l), func(alarm Loss) bool { return alarm.To < 0 }):
 		return nil // noteLostJournal has reported it
@@ -124,21 +126,25 @@ func (l *Log) reportDurableLoss(end int64) error {
 	return pf.recordLoss(Loss{end, durableTo})
 }
 
-// storableHighWatermark limits the high watermark in the slot of a log without other replicas to
-// the durable records. Such a log does not need more, and so the slot proves what was durable even
-// if the topic has had another durability than at the next start.
+// limitsHighWatermark reports whether the high watermark in the slot covers only durable records. It
+// then proves what was durable, even if the topic has had another durability than at the next start.
+// The replicas of other logs may commit records before this one has flushed them.
+func (pf *partitionFiles) limitsHighWatermark() bool {
+	return pf.config.Load().Alone || pf.topic == metadataTopic
+}
+
+// storableHighWatermark returns the value for the slot of a log that is durable up to an offset.
 func (pf *partitionFiles) storableHighWatermark(highWatermark, durableTo int64) int64 {
-	if pf.config.Load().Alone {
+	if pf.limitsHighWatermark() {
 		return min(highWatermark, durableTo)
 	}
 	return highWatermark
 }
 
 // durableHighWatermark returns the high watermark of a slot if that proves durable records, and
-// otherwise 0. Other replicas may commit records before this one has flushed them, and releases up
-// to 0.10.0 have not limited the value for topics without Config.Durable.
+// otherwise 0. Releases up to 0.10.0 have not limited it for topics without Config.Durable.
 func (pf *partitionFiles) durableHighWatermark(r *logtable.Record) int64 {
-	if c := pf.config.Load(); c.Alone && c.Durable {
+	if pf.limitsHighWatermark() && pf.config.Load().Durable {
 		return r.HighWatermark
 	}
 	return 0

@@ -260,6 +260,7 @@ func (d *disk) flush() error {
 		return nil
 	}
 	flushed, err := d.log.Commit()
+	d.log.NoteHighWatermark(flushed) // a start then notices if the journal has lost these entries
 	if err == nil && flushed < end {
 		err = fmt.Errorf("flushed to %d only, the log ends at %d", flushed, end)
 	}

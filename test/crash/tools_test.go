@@ -6,7 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // After a power cut, the tools see every acknowledged record, although some are only in the journal
@@ -58,6 +60,36 @@ func toolsAfterPowerCuts(t *testing.T, kind string) {
 	}
 	nodes[0].Stop()
 	tool.Expect(0, "log verify") // after a clean stop
+}
+
+// A journal file of zeros looks unused, but the table of logs knows what was acknowledged.
+func TestAZeroedJournalIsReported(t *testing.T) {
+	needDisks(t)
+	t.Parallel()
+	onOwnMachine(t, func(t *testing.T) {
+		d := newDisk(t, "ext4", 512)
+		nodes, sent := stoppedWithRecords(t, filepath.Join(d.at, "data"))
+		b := nodes[0].StartAndAwait()
+		p := newProducer(t, nodes, sent)
+		p.awaitJournals(nodes)
+		p.end()
+		tool := brokertest.Tool{T: t, Program: millrace}
+		tool.Succeed("only in the journal\n", "produce", topic, "-p", "0", "-b", b.Kafka)
+		wait.For(t, "the stored high watermark", func() bool {
+			list, err := engine.Look(nil, filepath.Join(b.Dir, topic+"-0"), "")
+			return err == nil && list[0].HighWatermark > p.sent[0]
+		})
+		d.command(0, []string{filepath.Join(b.Dir, "millrace-logs")}, "sync")
+		d.powerCut(random(t), b, false)
+		files, _ := filepath.Glob(filepath.Join(b.Dir, "millrace-journal-*")) // the pattern is valid
+		d.command(0, append([]string{"--iterations=0", "--zero"}, files...), "shred")
+		tool.Expect(4, "log verify "+b.Dir, "lost-tail")
+		b.StartAndAwait()
+		tool.Until(3, "cluster health -b "+b.Kafka, "has lost")
+		tool.Expect(0, "cluster accept-loss --yes -b "+b.Kafka)
+		tool.Until(0, "cluster health -b "+b.Kafka)
+		b.Stop()
+	})
 }
 
 // storedEnds returns the end offsets that `log stat` finds in a log directory, including its journal.

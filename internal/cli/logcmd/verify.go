@@ -159,12 +159,16 @@ func classHelp() string {
 }
 
 // countHighWatermarks raises FlushedTo to the stored high watermark where a start would report a log
-// that ends below it: after a crash, for a partition without other replicas and with fsync.
+// that ends below it: for the metadata log, and for a partition with fsync and without other replicas.
 func countHighWatermarks(files vfs.FS, list []engine.Folder) {
 	images := map[string]*meta.Image{} // by log directory
 	for i := range list {
 		f, dir := &list[i], filepath.Dir(list[i].Path)
 		if f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
+			continue
+		}
+		if f.Topic == meta.MetadataTopic {
+			f.FlushedTo = f.HighWatermark
 			continue
 		}
 		if images[dir] == nil {

@@ -83,6 +83,12 @@ func (d Dir) isTruncated(name string) (bool, error) {
 	return info.Size() < max(first.fileSize, writeHeaderSize), err
 }
 
+// hasMarker reports whether a journal file has a marker that counts.
+func (d Dir) hasMarker(name string) bool {
+	_, err := d.FS.Stat(d.path(MarkerPrefix + strings.TrimPrefix(name, Prefix)))
+	return d.Marked && err == nil
+}
+
 // createMarker durably creates the marker of a journal file.
 func (d Dir) createMarker(number uint64) error {
 	f, err := d.FS.OpenFile(d.path(markerName(number)), os.O_RDWR|os.O_CREATE, 0o644)

@@ -161,6 +161,8 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 		}
 		missing := before != 0 && x.First != before+1 && x.First/runStep == before/runStep
 		r.Damaged = r.Damaged || (missing && x.First > settled)
+		// Files are removed oldest first, but only after all markers.
+		r.Damaged = r.Damaged || (x.First%runStep != 0 && isLost(x.First-1) && d.hasMarker(x.Name))
 		before = x.Last
 		for j := range x.Entries {
 			if e := &x.Entries[j]; e.Sequence >= settled {

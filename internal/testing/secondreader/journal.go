@@ -33,8 +33,9 @@ type journalWrite struct {
 
 // chain is the series of writes at the start of a file.
 type chain struct {
-	writes []journalWrite
-	rest   []byte // the bytes behind the chain
+	writes    []journalWrite
+	rest      []byte // the bytes behind the chain
+	hasMarker bool
 }
 
 func (c chain) first() uint64      { return c.writes[0].sequence }
@@ -57,6 +58,7 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 			rests = append(rests, c.rest)
 			continue
 		}
+		c.hasMarker = version2 && len(d.names(".", "^"+strings.Replace(name, "journal", "needed", 1)+"$")) > 0
 		chains = append(chains, c)
 		for _, w := range c.writes {
 			settled, inChain[w.sequence] = max(settled, w.settled), true
@@ -71,6 +73,9 @@ func (d *Directory) readJournal(directory ID, version2 bool) {
 		}
 		rests = append(rests, c.rest)
 		d.JournalDamaged = d.JournalDamaged || c.last().hasInvalidEntry
+		if c.hasMarker && c.first() > max(settled, 1) && c.first()%(1<<32) != 0 && !inChain[c.first()-1] {
+			d.JournalDamaged = true
+		}
 		if i > 0 && c.first() > settled {
 			before := chains[i-1].last().sequence
 			d.JournalDamaged = d.JournalDamaged || (c.first() != before+1 && c.first()>>32 == before>>32)
