@@ -3,8 +3,6 @@ package broker
 import (
 	"context"
 	"math"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace/millrace/group"
@@ -13,8 +11,6 @@ import (
 	"github.com/millrace/millrace/internal/node/logends"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
-	"github.com/millrace/millrace/share"
-	"github.com/millrace/millrace/wire"
 )
 
 // OffsetStats has a committed offset of a group, or the sum of several.
@@ -45,6 +41,9 @@ type GroupStats struct {
 	// LagAge is the age of the oldest log end that was used for a lag. It is 0 if all leaders have
 	// responded.
 	LagAge time.Duration
+	// Active and Rank are those of group.Activity.
+	Active bool
+	Rank   int64
 
 	shared bool // a share group with states, whose offsets the share coordinators have
 }
@@ -98,9 +97,10 @@ type GroupList struct {
 	Groups []GroupStats // groups, sorted by name
 	// LeftOut counts groups that are omitted because of a long name or too many offsets.
 	LeftOut int
-	// Exceeded reports that there are more topics and partitions than were requested. Groups is
-	// incomplete then.
+	// Exceeded reports that there are more topics and partitions than were requested. Groups then
+	// lacks Omitted groups, those that have been idle for the longest time.
 	Exceeded bool
+	Omitted  int
 	// Silent counts the partitions of __consumer_offsets whose coordinator has not responded, for
 	// example because it is loading. Their groups are missing.
 	Silent int
@@ -160,118 +160,8 @@ type groupLags struct {
 
 // list does the work of View.ListGroups, but always returns the partitions. With names, it
 // collects only those groups.
-func (gl *groupLags) list(ctx context.Context, names []string, partitions bool, most int) (l GroupList) {
-	names = slices.Sorted(slices.Values(names))
-	running := gl.groups.Running()
-	slices.Sort(running)
-	for _, shard := range running {
-		got, code := gl.groupsOf(ctx, shard, names, partitions, most)
-		l.Groups = append(l.Groups, got.groups...)
-		l.LeftOut = l.LeftOut + got.leftOut
-		most = got.most
-		for kind := range got.counts {
-			for state, n := range got.counts[kind] {
-				l.counts[kind][state] += n
-			}
-		}
-		if code != wire.None && code != wire.NotCoordinator { // another broker has the groups
-			l.Silent++
-		}
-	}
-	if most < 0 {
-		l.Exceeded = true
-		return l
-	}
-	slices.SortFunc(l.Groups, func(a, b GroupStats) int { return strings.Compare(a.Name, b.Name) })
-	gl.findProgress(ctx, l.Groups)
-	gl.setLags(l.Groups)
-	return l
-}
-
-// groupsOf collects the groups of a shard, or only those among some sorted names. After an error they
-// are missing.
-func (gl *groupLags) groupsOf(ctx context.Context, shard int32, names []string, partitions bool, most int) (all groupLook, code wire.Code) {
-	all.most = most
-	got := groupLook{most: most} // the task may still change it after ctx has ended
-	filter := group.NewFilter(nil, nil)
-	var listed []group.Listing // groups that are not taken yet
-	from, atEnd := "", false
-	step := func(s *group.Shard, _ int64) (more bool) {
-		if len(listed) > 0 {
-			got.counts[listed[0].Kind][listed[0].State]++
-			if _, named := slices.BinarySearch(names, listed[0].Group); (named || len(names) == 0) && got.most >= 0 {
-				got.take(s, listed[:1], partitions)
-			}
-			listed = listed[1:]
-		} else {
-			from = s.ListFrom(filter, from, &listed)
-			atEnd = from == ""
-		}
-		return len(listed) > 0 || !atEnd
-	}
-	result := make(chan wire.Code, 1)
-	gl.groups.SubmitTo(shard, coord.NewSteppedTask(0, step, func(code wire.Code) { result <- code }))
-	select {
-	case code = <-result:
-	case <-ctx.Done():
-		code = wire.RequestTimedOut
-	}
-	if code != wire.None {
-		return all, code
-	}
-	return got, wire.None
-}
-
-// groupLook collects the groups of a shard.
-type groupLook struct {
-	groups  []GroupStats
-	counts  groupCounts
-	leftOut int
-	most    int // remaining number of topics and partitions
-}
-
-// take adds the groups in list. It runs on the goroutine of the shard.
-func (l *groupLook) take(s *group.Shard, list []group.Listing, partitions bool) {
-	for _, is := range list {
-		if is.Group == "" || len(is.Group) > longestGroup {
-			l.leftOut++
-			continue
-		}
-		g := GroupStats{Name: is.Group, State: is.State.String(), Members: s.Members(is.Group)}
-		places, seen := map[string]int{}, 0
-		add := func(topic string, partition int32, offset int64) bool {
-			seen++
-			place, ok := places[topic]
-			if !ok {
-				place = len(g.Topics)
-				places[topic] = place
-				g.Topics = append(g.Topics, GroupTopicStats{Topic: topic, Sum: OffsetStats{Partition: -1, Lag: -1}})
-				l.most--
-			}
-			t := &g.Topics[place]
-			t.Partitions = append(t.Partitions, OffsetStats{partition, offset, -1})
-			if partitions {
-				l.most--
-			}
-			return l.most >= 0 && seen <= offsetsOfGroup
-		}
-		s.EachOffset(is.Group, func(topic string, partition int32, offset int64) bool {
-			return offset < 0 || add(topic, partition, offset) // consumers treat a negative offset as none
-		})
-		s.SharePartitions(is.Group, func(t *meta.Topic, partitions []int32) {
-			for i := 0; i < len(partitions) && add(t.Name, partitions[i], share.NoOffset); i++ {
-				g.shared = true
-			}
-		})
-		switch {
-		case l.most < 0:
-			return
-		case seen > offsetsOfGroup:
-			l.leftOut++
-		default:
-			l.groups = append(l.groups, g)
-		}
-	}
+func (gl *groupLags) list(ctx context.Context, names []string, partitions bool, most int) GroupList {
+	return gl.collect(ctx, everyGroup(names, partitions, most))
 }
 
 // setLags computes the lags of groups from their offsets.

@@ -12,27 +12,29 @@ import (
 const (
 	// reportedOffsets limits the topics and partitions of all groups in the report of a node.
 	reportedOffsets = 500_000
+	// idleOffsets is the part of reportedOffsets for groups that are not active, unless a query names
+	// them. It keeps the cost of reports and samples independent of the number of abandoned groups.
+	idleOffsets = 20_000
+	// omittedPerOffset is the number of groups that can be ranked in the time for sampling one offset.
+	omittedPerOffset = 20
 	// offsetsPerSample is the number of offsets for each observe.SampleEvery between two samples. A
 	// node with more of them samples less often, so that the cost stays below 0.1 % of a core.
 	offsetsPerSample = 5000
 )
 
-// sample adds a sample to the history of all groups, and returns the time until the next one. It
-// also passes the groups to sampled.
+// sample adds a sample to the history of the groups of a report, and returns the time until the next
+// one. It also passes the groups to sampled.
 func (gl *groupLags) sample(ctx context.Context, sampled func([]observe.Group)) time.Duration {
 	if len(gl.groups.Running()) == 0 {
 		return observe.SampleEvery
 	}
-	list, groups := gl.withRates(ctx, nil, true, reportedOffsets, 0)
+	list, groups := gl.collectRates(ctx, reportedGroups(&observe.Query{}), 0)
 	sampled(groups)
-	offsets := 0
+	offsets := list.Omitted / omittedPerOffset
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			offsets += len(t.Partitions)
 		}
-	}
-	if list.Exceeded {
-		offsets = reportedOffsets
 	}
 	return observe.SampleEvery * time.Duration(1+offsets/offsetsPerSample)
 }
@@ -40,19 +42,24 @@ func (gl *groupLags) sample(ctx context.Context, sampled func([]observe.Group)) 
 // withRates returns the groups that this broker coordinates, also with their rates. With names, it
 // returns only those groups. The list has all partitions, which count towards most only if partitions
 // is set.
-func (gl *groupLags) withRates(ctx context.Context, names []string, partitions bool, most int, history time.Duration) (l GroupList, groups []observe.Group) {
-	gl.throttle.Run(func() { l, groups = gl.collectRates(ctx, names, partitions, most, history) })
-	return l, groups
+func (gl *groupLags) withRates(ctx context.Context, names []string, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
+	return gl.collectRates(ctx, everyGroup(names, partitions, most), history)
 }
 
-func (gl *groupLags) collectRates(ctx context.Context, names []string, partitions bool, most int, history time.Duration) (GroupList, []observe.Group) {
-	ctx, done := context.WithTimeout(ctx, groupPatience)
-	defer done()
-	began := time.Now()
-	list := gl.list(ctx, names, partitions, most)
-	if list.Exceeded {
-		return list, nil
-	}
+func (gl *groupLags) collectRates(ctx context.Context, q *groupQuery, history time.Duration) (list GroupList, groups []observe.Group) {
+	gl.throttle.Run(func() {
+		ctx, done := context.WithTimeout(ctx, groupPatience)
+		defer done()
+		began := time.Now()
+		list = gl.collect(ctx, q)
+		groups = gl.observed(&list)
+		gl.history.Update(groups, began, time.Now(), history)
+	})
+	return list, groups
+}
+
+// observed returns the groups of a list in the form of a report, in the same order.
+func (gl *groupLags) observed(list *GroupList) []observe.Group {
 	groups := make([]observe.Group, len(list.Groups))
 	for i, g := range list.Groups {
 		groups[i] = observe.Group{Name: g.Name, State: g.State, Members: g.Members}
@@ -75,8 +82,17 @@ func (gl *groupLags) collectRates(ctx context.Context, names []string, partition
 			}
 		}
 	}
-	gl.history.Update(groups, began, time.Now(), history)
-	return list, groups
+	return groups
+}
+
+// reportedGroups returns the query for the groups of a report.
+func reportedGroups(asked *observe.Query) *groupQuery {
+	q := everyGroup(asked.GroupNames, true, reportedOffsets)
+	q.withMembers = asked.WithMembers
+	if len(asked.GroupNames) == 0 {
+		q.choice.MostIdle = idleOffsets
+	}
+	return q
 }
 
 // report is reporter.Options.Groups.
@@ -85,8 +101,10 @@ func (gl *groupLags) report(ctx context.Context, q *observe.Query, r *observe.Re
 	if q.History {
 		history = q.Since
 	}
-	list, groups := gl.withRates(ctx, q.GroupNames, true, reportedOffsets, history)
-	r.Groups, r.GroupsMissing = groups, list.Exceeded || list.Silent > 0
+	wanted := reportedGroups(q)
+	list, groups := gl.collectRates(ctx, wanted, history)
+	r.Groups, r.IdleGroups = groups, wanted.choice.OmittedIdle
+	r.GroupsMissing = wanted.choice.OmittedActive > 0 || list.Silent > 0
 }
 
 // GroupsInTime returns the result of ListGroups, and the same groups with their rates. SetAges

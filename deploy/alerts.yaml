@@ -160,6 +160,14 @@ groups:
           summary: "Group {{ $labels.consumergroup }} commits nothing, and {{ $value }} records of {{ $labels.topic }} wait."
           description: Check its consumers with `millrace group lag`, or delete the group if it is no longer used.
 
+      - alert: MillraceSeriesMissing
+        expr: max by (job, instance, of) (millrace_metrics_omitted) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no series for {{ $value }} {{ $labels.of }}, so no alert can fire for them."
+          description: Delete abandoned groups with `millrace group delete --match`, or raise millrace.metrics.cardinality.limit.
+
       - alert: MillraceGroupKeepsRebalancing
         expr: max by (job, consumergroup) (millrace_group_keeps_rebalancing) == 1
         for: 5m

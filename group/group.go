@@ -193,6 +193,7 @@ type group struct {
 	classicEnd int64
 	// removalsApplied is the number of the last deletion of a topic that the offsets reflect.
 	removalsApplied int64
+	used            timeSpan // of commits and members; it is not stored (activity.go)
 }
 
 // create adds a classic group without members.

@@ -27,6 +27,7 @@ type membership interface {
 	listing() Listing
 	count() int // members
 	isEmpty() bool
+	emptySince() int64 // wall time at which the last member left; 0 or -1: unknown
 
 	// The checks return the code with which a whole request is refused, or None.
 	checkCommit(now int64, r *CommitRequest) wire.Code

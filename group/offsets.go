@@ -93,6 +93,7 @@ func (s *Shard) Commit(now int64, r *CommitRequest) wire.Code {
 			next.inheritSource(c)
 			next.committer = committer
 			*c = next
+			g.used.add(wall)
 			if expiresAt != -1 { // the old record format has no place for them
 				c.leaderEpoch, c.topicID = -1, wire.UUID{}
 			}
@@ -191,6 +192,7 @@ func (g *group) setOffset(topic string, partition int32, c *committed) {
 	c.inheritSource(g.offsets[topic][partition])
 	g.removeOffset(topic, partition)
 	g.topicOffsets(topic)[partition] = c
+	g.used.add(c.committedAt)
 	g.shard.offsets.Charge(offsetOverhead + len(c.metadata))
 }
 

@@ -75,3 +75,19 @@ func (all backlogs) partition(out *sink, topic, index string, p *broker.Partitio
 	put("kafka_server_brokertopicmetrics_remotelogmetadatacount", "Segments of a tiered partition in the bucket.", int64(p.RemoteSegments))
 	put("kafka_server_brokertopicmetrics_remotecopylagbytes", "Closed segments of a tiered partition that are not uploaded yet.", all[[2]string{topic, index}])
 }
+
+// sumOf writes the sum of the topics without series of their own, with topic="".
+func (all backlogs) sumOf(out *sink, shown, others []broker.TopicStats) {
+	if all == nil {
+		return
+	}
+	var sum broker.PartitionStats
+	for i := range others {
+		sum.Add(&others[i].Sum)
+	}
+	backlog := all[[2]string{}]
+	for i := range shown {
+		backlog -= all[[2]string{shown[i].Name}]
+	}
+	backlogs{{}: backlog}.partition(out, "", "", &sum)
+}

@@ -12,6 +12,18 @@ const (
 	seriesOfGroupPartition = 3
 )
 
+// lagSeries returns the number of series that consumers writes for a group, at most.
+func lagSeries(g *broker.GroupStats, partitions bool) int {
+	if !partitions {
+		return max(len(g.Topics)*seriesOfGroupTopic, 1)
+	}
+	n := 0
+	for i := range g.Topics {
+		n += (1 + len(g.Topics[i].Partitions)) * seriesOfGroupPartition
+	}
+	return max(n, 1)
+}
+
 // cluster writes the brokers under the names of kafka_exporter.
 func cluster(out *sink, n *broker.NodeStats) {
 	active := slices.DeleteFunc(slices.Clone(n.Brokers), func(b broker.BrokerStats) bool { return b.Fenced })

@@ -3,7 +3,6 @@ package admin
 import (
 	"math"
 
-	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/recorder"
@@ -79,20 +78,17 @@ const (
 	timeSeriesOfGroupPartition = 1
 )
 
-// lagInTime writes ages and rates of groups, if the limit leaves room for them after the other
-// series of groups.
-func (s *scrape) lagInTime(out *sink, list *broker.GroupList, groups []observe.Group, partitions bool) {
-	series := 0
-	for _, g := range list.Groups {
-		for _, t := range g.Topics {
-			series += seriesOfGroupTopic + timeSeriesOfGroupTopic + len(t.Partitions)*(seriesOfGroupPartition+timeSeriesOfGroupPartition)
-		}
+// timeSeries returns the number of series for the ages and rates of a group. Partitions also count
+// without series of their own, because each age is a read of a log.
+func timeSeries(g *observe.Group) (n int) {
+	for _, t := range g.Topics {
+		n += timeSeriesOfGroupTopic + len(t.Partitions)*timeSeriesOfGroupPartition
 	}
-	out.gauge("millrace_groups_times_left_out", "1 when millrace.metrics.cardinality.limit leaves no room for the ages and rates of groups, else 0.",
-		truth(series > s.series))
-	if series > s.series {
-		return
-	}
+	return n
+}
+
+// lagInTime writes ages and rates of groups.
+func (s *scrape) lagInTime(out *sink, groups []observe.Group, partitions bool) {
 	s.view.SetAges(groups)
 	for _, g := range groups {
 		for i := range g.Topics {

@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/broker"
@@ -17,6 +19,7 @@ type scrape struct {
 	warned map[string]extent // how far the last response was reduced
 	none   map[string]int64  // requests without an error, by API
 	sum    steady            // the counters of all topics
+	choice topicChoice
 }
 
 func (s *scrape) begin(o Options) {
@@ -75,7 +78,7 @@ type extent int
 const (
 	byPartition extent = iota
 	byTopic
-	together // only the sum of all
+	together // the topics and groups that have been idle for the longest time have no series
 )
 
 // topics writes the series of topics, as far as the limit allows, and returns the sum of all
@@ -88,84 +91,114 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, tiering backlogs, det
 	if detail && node.Partitions*perPartition+node.Topics*seriesOfTopic <= s.series {
 		show = byPartition
 	}
-	if node.Topics*(seriesOfTopic+perPartition) > s.series {
-		show = together
-	}
 	var all broker.PartitionStats
+	var topics []broker.TopicStats
 	// This comes first, so that a topic that is deleted in between is not counted twice.
 	unknown := s.view.UnknownPartitionCounts()
 	s.view.Topics(show == byPartition, func(t *broker.TopicStats) {
 		all.Add(&t.Sum)
-		if show == together {
-			return
-		}
+		topics = append(topics, *t)
+		topics[len(topics)-1].Partitions = slices.Clone(t.Partitions)
+	})
+	shown, others := s.choice.choose(topics, s.series/(seriesOfTopic+perPartition))
+	for i := range shown {
+		t := &shown[i]
 		topic(out, t)
 		if show == byTopic {
 			partition(out, t.Name, "", &t.Sum)
 			tiering.partition(out, t.Name, "", &t.Sum)
-			return
 		}
 		for i := range t.Partitions {
 			partition(out, t.Name, number(t.Partitions[i].Index), &t.Partitions[i])
 			tiering.partition(out, t.Name, number(t.Partitions[i].Index), &t.Partitions[i])
 		}
-	})
+	}
 	all.Counts.Add(&unknown)
 	s.sum.hold(&all.Counts)
 	compatible(out, "", &all.Counts)
-	if show == together {
-		traffic(out, "", &all.Counts)
-		tiering.partition(out, "", "", &all)
+	if len(others) > 0 {
+		show = together
+		traffic(out, "", &s.choice.rest)
+		tiering.sumOf(out, shown, others)
 	}
-	s.leftOut(out, "topics", detail, show, "topics", node.Topics, "partitions", node.Partitions)
+	s.leftOut(out, "topics", detail, show, len(others), "topics", node.Topics, "partitions", node.Partitions)
 	return all
 }
 
 // groups writes the series of groups, as far as the limit allows, and returns their list.
 func (s *scrape) groups(out *sink, detail bool) *broker.GroupList {
-	show := byTopic
-	if detail {
-		show = byPartition
-	}
 	var list broker.GroupList
 	var timed []observe.Group
+	show := byPartition
+	if detail {
+		list, timed = s.view.GroupsInTime(true, s.series/seriesOfGroupPartition)
+	}
+	if !detail || list.Exceeded {
+		show = byTopic
+		list, timed = s.view.GroupsInTime(false, s.series/seriesOfGroupTopic)
+	}
+	shown, withTimes := shareSeries(list.Groups, timed, show == byPartition, s.series)
 	var age time.Duration
-	for ; show < together; show++ {
-		per := seriesOfGroupTopic
-		if show == byPartition {
-			per = seriesOfGroupPartition
-		}
-		if list, timed = s.view.GroupsInTime(show == byPartition, s.series/per); !list.Exceeded {
-			break
-		}
-		list.Groups = nil
+	for _, g := range shown {
+		consumers(out, g, show == byPartition)
+		age = max(age, g.LagAge)
 	}
-	for i := range list.Groups {
-		consumers(out, &list.Groups[i], show == byPartition)
-		age = max(age, list.Groups[i].LagAge)
-	}
-	s.lagInTime(out, &list, timed, show == byPartition)
+	out.gauge("millrace_groups_times_left_out", "1 when millrace.metrics.cardinality.limit leaves no room for the ages and rates of some groups, else 0.",
+		truth(len(withTimes) < len(shown)))
+	s.lagInTime(out, withTimes, show == byPartition)
 	out.gauge("millrace_groups_left_out", "Groups that are not shown because of the length of their names or the number of their offsets.",
 		float64(list.LeftOut))
 	out.gauge("millrace_groups_silent_partitions", "Partitions of __consumer_offsets whose coordinator has not responded in time. Their groups are not shown.",
 		float64(list.Silent))
 	out.gauge("millrace_groups_lag_age_seconds", "Age of the oldest partition end that a lag was computed with; 0 while all leaders respond.", age.Seconds())
-	s.leftOut(out, "groups", detail, show, "groups", len(list.Groups))
+	omitted := list.Omitted + len(list.Groups) - len(shown)
+	if omitted > 0 {
+		show = together
+	}
+	s.leftOut(out, "groups", detail, show, omitted, "groups", len(shown)+omitted)
 	return &list
+}
+
+// shareSeries divides the series among groups: first the lags of active groups, then their ages and
+// rates, and then the same for idle groups. timed has the same groups in the same order.
+func shareSeries(groups []broker.GroupStats, timed []observe.Group, partitions bool, room int) (shown []*broker.GroupStats, withTimes []observe.Group) {
+	order := make([]int, len(groups))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(groups[b].Rank, groups[a].Rank) })
+	for _, active := range []bool{true, false} {
+		var fitting []int
+		for _, i := range order {
+			if cost := lagSeries(&groups[i], partitions); groups[i].Active == active && cost <= room {
+				room -= cost
+				shown, fitting = append(shown, &groups[i]), append(fitting, i)
+			}
+		}
+		for _, i := range fitting {
+			if cost := timeSeries(&timed[i]); cost <= room {
+				room -= cost
+				withTimes = append(withTimes, timed[i])
+			}
+		}
+	}
+	return shown, withTimes
 }
 
 // leftOut reports that a response has less detail than requested. The response itself has a metric
 // for that. The log gets a line when the detail has become less.
-func (s *scrape) leftOut(out *sink, of string, detail bool, show extent, args ...any) {
+func (s *scrape) leftOut(out *sink, of string, detail bool, show extent, omitted int, args ...any) {
 	asked, path := byTopic, "/metrics"
 	if detail {
 		asked, path = byPartition, "/metrics/detail"
 	}
 	out.gauge("millrace_metrics_reduced",
-		"By how many steps millrace.metrics.cardinality.limit has reduced this response: from partitions to topics, from topics to all together.",
+		"By how many steps millrace.metrics.cardinality.limit has reduced this response: from partitions to topics, from topics to the most active ones.",
 		float64(show-asked), "of", of)
+	out.gauge("millrace_metrics_omitted", "Topics or groups that have no series because of millrace.metrics.cardinality.limit. "+
+		"They are those that have been idle for the longest time.", float64(omitted), "of", of)
 	if was := s.warned[of+path]; show-asked > was {
-		by := map[extent]string{byTopic: "topic", together: "nothing"}[show]
+		by := map[extent]string{byTopic: "topic", together: "most active"}[show]
 		s.log.Warn("a response has less detail than requested, because of millrace.metrics.cardinality.limit",
 			append([]any{"path", path, "of", of, "limit", s.series, "shown by", by}, args...)...)
 	}

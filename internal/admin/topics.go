@@ -21,8 +21,8 @@ func topic(out *sink, t *broker.TopicStats) {
 	}
 }
 
-// traffic writes the bytes and records of a topic. The sum of all topics has topic="", and is
-// written only if the topics are not shown.
+// traffic writes the bytes and records of a topic. The sum of the topics that are not shown has
+// topic="".
 func traffic(out *sink, topic string, c *broker.Counts) {
 	const bytes, records = "Bytes of records that clients have written to a topic (in) and read from it (out).", "Records that clients have written to a topic."
 	out.counter("millrace_topic_bytes_total", bytes, float64(c.BytesIn), "topic", topic, "dir", "in")

@@ -410,7 +410,7 @@ var Broker = []Setting{
 			"A link without a file connects without TLS and SASL. With --secure the default is the first data directory."},
 	{Name: "millrace.metrics.cardinality.limit", Type: Int, Default: "10000", Min: 0, Max: maxInt,
 		Doc: "Most series of topics and partitions, and most series of groups, in one response of /metrics. " +
-			"Above it partitions are summed by topic, and then all together."},
+			"Above it partitions are summed by topic, and then the longest idle topics and groups are left out."},
 	{Name: "millrace.oauthbearer.allow.unsigned", Type: Boolean, Default: "false",
 		Doc: "Whether OAUTHBEARER accepts tokens without a signature, which everybody can make. For development only."},
 	{Name: PageCacheBytes, Type: Long, Null: true, Min: -1, Max: maxLong,

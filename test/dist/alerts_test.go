@@ -164,6 +164,15 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 		}
 	}, "GroupKeepsRebalancing")
 
+	expect(func() {
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 0, 2, -1)
+		for i := range 7000 { // each of the three coordinators has room for 2,000
+			must(t, kadm.NewClient(producer).CommitAllOffsets(t.Context(), fmt.Sprint("abandoned-", i), offsets))
+		}
+	}, "SeriesMissing")
+	millrace("group delete --match abandoned-.* --yes")
+
 	expect(func() { c.kill("millrace-3") }, "BrokerDown", "ScrapeFailing", "PartitionsOffline", "UnderMinISR", "UnderReplicated")
 
 	expect(func() {

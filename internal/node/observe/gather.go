@@ -148,6 +148,7 @@ func (r *Report) add(node int32, other *Report) {
 	r.Buckets = append(r.Buckets, other.Buckets...)
 	r.TelemetryParts = append(r.TelemetryParts, other.TelemetryParts...)
 	r.GroupsMissing = r.GroupsMissing || other.GroupsMissing
+	r.IdleGroups += other.IdleGroups
 }
 
 // joinTelemetry replaces the parts of the nodes by the rows that are made from them.
@@ -199,10 +200,13 @@ func (c *Cluster) timestamps(ctx context.Context, records []Record) (found []Rec
 	return found
 }
 
-// SetAges sets the age of the oldest unread record in each partition with a lag.
+// SetAges sets the age of the oldest unread record in each partition with a lag. The time may
+// not suffice for all, so the groups with members come first.
 func (c *Cluster) SetAges(ctx context.Context, groups []Group) {
 	readers := map[Record][]*Committed{}
 	var wanted []Record
+	groups = slices.Clone(groups) // the copies share their partitions with the caller
+	slices.SortStableFunc(groups, func(a, b Group) int { return min(b.Members, 1) - min(a.Members, 1) })
 	for _, g := range groups {
 		for _, t := range g.Topics {
 			for i := range t.Partitions {

@@ -30,6 +30,7 @@ const (
 type Lags struct {
 	mu     sync.Mutex
 	series map[[2]string]*lagSeries // series by group and topic
+	swept  time.Time                // when old series were last removed
 }
 
 type lagSeries struct {
@@ -76,7 +77,10 @@ func (l *Lags) Update(groups []Group, began, now time.Time, history time.Duratio
 			}
 		}
 	}
-	maps.DeleteFunc(l.series, func(_ [2]string, s *lagSeries) bool { return now.Sub(s.seen) > forgetAfter })
+	if now.Sub(l.swept) >= SampleEvery { // an update of a few groups must not cost a visit of all
+		l.swept = now
+		maps.DeleteFunc(l.series, func(_ [2]string, s *lagSeries) bool { return now.Sub(s.seen) > forgetAfter })
+	}
 }
 
 func (s *lagSeries) update(partitions []Committed, now time.Time) {

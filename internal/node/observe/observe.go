@@ -47,7 +47,9 @@ type Query struct {
 
 	// Since limits slow requests, pauses, latency and the history of lags. 0: the last hour.
 	Since time.Duration `json:"since_ns,omitempty"`
-	// GroupNames limits the groups. Empty: all groups.
+	// WithMembers leaves out the groups without members. Releases up to 0.10.0 ignore it.
+	WithMembers bool `json:"with_members,omitempty"`
+	// GroupNames limits the groups. Empty: all groups, except for Report.IdleGroups.
 	GroupNames []string `json:"group_names,omitempty"`
 	Ages       bool     `json:"ages,omitempty"`    // find the age of the oldest unread records
 	History    bool     `json:"history,omitempty"` // add the history of each lag
@@ -61,7 +63,7 @@ func (q *Query) Select(groups []Group) []Group {
 	names := slices.Sorted(slices.Values(q.GroupNames))
 	return slices.DeleteFunc(groups, func(g Group) bool {
 		_, named := slices.BinarySearch(names, g.Name)
-		return !named && len(names) > 0
+		return (!named && len(names) > 0) || (q.WithMembers && g.Members == 0)
 	})
 }
 
@@ -98,6 +100,9 @@ type Report struct {
 	Saturated []SaturatedDisk `json:"saturated,omitempty"`
 	// GroupsMissing reports that a coordinator is loading, or has more offsets than a report takes.
 	GroupsMissing bool `json:"groups_missing,omitempty"`
+	// IdleGroups counts the groups that Groups lacks because they have been idle for the longest time.
+	// A query with their names returns them.
+	IdleGroups int `json:"idle_groups,omitempty"`
 	// Events is set for Query.Events. Releases up to 0.9.0 leave it out, also when they collect the
 	// reports of later ones.
 	Events *Events `json:"events,omitempty"`

@@ -1,0 +1,79 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/internal/testing/wait"
+)
+
+func TestAbandonedGroupsDoNotDisplaceWorkingOnes(t *testing.T) {
+	t.Parallel()
+	s := show(t, Options{Series: 100}, noInitialDelay)
+	s.create("t", 1)
+	s.produce("t", 3)
+	commit(s, "member", "t", 0, 1)
+	s.restartConsumer("member", "t")
+	for i := range 40 {
+		commit(s, fmt.Sprint("abandoned-", i), "t", 0, 0)
+	}
+	for _, path := range []string{"/metrics", "/metrics/detail"} {
+		wait.ForNoError(t, "the series of the groups", func() error {
+			m := s.scrape(path)
+			for _, series := range []string{
+				`kafka_consumergroup_lag_sum{consumergroup="member",topic="t"}`,
+				`millrace_group_lag_seconds{consumergroup="member",partition="",topic="t"}`,
+				`kafka_consumergroup_lag_sum{consumergroup="abandoned-39",topic="t"}`,
+				`millrace_metrics_omitted{of="groups"}`,
+			} {
+				if m[series] <= 0 {
+					return fmt.Errorf("%s lacks %s", path, series)
+				}
+			}
+			shown := 0
+			for series := range m {
+				if strings.HasPrefix(series, "kafka_consumergroup_members{") {
+					shown++
+				}
+				if strings.Contains(series, `"abandoned-0"`) {
+					t.Errorf("%s has the longest idle group: %s", path, series)
+				}
+			}
+			if omitted := int(m[`millrace_metrics_omitted{of="groups"}`]); shown+omitted != 41 {
+				t.Errorf("%s: %d groups are shown and %d omitted", path, shown, omitted)
+			}
+			return nil
+		})
+	}
+}
+
+func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
+	t.Parallel()
+	s := show(t, Options{Series: 2 * (seriesOfTopic + seriesOfPartition)})
+	for _, name := range []string{"a", "b", "x", "y", "z"} {
+		s.create(name, 1)
+	}
+	expect := func(want map[string]float64) {
+		t.Helper()
+		m := s.scrape("/metrics")
+		for _, topic := range []string{"a", "b", "x", "y", "z", ""} {
+			series := fmt.Sprintf(`millrace_topic_records_total{dir="in",topic=%q}`, topic)
+			got, shown := m[series]
+			if records, wanted := want[topic]; shown != wanted || got != records {
+				t.Errorf("%s: %v (%t), want %v", series, got, shown, want)
+			}
+		}
+		if got := m[`millrace_metrics_omitted{of="topics"}`]; got != 3 {
+			t.Errorf("%v topics are omitted", got)
+		}
+	}
+	s.produce("x", 1)
+	s.produce("y", 20)
+	s.produce("z", 30)
+	expect(map[string]float64{"y": 20, "z": 30, "": 1})
+	s.produce("y", 1)
+	expect(map[string]float64{"y": 21, "z": 30, "": 1})
+	s.produce("b", 2)
+	expect(map[string]float64{"y": 21, "b": 2, "": 1}) // the counter of the others does not jump
+}
