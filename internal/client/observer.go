@@ -167,6 +167,9 @@ func ReportGaps(r *observe.Report) (notes []string) {
 	if r.GroupsMissing {
 		notes = append(notes, "some lags are missing: a coordinator is loading, or has too many offsets")
 	}
+	if r.IdleGroups > 0 {
+		notes = append(notes, "the lags of "+text.Counted(r.IdleGroups, "idle group")+" are left out, but millrace group lag has them")
+	}
 	if r.Restricted {
 		notes = append(notes, "you may not describe the cluster, so you see only your own requests")
 	}

@@ -51,6 +51,8 @@ type Snapshot struct {
 	Reported []observe.Node
 	Groups   []observe.Group
 	Buckets  []observe.Bucket // nil if the cluster uses none
+	// GroupsMissing reports that Groups lacks some groups with members, although all brokers run.
+	GroupsMissing bool
 
 	Gaps Gaps
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/internal/node/observe"
 )
 
@@ -57,8 +58,9 @@ func Read(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
 	}
 	reports.Wait()
 	s.setReport(report, reportErr)
-	if s.Gaps.Reports != nil && reportErr == nil { // a broker may have paused, or may have just started
-		s.setReport(askForReport(ctx, cl))
+	// A broker may have paused, or may have just started.
+	if reportErr == nil && (s.Gaps.Reports != nil || s.GroupsMissing) {
+		s.setReport(askForReport(ctx, cl, namesOfGroupsWithMembers(ctx, cl)...))
 	}
 	// Brokers that are down explain these errors, and are reported anyway.
 	if len(s.Running()) == 0 && s.QuorumErr != nil {
@@ -88,10 +90,26 @@ func (s *Snapshot) SetQuorum(c client.Currency) {
 // allBrokers returns the ids of the brokers, with those that lack the listener of this client.
 func (s *Snapshot) allBrokers() []int32 { return append(s.IDs(), s.Unlisted...) }
 
-func askForReport(ctx context.Context, cl *client.Cluster) (*observe.Report, error) {
+// askForReport returns the nodes, and the groups with members. With names it asks only for those.
+func askForReport(ctx context.Context, cl *client.Cluster, names ...string) (*observe.Report, error) {
 	observer := cl.Observer()
 	defer observer.Close()
-	return observer.Ask(ctx, observe.Query{Nodes: true, Groups: true, Ages: true})
+	return observer.Ask(ctx, observe.Query{Nodes: true, Groups: true, WithMembers: true, GroupNames: names, Ages: true})
+}
+
+// namesOfGroupsWithMembers returns the names for a query, or nil if they are unknown or too many.
+// Releases up to 0.10.0 report all groups that a query does not exclude by name, which fails if very
+// many are abandoned.
+func namesOfGroupsWithMembers(ctx context.Context, cl *client.Cluster) []string {
+	ctx, cancel := context.WithTimeout(ctx, min(cl.Timeout, 2*time.Second))
+	defer cancel()
+	listed, err := groupinfo.List(ctx, cl, groupinfo.StatesWithMembers...)
+	// No report has a group with the empty name, which keeps the list from being empty.
+	names := append(groupinfo.Names(listed), "")
+	if _, tooLong := observe.DecodeQuery(observe.Request(&observe.Query{GroupNames: names})); err != nil || tooLong != nil {
+		return nil
+	}
+	return names
 }
 
 // setReport takes the result of askForReport. The snapshot must know which brokers run.
@@ -106,6 +124,7 @@ func (s *Snapshot) setReport(report *observe.Report, err error) {
 		return
 	}
 	s.Reported, s.Groups = report.Nodes, report.Groups
+	s.GroupsMissing = report.GroupsMissing && len(running) == len(s.Nodes)
 	silent := s.idsWhere(func(n *Node) bool { return n.Up && slices.Contains(report.Silent, n.ID) })
 	if len(silent) > 0 && !report.Upgrading {
 		s.Gaps.Reports = fmt.Errorf("broker %s runs, but has not sent its report", text.JoinNumbers(silent))

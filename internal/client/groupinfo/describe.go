@@ -14,16 +14,17 @@ import (
 // describer describes one or more groups of one type. It returns the first error.
 type describer func(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error
 
-func describerOf(kind string) describer {
+// describerOf returns the describer for a type, and the number of names that it takes at once.
+func describerOf(kind string) (describer, int) {
 	switch kind {
 	case Consumer:
-		return describeConsumer
+		return describeConsumer, client.NamesPerRequest
 	case Share:
-		return describeShare
+		return describeShare, client.NamesPerRequest
 	case Streams:
-		return describeStreams
+		return describeStreams, 1
 	}
-	return describeClassic
+	return describeClassic, client.NamesPerRequest
 }
 
 // describeClassic describes groups with the classic protocol, in which a member assigns the

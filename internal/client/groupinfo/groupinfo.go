@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -36,13 +37,18 @@ type Summary struct {
 	Coordinator  int32  `json:"coordinator"`
 }
 
-// List returns all groups sorted by name. With a partial error it returns the groups of the
-// brokers that responded.
-func List(ctx context.Context, cl *client.Cluster) ([]Summary, error) {
+// StatesWithMembers are the states of groups of any type that have members.
+var StatesWithMembers = []string{"PreparingRebalance", "CompletingRebalance", "Stable", "Assigning", "Reconciling", "NotReady"}
+
+// List returns all groups, or those in some states, sorted by name. With a partial error it returns
+// the groups of the brokers that responded.
+func List(ctx context.Context, cl *client.Cluster, states ...string) ([]Summary, error) {
 	return client.RetryUntilReady(ctx, cl, func() ([]Summary, error) {
 		var groups []Summary
 		var failed kadm.ShardErrors
-		shards := cl.Raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest())
+		request := kmsg.NewPtrListGroupsRequest()
+		request.StatesFilter = states
+		shards := cl.Raw.RequestSharded(ctx, request)
 		for _, shard := range shards {
 			err := shard.Err
 			if err == nil {
@@ -148,49 +154,73 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 	if missing != nil && !client.IsPartial(missing) {
 		return nil, nil, missing
 	}
-	known := map[string]Summary{}
-	for _, g := range listed {
-		known[g.Name] = g
-	}
 	if len(names) == 0 {
 		NoteOffline(ctx, cl)
-		for _, g := range listed {
-			names = append(names, g.Name)
+	} else {
+		found, unknown, err := Find(ctx, cl, listed, missing, names, false)
+		if err != nil {
+			return nil, nil, err
 		}
+		if len(unknown) > 0 {
+			return nil, nil, NoSuchGroup(unknown[0], listed)
+		}
+		listed = found
 	}
-	byType := map[string][]string{}
-	for _, name := range names {
-		g, ok := known[name]
-		switch {
-		case !ok && missing != nil:
-			return nil, nil, missing // the group may be on that broker
-		case !ok && hidesGroup(ctx, cl, name):
-			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.GroupAuthorizationFailed)
-		case !ok && lacksCoordinator(ctx, cl, name):
-			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.CoordinatorNotAvailable)
-		case !ok:
-			return nil, nil, noSuchGroup(name, slices.Collect(maps.Keys(known)))
-		}
-		byType[g.Type] = append(byType[g.Type], name)
-	}
-	described := map[string]Description{}
-	var reasons error
-	for _, kind := range slices.Sorted(maps.Keys(byType)) {
-		reasons = cmp.Or(reasons, describerOf(kind)(ctx, cl, byType[kind], described))
-	}
-	for _, name := range names {
-		d, ok := described[name]
-		if !ok {
-			d = Description{Summary: known[name], Members: []Member{}}
-			d.fail(cmp.Or(reasons, errors.New("the response of the broker does not contain it")))
-		}
-		if d.Err != nil && len(names) == 1 {
-			return nil, nil, fmt.Errorf("group %q: %w", name, d.Err)
-		}
-		d.Type, d.Partitions = known[name].Type, []PartitionLag{}
-		groups = append(groups, d)
+	groups = DescribeListed(ctx, cl, listed)
+	if len(groups) == 1 && groups[0].Err != nil {
+		return nil, nil, fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
 	}
 	return groups, missing, nil
+}
+
+// Find looks names up in the results of List. It fails if a group may exist although it is not
+// listed. It stops at the first unknown name, unless all is set.
+func Find(ctx context.Context, cl *client.Cluster, listed []Summary, missing error, names []string, all bool) (found []Summary, unknown []string, err error) {
+	anyOffline := sync.OnceValue(func() bool { return offlineGroupPartitions(ctx, cl) > 0 })
+	for _, name := range names {
+		at, ok := slices.BinarySearchFunc(listed, name, func(g Summary, name string) int { return strings.Compare(g.Name, name) })
+		switch {
+		case ok:
+			found = append(found, listed[at])
+		case missing != nil:
+			return nil, nil, missing // the group may be on that broker
+		case hidesGroup(ctx, cl, name):
+			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.GroupAuthorizationFailed)
+		case anyOffline() && lacksCoordinator(ctx, cl, name):
+			return nil, nil, fmt.Errorf("group %q: %w", name, kerr.CoordinatorNotAvailable)
+		case !all:
+			return found, []string{name}, nil
+		default:
+			unknown = append(unknown, name)
+		}
+	}
+	return found, unknown, nil
+}
+
+// DescribeListed describes groups from List, in their order. The error about a group is in its
+// description.
+func DescribeListed(ctx context.Context, cl *client.Cluster, listed []Summary) (groups []Description) {
+	byType := map[string][]string{}
+	for _, g := range listed {
+		byType[g.Type] = append(byType[g.Type], g.Name)
+	}
+	described := make(map[string]Description, len(listed))
+	var reasons error
+	for _, kind := range slices.Sorted(maps.Keys(byType)) {
+		describe, size := describerOf(kind)
+		reasons = cmp.Or(reasons, cl.InBatches(ctx, byType[kind], size, func(batch []string) error { return describe(ctx, cl, batch, described) }))
+	}
+	groups = slices.Grow(groups, len(listed))
+	for _, g := range listed {
+		d, ok := described[g.Name]
+		if !ok {
+			d = Description{Summary: g, Members: []Member{}}
+			d.fail(cmp.Or(reasons, errors.New("the response of the broker does not contain it")))
+		}
+		d.Type, d.Partitions = g.Type, []PartitionLag{}
+		groups = append(groups, d)
+	}
+	return groups
 }
 
 // hidesGroup reports whether the user may not describe a group, which is then missing in the list.
@@ -207,10 +237,19 @@ func hidesGroup(ctx context.Context, cl *client.Cluster, name string) bool {
 	return false
 }
 
-func noSuchGroup(name string, groups []string) error {
-	slices.Sort(groups)
+// NoSuchGroup returns the error for a name that Find has not found.
+func NoSuchGroup(name string, listed []Summary) error {
 	return &client.Error{Kind: client.UnknownGroup, Code: "group_id_not_found", Message: fmt.Sprintf("group %q does not exist", name),
-		Name: name, Existing: groups}
+		Name: name, Existing: Names(listed)}
+}
+
+// Names returns the names of groups, in their order.
+func Names(groups []Summary) []string {
+	names := make([]string, len(groups))
+	for i := range groups {
+		names[i] = groups[i].Name
+	}
+	return names
 }
 
 // groupsError returns the first error of a group in a response, with the name of the group.
@@ -239,6 +278,26 @@ func Positions(ctx context.Context, cl *client.Cluster, g Summary) (client.Parti
 		return StartOffsets(ctx, cl, g.Name)
 	}
 	return Committed(ctx, cl, g.Name)
+}
+
+// PartitionsOf returns the partitions in which groups have a position, by the names of the groups.
+// The error about a group is put into its description.
+func PartitionsOf(ctx context.Context, cl *client.Cluster, groups []Description) map[string]kadm.TopicsSet {
+	fetched, _ := fetchPositions(ctx, cl, groups)
+	all := make(map[string]kadm.TopicsSet, len(groups))
+	for i := range groups {
+		r, set := fetched[groups[i].Name], kadm.TopicsSet{}
+		if err := cmp.Or(r.Err, r.Fetched.Error()); err != nil {
+			groups[i].fail(err)
+		}
+		r.Fetched.Each(func(o kadm.OffsetResponse) {
+			if o.At >= 0 {
+				set.Add(o.Topic, o.Partition)
+			}
+		})
+		all[groups[i].Name] = set
+	}
+	return all
 }
 
 // Committed returns the committed offsets of a group.

@@ -35,17 +35,25 @@ type PartitionLag struct {
 // Lags returns groups with the lag of each partition that has a committed offset or a member.
 func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []Description, missing, err error) {
 	groups, missing, err = Describe(ctx, cl, names...)
-	if err != nil || len(groups) == 0 {
-		return groups, missing, err
+	if err == nil {
+		err = AddLags(ctx, cl, groups)
 	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return groups, missing, nil
+}
+
+// AddLags sets the partitions and the lags of described groups.
+func AddLags(ctx context.Context, cl *client.Cluster, groups []Description) error {
 	fetched, shareLags := fetchPositions(ctx, cl, groups)
 	for i := range groups {
 		if err := fetched[groups[i].Name].Err; err != nil {
 			groups[i].fail(err)
 		}
 	}
-	if groups[0].Err != nil && len(groups) == 1 {
-		return nil, nil, fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
+	if len(groups) == 1 && groups[0].Err != nil {
+		return fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
 	}
 	topics := fetched.CommittedPartitions()
 	for _, g := range groups {
@@ -57,7 +65,7 @@ func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []De
 	}
 	all, err := cl.Bounds(ctx, topics.Topics()...)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	for i := range groups {
 		groups[i].Partitions = partitionLags(groups[i].Members, fetched[groups[i].Name].Fetched, all)
@@ -69,27 +77,37 @@ func Lags(ctx context.Context, cl *client.Cluster, names ...string) (groups []De
 		}
 		groups[i].Lag, _ = SumLag(groups[i].Partitions)
 	}
-	return groups, missing, nil
+	return nil
 }
 
 // fetchPositions returns the offsets at which groups continue. For share groups it also returns the
 // lags, because only the broker knows which records behind the start offset are done.
 func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Description) (kadm.FetchOffsetsResponses, map[string]client.Partitions[int64]) {
 	positions, shareLags := kadm.FetchOffsetsResponses{}, map[string]client.Partitions[int64]{}
-	var names []string
+	var names, shared []string
 	for _, g := range groups {
 		if g.Type == Share {
-			positions[g.Name], shareLags[g.Name] = sharePositions(ctx, cl, g.Name)
+			shared = append(shared, g.Name)
 		} else {
 			names = append(names, g.Name)
 		}
 	}
-	if len(names) > 0 {
-		fetched, _ := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
-			fetched := cl.FetchManyOffsets(ctx, names...)
+	shareErr := cl.InBatches(ctx, shared, 1, func(one []string) error {
+		positions[one[0]], shareLags[one[0]] = sharePositions(ctx, cl, one[0])
+		return positions[one[0]].Err
+	})
+	err := cl.InBatches(ctx, names, client.NamesPerRequest, func(batch []string) error {
+		fetched, err := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
+			fetched := cl.FetchManyOffsets(ctx, batch...)
 			return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
 		})
 		maps.Copy(positions, fetched)
+		return err
+	})
+	for _, g := range groups {
+		if _, asked := positions[g.Name]; !asked {
+			positions[g.Name] = kadm.FetchOffsetsResponse{Group: g.Name, Err: cmp.Or(err, shareErr)}
+		}
 	}
 	return positions, shareLags
 }

@@ -30,11 +30,9 @@ func NoteOffline(ctx context.Context, cl *client.Cluster) {
 }
 
 // lacksCoordinator reports whether the partition of a group is offline, so that the group may exist
-// although no broker lists it.
+// although no broker lists it. The caller must know that __consumer_offsets exists, because the search
+// for the coordinator would create it.
 func lacksCoordinator(ctx context.Context, cl *client.Cluster, name string) bool {
-	if offlineGroupPartitions(ctx, cl) == 0 {
-		return false // the search for the coordinator could create __consumer_offsets
-	}
 	request := kmsg.NewPtrFindCoordinatorRequest()
 	request.CoordinatorKey, request.CoordinatorKeys = name, []string{name}
 	for _, b := range cl.Raw.DiscoveredBrokers() {

@@ -27,12 +27,13 @@ type Progress struct {
 // Timer finds the lag of groups in time. A broker of Millrace knows ages and rates. For other
 // brokers the timer measures the rates between its calls.
 type Timer struct {
+	cl       *client.Cluster
 	observer *client.Observer
 	lags     observe.Lags
 }
 
 // NewTimer returns a timer, which the caller closes.
-func NewTimer(cl *client.Cluster) *Timer { return &Timer{observer: cl.Observer()} }
+func NewTimer(cl *client.Cluster) *Timer { return &Timer{cl: cl, observer: cl.Observer()} }
 
 // Close closes the connection of the timer.
 func (t *Timer) Close() { t.observer.Close() }
@@ -40,28 +41,34 @@ func (t *Timer) Close() { t.observer.Close() }
 // Add sets the Progress of groups for the partitions that they have, and the age in each partition.
 // After an error the values that only the broker knows are missing.
 func (t *Timer) Add(ctx context.Context, groups []Description) error {
-	now, q := time.Now(), observe.Query{Groups: true, Ages: true}
 	own := make([]observe.Group, len(groups))
+	var withMembers, others []string
 	for i := range groups {
 		own[i] = observed(&groups[i])
-		if len(own[i].Topics) > 0 {
-			q.GroupNames = append(q.GroupNames, groups[i].Name)
+		switch {
+		case len(own[i].Topics) == 0:
+		case len(groups[i].Members) > 0:
+			withMembers = append(withMembers, groups[i].Name)
+		default:
+			others = append(others, groups[i].Name)
 		}
 	}
+	now := time.Now()
 	t.lags.Update(own, now, now, 0)
-	var err error
+	// The groups are named, because a report of all groups leaves out idle ones. Each report may wait
+	// for a silent node, so all of them share one time-out.
+	ctx, cancel := context.WithTimeout(ctx, t.cl.Timeout)
+	defer cancel()
 	reported := map[string][]observe.GroupTopic{}
-	if len(q.GroupNames) > 0 {
-		if len(q.GroupNames) > 100 {
-			q.GroupNames = nil // a query has a limit, and all groups cost little more
-		}
-		var report *observe.Report
-		if report, err = t.observer.Ask(ctx, q); err == nil {
+	err := t.cl.InBatches(ctx, append(withMembers, others...), client.NamesPerRequest, func(batch []string) error {
+		report, err := t.observer.Ask(ctx, observe.Query{Groups: true, Ages: true, GroupNames: batch})
+		if err == nil {
 			for _, g := range report.Groups {
 				reported[g.Name] = g.Topics
 			}
 		}
-	}
+		return err
+	})
 	for i := range groups {
 		groups[i].setProgress(&own[i], reported[groups[i].Name])
 	}

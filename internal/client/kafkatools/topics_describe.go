@@ -35,7 +35,12 @@ func (a *arguments) describeTopics(ctx context.Context, cl *client.Cluster, out 
 	if err != nil {
 		return err
 	}
-	described, err := cl.DescribeTopicConfigs(ctx, topics.Names()...)
+	var described kadm.ResourceConfigs
+	err = cl.InBatches(ctx, topics.Names(), client.NamesPerRequest, func(batch []string) error {
+		some, err := cl.DescribeTopicConfigs(ctx, batch...)
+		described = append(described, some...)
+		return err
+	})
 	if err != nil {
 		return err
 	}

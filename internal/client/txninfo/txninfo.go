@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -90,14 +91,22 @@ func (t *Transaction) Where() string {
 	return strings.Join(all, " ")
 }
 
-// open reports whether the transaction holds back readers of committed records.
-func (t *Transaction) open() bool {
-	return t.State == "Ongoing" || t.State == "PrepareCommit" || t.State == "PrepareAbort" || t.State == StateHanging
+// isOpen reports whether a transaction in this state holds back readers of committed records.
+func isOpen(state string) bool {
+	return state == "Ongoing" || state == "PrepareCommit" || state == "PrepareAbort" || state == StateHanging
 }
 
 // List returns the transactional ids in the wanted states, sorted by name, and then the
 // hanging transactions. missing is the error of brokers that did not respond.
 func List(ctx context.Context, cl *client.Cluster, wanted func(state string) bool) (all []Transaction, missing, err error) {
+	return ListSome(ctx, cl, wanted, func(string, bool) bool { return true })
+}
+
+// ListSome is List for the transactional ids that take accepts, and describes no others. take gets
+// the ids in their order, and whether each has an open transaction.
+func ListSome(
+	ctx context.Context, cl *client.Cluster, wanted func(state string) bool, take func(id string, open bool) bool,
+) (all []Transaction, missing, err error) {
 	all = []Transaction{}
 	listed, missing := client.RetryUntilReady(ctx, cl, func() (kadm.ListedTransactions, error) { return cl.ListTransactions(ctx, nil, nil) })
 	if missing != nil && !client.IsPartial(missing) {
@@ -105,7 +114,7 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 	}
 	var ids []string
 	for _, t := range listed.Sorted() {
-		if wanted(t.State) {
+		if wanted(t.State) && take(t.TxnID, isOpen(t.State)) {
 			ids = append(ids, t.TxnID)
 		}
 	}
@@ -140,17 +149,23 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 // Describe returns transactional ids with their transactions, in the order of ids. The
 // error of one id is in its row.
 func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transaction, error) {
-	if len(ids) == 0 {
-		return nil, nil // the client would describe all
-	}
-	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
-		response, err := cl.DescribeTransactions(ctx, ids...)
-		for _, id := range ids {
-			if err == nil && kerr.IsRetriable(response[id].Err) {
-				err = response[id].Err
+	var response kadm.DescribedTransactions
+	err := cl.InBatches(ctx, ids, client.NamesPerRequest, func(batch []string) error {
+		some, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
+			some, err := cl.DescribeTransactions(ctx, batch...)
+			for _, id := range batch {
+				if err == nil && kerr.IsRetriable(some[id].Err) {
+					err = some[id].Err
+				}
 			}
+			return some, err
+		})
+		if response == nil {
+			response = some
+		} else {
+			maps.Copy(response, some)
 		}
-		return response, err
+		return err
 	})
 	if response == nil {
 		return nil, err
@@ -170,7 +185,7 @@ func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transact
 			continue
 		}
 		t.Coordinator, t.TimeoutMs = &d.Coordinator, &d.TimeoutMillis
-		if t.open() && d.StartTimestamp >= 0 {
+		if isOpen(t.State) && d.StartTimestamp >= 0 {
 			t.since(now, d.StartTimestamp)
 		}
 		all = append(all, t)

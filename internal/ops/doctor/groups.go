@@ -13,13 +13,24 @@ import (
 	"github.com/millrace/millrace/internal/ops/problem"
 )
 
+// groupsPerTimeout is the number of groups for which a measurement gets one more time-out.
+const groupsPerTimeout = 20_000
+
 // idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
 // group is missing or incomplete.
 func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64, unread, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*cl.Timeout)
+	began := time.Now()
+	listing, cancel := context.WithTimeout(ctx, 2*cl.Timeout)
 	defer cancel()
-	groups, unread, err := groupinfo.Lags(ctx, cl)
-	if err != nil {
+	listed, unread := groupinfo.List(listing, cl)
+	if unread != nil && !client.IsPartial(unread) {
+		return nil, nil, unread
+	}
+	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout*time.Duration(2+len(listed)/groupsPerTimeout)))
+	defer cancel()
+	groupinfo.NoteOffline(ctx, cl)
+	groups := groupinfo.DescribeListed(ctx, cl, listed)
+	if err := groupinfo.AddLags(ctx, cl, groups); err != nil {
 		return nil, nil, err
 	}
 	timer := groupinfo.NewTimer(cl)

@@ -30,26 +30,19 @@ func (c *call) groups() (any, error) {
 	if missing != nil && !client.IsPartial(missing) {
 		return nil, missing
 	}
-	observed := map[string]*observe.Group{}
-	for i := range report.Groups {
-		observed[report.Groups[i].Name] = &report.Groups[i]
-	}
 	var rows []groupRow
 	filter := c.param("filter")
 	for _, g := range listed {
-		if !contains(g.Name, filter) {
-			continue
+		if contains(g.Name, filter) {
+			rows = append(rows, rowOfGroup(g, report))
 		}
-		row := groupRow{Summary: g, Members: -1, Topics: []string{}, Progress: progressIn(report, g.Name)}
-		if o := observed[g.Name]; o != nil {
-			row.Members = o.Members
-			for _, t := range o.Topics[:min(len(o.Topics), 3)] {
-				row.Topics = append(row.Topics, t.Topic)
-			}
-		}
-		rows = append(rows, row)
 	}
-	if by := c.param("sort"); by == "lag" || by == "age" {
+	if len(rows) > listedRows { // abandoned groups must not hide those that work
+		rank := func(g groupRow) int { return min(g.Members, 1) }
+		slices.SortStableFunc(rows, func(a, b groupRow) int { return rank(b) - rank(a) })
+	}
+	by := c.param("sort")
+	if by == "lag" || by == "age" {
 		key := func(g groupRow) int64 {
 			switch {
 			case g.Progress == nil:
@@ -62,8 +55,45 @@ func (c *call) groups() (any, error) {
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(key(b), key(a)) })
 	}
 	l := listOf(rows)
-	l.Problem = cmp.Or(problemOf(missing, c.console.hint), gapsOf(report))
+	gaps := *report
+	if report.IdleGroups > 0 {
+		c.completeIdleGroups(l.Rows)
+	}
+	if by != "lag" && by != "age" {
+		gaps.IdleGroups = 0 // only an order by lag lacks them
+	}
+	l.Problem = cmp.Or(problemOf(missing, c.console.hint), gapsOf(&gaps))
 	return l, nil
+}
+
+func rowOfGroup(g groupinfo.Summary, report *observe.Report) groupRow {
+	row := groupRow{Summary: g, Members: -1, Topics: []string{}, Progress: progressIn(report, g.Name)}
+	if o := groupIn(report, g.Name); o != nil {
+		row.Members = o.Members
+		for _, t := range o.Topics[:min(len(o.Topics), 3)] {
+			row.Topics = append(row.Topics, t.Topic)
+		}
+	}
+	return row
+}
+
+// completeIdleGroups fills in the rows that the report of all groups has left out.
+func (c *call) completeIdleGroups(rows []groupRow) {
+	var names []string
+	for _, row := range rows {
+		if row.Members < 0 {
+			names = append(names, row.Name)
+		}
+	}
+	if names == nil {
+		return
+	}
+	report := c.observe(observe.Query{Groups: true, GroupNames: names, Ages: true})
+	for i := range rows {
+		if rows[i].Members < 0 {
+			rows[i] = rowOfGroup(rows[i].Summary, report)
+		}
+	}
 }
 
 // groupPage is one group of any type.

@@ -15,15 +15,22 @@ import (
 
 // transactions lists the transactional ids, those with an open transaction first.
 func (c *call) transactions() (any, error) {
-	all, missing, err := txninfo.List(c.ctx, c.cluster, func(string) bool { return true })
+	filter, closed := c.param("filter"), 0
+	all, missing, err := txninfo.ListSome(c.ctx, c.cluster, func(string) bool { return true }, func(id string, open bool) bool {
+		matches := contains(id, filter)
+		if matches && !open {
+			closed++
+		}
+		return matches && (open || closed <= listedRows)
+	})
 	if err != nil {
 		return nil, err
 	}
-	filter := c.param("filter")
 	all = slices.DeleteFunc(all, func(t txninfo.Transaction) bool { return !contains(t.ID, filter) })
 	age := func(t txninfo.Transaction) int64 { return *cmp.Or(t.AgeMs, new(int64(-1))) }
 	slices.SortStableFunc(all, func(a, b txninfo.Transaction) int { return cmp.Compare(age(b), age(a)) })
 	l := listOf(all)
+	l.More += max(closed-listedRows, 0)
 	l.Problem = problemOf(missing, c.console.hint)
 	return l, nil
 }

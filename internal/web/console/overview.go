@@ -186,20 +186,25 @@ func (c *call) overview() (any, error) {
 func (c *call) picturedGroups() (groups []groupinfo.Description, more int) {
 	ctx, cancel := context.WithTimeout(c.ctx, groupPatience)
 	defer cancel()
-	listed, _ := groupinfo.List(ctx, c.cluster)
-	var active, empty []string
+	// The page asks every second, which is too often for a list of all groups if very many are idle.
+	var states []string
+	total := 0
+	if earlier := c.earlierReport(); earlier.IdleGroups > 0 && !earlier.Restricted {
+		states, total = groupinfo.StatesWithMembers, len(earlier.Groups)+earlier.IdleGroups
+	}
+	listed, _ := groupinfo.List(ctx, c.cluster, states...)
+	var active, empty []groupinfo.Summary
 	for _, g := range listed {
-		if g.State == "Empty" {
-			empty = append(empty, g.Name)
-		} else {
-			active = append(active, g.Name)
+		if g.State != "Empty" {
+			active = append(active, g)
+		} else if len(empty) < picturedGroups {
+			empty = append(empty, g)
 		}
 	}
-	if names, _ := firstOf(append(active, empty...), picturedGroups); len(names) > 0 {
-		slices.Sort(names)
-		groups, _, _ = groupinfo.Describe(ctx, c.cluster, names...)
-	}
-	return groups, len(listed) - len(groups)
+	pictured, _ := firstOf(append(active, empty...), picturedGroups)
+	slices.SortFunc(pictured, func(a, b groupinfo.Summary) int { return strings.Compare(a.Name, b.Name) })
+	groups = groupinfo.DescribeListed(ctx, c.cluster, pictured)
+	return groups, max(total, len(listed)) - len(groups)
 }
 
 // addTopics chooses the topics with the most traffic since the start. Current rates would change

@@ -83,7 +83,7 @@ const (
 	longestInterval  = 30 * time.Second
 )
 
-// traffic returns a report with the lags of all groups, and the current rates. Rates.Nodes is nil
+// traffic returns a report with the lags of groups, and the current rates. Rates.Nodes is nil
 // while they are unknown. The caller must change neither.
 func (c *call) traffic() (*observe.Report, observe.Rates) {
 	report := c.observe(observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Buckets: true})
@@ -98,6 +98,13 @@ func (c *call) traffic() (*observe.Report, observe.Rates) {
 		s.earlier, s.rates = report, observe.Between(s.earlier, report)
 	}
 	return report, s.rates
+}
+
+// earlierReport returns a recent result of traffic, or an empty report.
+func (c *call) earlierReport() *observe.Report {
+	c.session.mu.Lock()
+	defer c.session.mu.Unlock()
+	return cmp.Or(c.session.earlier, new(observe.Report))
 }
 
 // gapsOf returns the reason why the numbers of a report are incomplete, or nil.
@@ -121,11 +128,19 @@ func progressOf(p observe.Progress) *progress { return &progress{p, p.Verdict()}
 
 // progressIn returns the progress of a group, or nil if the report has no offset of it.
 func progressIn(report *observe.Report, group string) *progress {
-	i, ok := slices.BinarySearchFunc(report.Groups, group, func(g observe.Group, name string) int { return strings.Compare(g.Name, name) })
-	if !ok || len(report.Groups[i].Topics) == 0 {
+	if g := groupIn(report, group); g != nil && len(g.Topics) > 0 {
+		return progressOf(g.Progress())
+	}
+	return nil
+}
+
+// groupIn returns a group of a report, or nil.
+func groupIn(report *observe.Report, name string) *observe.Group {
+	i, ok := slices.BinarySearchFunc(report.Groups, name, func(g observe.Group, name string) int { return strings.Compare(g.Name, name) })
+	if !ok {
 		return nil
 	}
-	return progressOf(report.Groups[i].Progress())
+	return &report.Groups[i]
 }
 
 // firstOf returns at most n items, and the number of the others.

@@ -142,17 +142,25 @@ func (r *groupReader) list(ctx context.Context) (map[string]int32, error) {
 // addUnlisted adds the groups that have vanished since the last listing. They may have been deleted,
 // but no broker lists a group while its coordinator changes, either.
 func (r *groupReader) addUnlisted(ctx context.Context, coordinators map[string]int32) error {
-	request := kmsg.NewPtrFindCoordinatorRequest()
+	var unlisted []string
 	r.client.mu.Lock()
 	for _, group := range r.client.knownGroups {
 		if _, listed := coordinators[group]; !listed {
-			request.CoordinatorKeys = append(request.CoordinatorKeys, group)
+			unlisted = append(unlisted, group)
 		}
 	}
 	r.client.mu.Unlock()
-	if len(request.CoordinatorKeys) == 0 {
-		return nil
+	for batch := range slices.Chunk(unlisted, namesPerRequest) {
+		if err := r.findCoordinators(ctx, batch, coordinators); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+func (r *groupReader) findCoordinators(ctx context.Context, groups []string, coordinators map[string]int32) error {
+	request := kmsg.NewPtrFindCoordinatorRequest()
+	request.CoordinatorKeys = groups
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	response, err := request.RequestWith(ctx, r.view.kafka)
