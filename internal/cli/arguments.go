@@ -39,8 +39,10 @@ func EmptyOrContains(list []string, word string) bool {
 // DistinctNames returns the names in their order, without repetitions.
 func DistinctNames(names []string) []string {
 	var all []string
+	seen := map[string]bool{}
 	for _, name := range names {
-		if !slices.Contains(all, name) {
+		if !seen[name] {
+			seen[name] = true
 			all = append(all, name)
 		}
 	}

@@ -179,22 +179,3 @@ func incomplete(groups []groupinfo.Description, missing error) error {
 		"millrace cluster health shows the problems of brokers and partitions")
 	return f.DeniedIfAll(unknown)
 }
-
-// checkIdle returns an error if the group has members. Their next commit would overwrite the new
-// offsets.
-func checkIdle(d groupinfo.Description, what string) error {
-	if len(d.Members) == 0 && (d.State == "Empty" || d.State == "Dead") {
-		return nil
-	}
-	if len(d.Members) == 0 {
-		return cli.NewFailure(cli.ExitFailed, "non_empty_group", fmt.Sprintf("group %q is in state %s and cannot be %s now", d.Name, d.State, what),
-			"stop its consumers and try again")
-	}
-	var names []string
-	for _, m := range d.Members {
-		names = append(names, m.DisplayName())
-	}
-	return cli.NewFailure(cli.ExitFailed, "non_empty_group",
-		fmt.Sprintf("group %q has %s and cannot be %s: %s", d.Name, cli.Counted(len(d.Members), "member"), what, client.FirstFew(names)),
-		"stop these members first; a killed member leaves the group after session.timeout.ms")
-}

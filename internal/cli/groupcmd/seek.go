@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/ops/groupdelete"
 )
 
 type (
@@ -246,7 +247,7 @@ func (f *seekFlags) committed(ctx context.Context, cl *client.Cluster, group str
 			"leave out --share, or use another name")
 	case f.to == "current": // changes nothing, so members are allowed
 	default:
-		if err := checkIdle(groups[0], "moved"); err != nil {
+		if err := groupdelete.CheckIdle(groups[0], "moved"); err != nil {
 			return nil, false, err
 		}
 	}
