@@ -13,7 +13,7 @@ import (
 // on the event loop of the connection.
 func (c *call) budgets() *quotas.Client {
 	im, cl := c.node.image(), c.client
-	if im.QuotasChangedAt() == 0 || cl.node {
+	if !c.node.quotas.Applies(im) || cl.node {
 		return nil
 	}
 	c.node.quotas.Update(&cl.budgets, im, c.node.microsOn(c.conn), cl.auth.Principal.Name, c.header.ClientID)

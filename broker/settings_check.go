@@ -39,11 +39,8 @@ func (r *settingsRefusals) of(oneBroker bool) *string {
 	return &r.AllBrokers
 }
 
-// addTo returns rules that also give these refusals. r may be nil.
+// addTo returns rules that also give these refusals.
 func (r *settingsRefusals) addTo(rules *meta.Rules) *meta.Rules {
-	if r == nil {
-		return rules
-	}
 	with := *rules
 	with.CheckedBy = r.CheckedBy
 	with.CheckBroker = func(set map[string]string, oneBroker bool) error {
@@ -142,6 +139,9 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 			refusal = listeners.Plan()
 		}
 		if refusal == nil {
+			refusal = checkHarm(k.config, im, k.id, set, oneBroker)
+		}
+		if refusal == nil {
 			refusal = k.checkEffects(change, was, set, after)
 		}
 		if refusal == nil && oneBroker {
@@ -160,6 +160,38 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 	}
 	meta.AlterConfigs(im, []meta.ResourceChange{*change}, k.id, &rules) // the controller finds its other errors, too
 	return refusal
+}
+
+// checkHarm applies config.CheckHarm to the resulting settings of one broker. If set has the defaults
+// of all brokers, it applies it to each of them, because their own settings differ.
+func checkHarm(c *config.Config, im *meta.Image, id int32, set map[string]string, oneBroker bool) (err error) {
+	if oneBroker {
+		own, all := im.BrokerConfig(id)
+		return config.CheckHarm(config.WithDynamic(c, own, all), config.WithDynamic(c, set, all))
+	}
+	im.EachBroker(func(b *meta.Broker) bool {
+		own, all := im.BrokerConfig(b.ID)
+		err = config.CheckHarm(config.WithDynamic(c, own, all), config.WithDynamic(c, own, set))
+		return err == nil
+	})
+	return err
+}
+
+// settingsRules returns the rules for a change of the settings of broker id, or of other resources.
+// A client of the controller listener has passed no broker, so the controller looks for harm itself.
+func (h *controllerHalf) settingsRules(c *call, im *meta.Image, id int32) *meta.Rules {
+	rules := h.member.Controller.Rules()
+	if c.refusals != nil {
+		return c.refusals.addTo(rules)
+	}
+	checkValues := rules.CheckBroker
+	rules.CheckBroker = func(set map[string]string, oneBroker bool) error {
+		if err := checkValues(set, oneBroker); err != nil {
+			return err
+		}
+		return checkHarm(h.config, im, id, set, oneBroker)
+	}
+	return rules
 }
 
 // checkEffects checks the settings that a change gives a new value. was and set are those of the

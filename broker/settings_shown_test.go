@@ -133,6 +133,7 @@ var observedElsewhere = map[string]string{
 	"millrace.disk.kind":                                          "broker/TestASettingPinsTheKindOfTheDisks",
 	"millrace.first.users.file":                                   "broker/TestFirstUsersAreCreatedOnce",
 	"millrace.link.dir":                                           "test/e2e/TestALinkLogsInWithTLSAndSCRAM",
+	"millrace.rescue":                                             "test/e2e/TestRescueLetsTheAdministratorIn",
 	"millrace.quorum.trust.copy":                                  "test/e2e/TestATrustedCopyFormsAMajority",
 	"millrace.read.validation":                                    "broker/TestOneNodeServesNoDamagedBatch",
 	"sasl.enabled.mechanisms":                                     "broker/TestTokensLogIn",

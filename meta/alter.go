@@ -84,6 +84,7 @@ func AlterConfigs(im *Image, changes []ResourceChange, self int32, rules *Rules)
 		}
 		results = append(results, result)
 	}
+	records = withRisingLevels(records)
 	return append(records, followSettings(im, records, rules)...), results
 }
 
@@ -146,7 +147,7 @@ func alterResource(im *Image, c *ResourceChange, self int32, rules *Rules, room 
 			return nil, refuseResource(c.Resource, wire.UnsupportedVersion, "Client telemetry is available when all nodes of the cluster are upgraded.")
 		}
 	}
-	level, refusal := checkLateSetting(im, set)
+	level, refusal := checkSettingLevels(im, resource.Type, set)
 	if refusal != "" {
 		return nil, refuseResource(c.Resource, wire.InvalidConfig, "%s", refusal)
 	}

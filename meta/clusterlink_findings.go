@@ -55,7 +55,7 @@ func (f *LinkFindings) decide(im *Image, l *ClusterLink, rules *Rules, rand Rand
 	if slices.ContainsFunc(changed, hasMissed) {
 		changed = append(raiseTo(im, MissedLevel), changed...)
 	}
-	return slices.Concat(acls, changed, f.createCopies(im, l, rules, rand, reasons)), reasons, nil
+	return withRisingLevels(slices.Concat(acls, changed, f.createCopies(im, l, rules, rand, reasons))), reasons, nil
 }
 
 func hasMissed(r Record) bool {

@@ -137,7 +137,7 @@ func CreateTopics(im *Image, topics []NewTopic, rules *Rules, rand Rand) ([]Reco
 		result.Name, result.Named = t.Name, true
 		results = append(results, result)
 	}
-	return records, results
+	return withRisingLevels(records), results
 }
 
 // PartitionCount returns the number of partitions that the request asks for. The request may still
@@ -180,7 +180,7 @@ func createTopic(im *Image, t *NewTopic, collisionKeys map[string]string, rules 
 	if refusal != "" {
 		return nil, refuse(wire.InvalidConfig, "%s", refusal)
 	}
-	level, refusal := checkLateSetting(im, overrides)
+	level, refusal := checkSettingLevels(im, TopicResource, overrides)
 	if refusal != "" {
 		return nil, refuse(wire.InvalidConfig, "%s", refusal)
 	}
@@ -275,8 +275,8 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.ID = t.ID
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
-			case t.isInTransit():
-				r.Code, r.Message = wire.PolicyViolation, inTransit
+			case t.deletionRefusal() != "":
+				r.Code, r.Message = wire.PolicyViolation, t.deletionRefusal()
 			default:
 				r.ID = t.ID
 				ids[t.ID] = -1
@@ -298,8 +298,9 @@ func DeleteTopics(im *Image, topics []TopicRef) ([]Record, []TopicResult) {
 				r.Named = true
 				r.Code = wire.InvalidRequest
 				r.Message = "The provided topic name maps to an ID that was already supplied."
-			case t.isInTransit():
-				r.Code, r.Message = wire.PolicyViolation, inTransit
+			case t.deletionRefusal() != "":
+				r.Name, r.Named = t.Name, true
+				r.Code, r.Message = wire.PolicyViolation, t.deletionRefusal()
 			default:
 				r.Name, r.Named = t.Name, true
 				records = append(records, RemoveTopicRecord{t.ID})

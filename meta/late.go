@@ -1,9 +1,6 @@
 package meta
 
-import (
-	"fmt"
-	"slices"
-)
+import "slices"
 
 // With millrace.fsync.replicas=all-but-one, a record is committed when each member of the ISR has
 // it in its log, and all but one have flushed it. The remaining member is late. It has each committed
@@ -47,20 +44,6 @@ func (p *Partition) SettledISRSize() int {
 	}
 	original := minus(p.ISR, moving.Adding...)
 	return min(len(original), len(minus(slices.Concat(original, moving.Adding), moving.Removing...)))
-}
-
-// checkLateSetting returns the records that must precede settings with FsyncReplicasSetting, or the
-// reason for a refusal.
-func checkLateSetting(im *Image, set map[string]string) (rs []Record, refusal string) {
-	if _, found := set[FsyncReplicasSetting]; !found {
-		return nil, ""
-	}
-	rs, ok := NeedLevel(im, LateReplicaLevel)
-	if !ok {
-		return nil, fmt.Sprintf("%s needs a cluster of level %d, and this one has level %d. Upgrade and start all of its nodes first.",
-			FsyncReplicasSetting, LateReplicaLevel, im.Level())
-	}
-	return rs, ""
 }
 
 // suspectCrashed notes that a replica returns from a crash. changedComparison keeps the note only for

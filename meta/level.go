@@ -1,6 +1,11 @@
 package meta
 
-import "github.com/millrace/millrace/wire"
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/wire"
+)
 
 // The level of a cluster says which records and requests all of its nodes can read. A release that
 // adds kinds of records to the metadata log or to internal topics, or requests between nodes, has a
@@ -74,6 +79,8 @@ const (
 	// FlushSettingsLevel is the level from which every controller records a switch to fsync through
 	// flush.messages or flush.ms, so that elections can rely on these settings.
 	FlushSettingsLevel int16 = 13
+	// LargeBatchLevel is the level from which every node reads a batch that expands beyond 64 MiB.
+	LargeBatchLevel int16 = 12
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )
@@ -138,6 +145,38 @@ func NeedLevel(im *Image, level int16) ([]Record, bool) {
 		return nil, false
 	}
 	return raiseTo(im, level), true
+}
+
+// checkSettingLevels returns the records that must precede the settings of a resource, or the reason
+// for a refusal. Older releases do not know some settings, and would ignore them.
+func checkSettingLevels(im *Image, kind ResourceType, set map[string]string) (rs []Record, refusal string) {
+	var name string
+	var level int16
+	if _, found := set[DeletionProtectionSetting]; found && kind == TopicResource {
+		name, level = DeletionProtectionSetting, protectionLevel
+	} else if _, found := set[FsyncReplicasSetting]; found {
+		name, level = FsyncReplicasSetting, LateReplicaLevel
+	}
+	rs, ok := NeedLevel(im, level)
+	if !ok {
+		return nil, fmt.Sprintf("%s needs a cluster of level %d, and this one has level %d. Upgrade and start all of its nodes first.", name, level, im.Level())
+	}
+	return rs, ""
+}
+
+// withRisingLevels removes the records that would not raise the level any further. The parts of one
+// request may need different levels, and the last record must not lower the level again.
+func withRisingLevels(rs []Record) []Record {
+	var reached int16
+	return slices.DeleteFunc(rs, func(r Record) bool {
+		f, ok := r.(FeatureLevelRecord)
+		if !ok || f.Name != LevelFeature {
+			return false
+		}
+		isReached := f.Level <= reached
+		reached = max(reached, f.Level)
+		return isReached
+	})
 }
 
 // ReachableLevel returns the highest level for which NeedLevel reports true.

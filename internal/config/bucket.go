@@ -37,8 +37,8 @@ func (l *loader) bucket(st *state, get func(string) string) {
 
 // settleTiering replaces the special values of a tiered topic by the limits for which they stand.
 // It returns Kafka's message for the first mistake, and leaves settings with which no record is
-// deleted early.
-func (t *TopicConfig) settleTiering(hasBucket bool) error {
+// deleted early. set has the topic's own settings.
+func (t *TopicConfig) settleTiering(set map[string]string, hasBucket bool) error {
 	if !t.Tiered {
 		return nil
 	}
@@ -50,8 +50,15 @@ func (t *TopicConfig) settleTiering(hasBucket bool) error {
 		mistakes = append(mistakes, "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.")
 		t.CleanupCompact = false
 	}
-	mistakes = append(mistakes, settleLimits("bytes", t.RetentionBytes, &t.LocalRetentionBytes, &t.CopyLagBytes, t.CopyDisabled)...)
-	mistakes = append(mistakes, settleLimits("ms", t.RetentionMs, &t.LocalRetentionMs, &t.CopyLagMs, t.CopyDisabled)...)
+	settle := func(unit string, total int64, local, lag *int64) {
+		found := settleLimits(unit, total, local, lag, t.CopyDisabled)
+		// Defaults of the broker that contradict each other are no mistake of the topic.
+		if t.CopyDisabled || set["retention."+unit]+set["local.retention."+unit]+set["remote.copy.lag."+unit] != "" {
+			mistakes = append(mistakes, found...)
+		}
+	}
+	settle("bytes", t.RetentionBytes, &t.LocalRetentionBytes, &t.CopyLagBytes)
+	settle("ms", t.RetentionMs, &t.LocalRetentionMs, &t.CopyLagMs)
 	if len(mistakes) > 0 {
 		return refused(mistakes[0])
 	}

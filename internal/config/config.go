@@ -127,7 +127,8 @@ type Config struct {
 // state is immutable after it is published.
 type state struct {
 	set        map[string]value
-	dynamic    [2]layer // values set at run time: for this broker, for all brokers
+	stored     [2]layer // values set at run time: for this broker, for all brokers
+	dynamic    [2]layer // the part of stored that is in force: see Rescue
 	listeners  []Listener
 	advertised []Listener
 	changes    listenerChanges
@@ -271,8 +272,8 @@ func (c *Config) Set(name, text string) error {
 	if err := l.err(); err != nil {
 		return err
 	}
-	st.dynamic, st.adopted = was.dynamic, was.adopted
-	st.topic = st.topicDefaults()
+	st.adopted = was.adopted
+	st.store(was.stored)
 	c.state.Store(st)
 	return nil
 }

@@ -28,7 +28,7 @@ type EntrySynonym struct {
 
 // Describe returns every broker setting, and the unknown settings that were set, sorted by name.
 func (c *Config) Describe() []Entry {
-	st := c.state.Load()
+	st := c.state.Load().asStored()
 	entries := make([]Entry, 0, len(Broker))
 	for i := range Broker {
 		if e := st.brokerEntry(&Broker[i], Broker[i].Name); !Broker[i].Internal || e.Source != Default {
@@ -59,7 +59,7 @@ func (c *Config) Describe() []Entry {
 
 // DescribeDefault returns the settings that were set at run time for all brokers, sorted by name.
 func (c *Config) DescribeDefault() []Entry {
-	st := c.state.Load()
+	st := c.state.Load().asStored()
 	set := st.dynamic[1].set
 	entries := make([]Entry, 0, len(set))
 	for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -94,6 +94,8 @@ func (st *state) brokerEntry(s *Setting, name string) Entry {
 		e.Source = e.Synonyms[0].Source
 	}
 	switch text, null, _ := st.get(s); {
+	case st.isRescue() && IsListenerSetting(name) && e.Source == DynamicBroker:
+		e.Value = e.Synonyms[0].Value
 	case s.Sensitive || null:
 		e.Null = true
 	case name != s.Name:

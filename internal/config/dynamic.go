@@ -61,12 +61,7 @@ func (c *Config) MoveRate() int64 {
 // SetDynamic replaces all settings that were set at run time, for this broker and for all brokers.
 // The caller must not change the maps afterwards.
 func (c *Config) SetDynamic(broker, cluster map[string]string) {
-	c.changing.Lock()
-	defer c.changing.Unlock()
-	st := *c.state.Load()
-	st.dynamic = [2]layer{{broker, DynamicBroker}, {cluster, DynamicDefaultBroker}}
-	st.topic = st.topicDefaults()
-	c.state.Store(&st)
+	c.update(func(st *state) { st.store([2]layer{{broker, DynamicBroker}, {cluster, DynamicDefaultBroker}}) })
 }
 
 // brokerSetting finds a broker setting by its name, with or without a listener's prefix. base is
@@ -160,7 +155,7 @@ var threadPools = []string{"background.threads", "num.io.threads", "num.network.
 
 // checkWhole checks the configuration that would result from the change.
 func (c *Config) checkWhole(set map[string]string, oneBroker bool) error {
-	was := c.state.Load()
+	was := c.state.Load().asStored()
 	is := *was
 	is.listeners = was.fileListeners().Listeners // the change may be for another broker
 	if oneBroker {

@@ -9,11 +9,12 @@ import (
 )
 
 // WithDynamic returns a copy of the configuration with other settings of run time, for this broker
-// and for all brokers.
+// and for all brokers. All of them are in force there, also with Rescue.
 func WithDynamic(c *Config, broker, cluster map[string]string) *Config {
 	other := &Config{file: c.file}
 	other.state.Store(c.state.Load())
 	other.SetDynamic(broker, cluster)
+	other.state.Store(other.state.Load().asStored())
 	return other
 }
 

@@ -388,6 +388,7 @@ func (l *loader) finish() *state {
 	l.admin(st, get)
 	l.schemas(st, get)
 	l.warnOfGroups(st)
+	l.warnOfRescue(st)
 	l.bucket(st, get)
 	if len(l.errs) == 0 {
 		st.topic = st.topicDefaults()

@@ -30,3 +30,17 @@ func (c *Config) ReplicateByDefault() {
 	st.topic = st.topicDefaults()
 	c.state.Store(&st)
 }
+
+// MostInternalReplicas returns the number to which the replication factor of a new internal topic is
+// lowered. The arguments count the nodes that the settings of the quorum name, the nodes with only the
+// controller role, and the registered brokers.
+//
+// A topic keeps its replication factor, so named brokers count even if they have not started yet. If
+// only controllers are named, nothing tells how many brokers will come. The topic then waits for one
+// broker for each controller, because the first broker would otherwise hold its only copy for good.
+func MostInternalReplicas(named, controllers, brokers int) int {
+	if controllers < named {
+		named -= controllers
+	}
+	return max(named, brokers, 1)
+}

@@ -423,6 +423,8 @@ var Broker = []Setting{
 			"Set it for one start, and only if the copy has the last state of the node, or the newest metadata log of another node."},
 	{Name: "millrace.read.validation", Type: Boolean, Default: "true",
 		Doc: "Whether batches are verified before a consumer or a follower gets them, unless they were just written."},
+	{Name: Rescue, Type: Boolean, Default: "false",
+		Doc: "Suspends the stored quotas, connection limits, listeners and TLS and SASL settings, so that a locked-out administrator can correct them."},
 	{Name: schemasCompatibility, Type: String, Default: "BACKWARD", AnyCase: true,
 		OneOf: []string{"NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"},
 		Doc:   "Level of compatibility in the schema registry, until PUT /config sets another."},
@@ -765,6 +767,8 @@ var Topic = []Setting{
 	{Name: "millrace.batch.validation", Type: String, Default: "full", OneOf: []string{"full", "header"}, Update: ClusterWide,
 		Synonyms: []Synonym{{"millrace.batch.validation", 1}}, Doc: "How batches are checked. full: every record, as Kafka does. " +
 			"header: only the batch header and the checksum; not allowed for compacted topics."},
+	{Name: "millrace.deletion.protection", Type: Boolean, Default: "false", Update: ClusterWide,
+		Doc: "Whether DeleteTopics is refused for this topic, for every user. Retention and DeleteRecords still delete its records."},
 	{Name: "millrace.durability", Type: String, Default: "fsync", OneOf: []string{"fsync", "replicated", "os"}, Update: ClusterWide,
 		Synonyms: []Synonym{{"millrace.durability", 1}}, Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. " +
 			"replicated: after they have it in memory, and a flush begins within 50 ms. os: " +

@@ -150,7 +150,7 @@ func (t TopicConfig) with(set map[string]string, hasBucket bool) (TopicConfig, e
 	if _, asked := set["millrace.batch.validation"]; asked && t.HeaderOnly && t.CleanupCompact {
 		mistakes = append(mistakes, refused("Invalid value header for configuration millrace.batch.validation: a compacted topic needs its records checked"))
 	}
-	if err := t.settleTiering(hasBucket); err != nil {
+	if err := t.settleTiering(set, hasBucket); err != nil {
 		mistakes = append(mistakes, err)
 	}
 	t.HeaderOnly = t.HeaderOnly && !t.CleanupCompact

@@ -10,6 +10,7 @@ import (
 
 var configConversations = []talking{
 	{name: "brokerconfigs", alone: true, speak: brokerConfigs},
+	{name: "boundaries", alone: true, speak: boundaries},
 	{name: "topicconfigs", speak: topicConfigs},
 	{name: "incremental", speak: incrementalAlter},
 	{name: "alter", speak: alterConfigs},

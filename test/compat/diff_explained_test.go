@@ -44,6 +44,11 @@ func explanations() explanationTable {
 			why: "A change of listeners that cannot take effect is refused, such as TLS without a key or a moved controller listener. Kafka stores it."},
 		{in: "brokerconfigs|listeners", at: `.*(of broker '1', per broker|for all brokers|invalid: [a-z ]+): .*ErrorMessage`,
 			why: "A refused change of listeners has its own error message."},
+		{in: "boundaries", at: `BROKER (advertised\.listeners|ssl\.engine\.factory\.class): with |BROKER (metric\.reporters|remote\.log\..*(pool\.size|threads)): .*|` +
+			`log\.(local\.)?retention\..*`, kafka: "42", other: "0",
+			why: "Some harmless broker settings are accepted, such as any size of a thread pool of tiered storage, or a local retention above the retention."},
+		{in: "boundaries", at: `BROKER (config\.providers|sasl\.|ssl\.).*|listener\.name\..*: all brokers`, kafka: "0", other: "42",
+			why: "A security setting without an effect is refused at run time, and so is a listener's setting for all brokers."},
 		{at: `.*Configs\["millrace\.[a-z.]+"\]`, kafka: none, why: "There are additional settings with the prefix `millrace.`."},
 		{at: `.*Configs\["(node\.id|process\.roles|controller\.listener\.names)"\]\.ConfigSynonyms\[1\]`, kafka: none,
 			why: "`node.id`, `process.roles` and `controller.listener.names` have defaults, so that a broker starts without a configuration."},

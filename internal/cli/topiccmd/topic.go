@@ -431,11 +431,33 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 	return plan, nil
 }
 
+// refuseProtected marks the topics that the controller would refuse, so that the plan does not announce
+// their deletion. A user may delete topics without the right to read their settings, so an error leaves
+// the decision to the controller.
+func (p *topicDeletions) refuseProtected(ctx context.Context, cl *client.Cluster) {
+	resources := client.Resources(p.Topics, func(t topicDeletion) client.Resource { return client.TopicResource(t.Name) })
+	described, _ := client.DescribeSettings(ctx, cl.Raw, resources, meta.DeletionProtectionSetting)
+	protected := map[string]bool{}
+	for _, r := range described {
+		protected[r.ResourceName] = slices.ContainsFunc(r.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+			return c.Name == meta.DeletionProtectionSetting && client.OrEmpty(c.Value) == "true"
+		})
+	}
+	for i, t := range p.Topics {
+		if protected[t.Name] {
+			p.Topics[i].Error = client.KafkaError(kerr.PolicyViolation, meta.DeletionProtected(t.Name))
+		}
+	}
+}
+
 // carryOut prints the plan, asks for confirmation and deletes the topics.
 func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, output string, agreed *cli.Consent, lenient bool) error {
+	if agreed.DryRun || !agreed.Yes {
+		p.refuseProtected(ctx, cl)
+	}
 	var found []string
 	for _, t := range p.Topics {
-		if !t.Found {
+		if !t.Found || t.Error != "" {
 			continue
 		}
 		found = append(found, t.Name)
@@ -475,7 +497,16 @@ func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, outpu
 			}
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	var failed []string
+	for _, t := range p.Topics {
+		if t.Error != "" {
+			failed = append(failed, cli.Printable(t.Name)+": "+t.Error)
+		}
+	}
+	return cli.AllFailures(failed)
 }
 
 func (p *topicDeletions) apply(ctx context.Context, cl *client.Cluster, found []string, lenient bool) error {
@@ -484,14 +515,12 @@ func (p *topicDeletions) apply(ctx context.Context, cl *client.Cluster, found []
 		return err
 	}
 	p.Applied = true
-	var failed []string
 	for i, t := range p.Topics {
 		one := deleted[t.Name]
 		if one.Err == nil || (lenient && errors.Is(one.Err, kerr.UnknownTopicOrPartition)) {
 			continue
 		}
 		p.Topics[i].Error = client.KafkaError(one.Err, one.ErrMessage)
-		failed = append(failed, cli.Printable(t.Name)+": "+p.Topics[i].Error)
 	}
-	return cli.AllFailures(failed)
+	return nil
 }

@@ -23,6 +23,7 @@ type Limiter struct {
 	table                 quota.Table
 	burst, mutationsBurst int64
 	timers                *work.LoopTimers
+	isSuspended           bool // see config.Rescue
 }
 
 // New returns a limiter. Its timers end the pauses of connections. A shutdown must fire them, so that
@@ -35,8 +36,12 @@ func New(c *config.Config, timers *work.LoopTimers) *Limiter {
 		burst:          micros(max(c.Int64("quota.window.num")-1, 1) * c.Int64("quota.window.size.seconds")),
 		mutationsBurst: micros(c.Int64("controller.quota.window.num") * c.Int64("controller.quota.window.size.seconds")),
 		timers:         timers,
+		isSuspended:    c.Bool(config.Rescue),
 	}
 }
+
+// Applies reports whether this node has any quotas to enforce.
+func (l *Limiter) Applies(im *meta.Image) bool { return im.QuotasChangedAt() != 0 && !l.isSuspended }
 
 // Client has the buckets of a connection. The event loop of the connection owns it.
 type Client struct {
@@ -102,7 +107,7 @@ func FetchLimit(b *quota.Bucket, now int64, limit int) int {
 
 // Address returns the bucket for new connections from an address, or nil.
 func (l *Limiter) Address(im *meta.Image, now int64, from netip.Addr) *quota.Bucket {
-	if im.QuotasChangedAt() == 0 {
+	if !l.Applies(im) {
 		return nil
 	}
 	return l.table.FindAddress(im, now, from, l.burst)
@@ -159,7 +164,7 @@ const Exceeded = "The throttling quota has been exceeded."
 // Mutations returns the quota of a client for created and deleted partitions. An empty principal has
 // none. strict means that the version of the request knows THROTTLING_QUOTA_EXCEEDED.
 func (l *Limiter) Mutations(im *meta.Image, now int64, principal, clientID string, strict bool) Mutations {
-	if im.QuotasChangedAt() == 0 || principal == "" {
+	if !l.Applies(im) || principal == "" {
 		return Mutations{}
 	}
 	_, user, _ := strings.Cut(principal, ":") // quotas name no type of principal
