@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
 )
@@ -148,6 +149,7 @@ const checkTurn = 10 * time.Millisecond
 // worker while the connection is held. It stops at the first batch that needs the next place.
 func (s *produce) check() {
 	recompressed := 0
+	hasOldNodes := s.n.image().ReachableLevel() < meta.LargeBatchLevel
 	var began time.Time
 	if s.place != onLoop {
 		began = time.Now()
@@ -166,6 +168,9 @@ func (s *produce) check() {
 		timestamp := it.batch.MaxTimestamp()
 		rewritten := foreign || it.needsRecount
 		limits := record.LimitsFor(c.MaxMessageBytes)
+		if hasOldNodes {
+			limits.MaxRaw = limits.MaxHeld // their readers hold a whole batch
+		}
 		options := record.CheckOptions{
 			Now:                s.wall,
 			TimestampBeforeMax: c.TimestampBeforeMaxMs,
@@ -187,7 +192,10 @@ func (s *produce) check() {
 			return
 		}
 		if it.expandsTooFar() {
-			const remedy = "; send smaller batches and records, or raise max.message.bytes to at least half of their size"
+			remedy := "; send smaller batches and records, or raise max.message.bytes to at least half of their size"
+			if hasOldNodes {
+				remedy += "; a batch may expand further when all nodes run Millrace 0.10.0 or later"
+			}
 			it.err = &refusal{wire.MessageTooLarge, it.err.Error() + remedy}
 		}
 		if it.err == record.ErrOffsetDeltas {
