@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -33,11 +34,11 @@ type BlockedTopics struct {
 	names, users, settings []string
 }
 
-// FindBlockedTopics returns the internal topics that could not be created in a cluster with that many
+// FindBlockedTopics returns the internal topics that could not be created if the cluster had that many
 // brokers, of which open take replicas. It returns nil if there is none. Each of the brokers in
 // asked may create a topic, so the settings of all of them count.
-func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []client.PartitionState, asked []int32, brokers, open int) (*BlockedTopics, error) {
-	topics := client.TopicsOf(existing)
+func (s *Snapshot) FindBlockedTopics(ctx context.Context, cl *client.Cluster, asked []int32, brokers, open int) (*BlockedTopics, error) {
+	topics := client.TopicsOf(s.Partitions)
 	missing := slices.DeleteFunc(slices.Clone(internalTopics[:]), func(t internalTopic) bool { return slices.Contains(topics, t.name) })
 	if len(missing) == 0 || len(asked) == 0 {
 		return nil, nil
@@ -76,10 +77,9 @@ func FindBlockedTopics(ctx context.Context, cl *client.Cluster, existing []clien
 		for _, t := range missing {
 			factor, _ := strconv.Atoi(values[t.factor]) // a broker without the setting has no such topic
 			least, _ := strconv.Atoi(values[t.minISR])
-			// Millrace limits the factor to the brokers, but counts each node that its settings
-			// name.
 			if values[onlyInMillrace] != "" {
-				factor = min(factor, max(brokers, 1+strings.Count(strings.Trim(voters, ", "), ",")))
+				named := 1 + strings.Count(strings.Trim(voters, ", "), ",")
+				factor = min(factor, config.MostInternalReplicas(named, max(len(s.Controllers), len(s.ControllerIDs)), brokers))
 			}
 			most[t.factor], most[t.minISR] = max(most[t.factor], factor), max(most[t.minISR], least)
 		}
@@ -113,4 +113,29 @@ func (b *BlockedTopics) Remedy() string {
 		return "add a node, or remove a cordon"
 	}
 	return "add a node, or restart the remaining nodes with " + strings.Join(b.settings, " ")
+}
+
+// OfInternalTopics is the name of the check for internal topics that cannot be created.
+const OfInternalTopics = "internal topics"
+
+// readBlockedTopics sets Snapshot.Blocked. An internal topic needs at most as many brokers as there are
+// voters, so the usual cluster costs no request.
+func (s *Snapshot) readBlockedTopics(ctx context.Context, cl *client.Cluster, running []int32, brokers int) {
+	if brokers >= len(s.Quorum.Voters) || s.Gaps.Topics != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+	defer cancel()
+	s.Blocked, s.Gaps.Blocked = s.FindBlockedTopics(ctx, cl, running, brokers, brokers)
+}
+
+// checkInternalTopics finds only a weakness, because a cluster need not use each kind of coordinator.
+func checkInternalTopics(s *Snapshot) Result {
+	r := Result{Check: OfInternalTopics}
+	if s.Blocked != nil {
+		r.add(Finding{Severity: Weak, Text: s.Blocked.Sentence(), Remedy: s.Blocked.Remedy(), remedyInNote: true})
+	} else if s.Gaps.Blocked != nil {
+		r.Caveat = "it is unknown whether the brokers suffice for the internal topics, because their settings could not be read"
+	}
+	return r
 }

@@ -44,6 +44,7 @@ type Snapshot struct {
 
 	Partitions []client.PartitionState // partitions in order
 	MinISR     map[string]int          // min.insync.replicas by topic
+	Blocked    *BlockedTopics          // nil if the brokers suffice for the internal topics
 	// Moving has the reassignments in progress. Only a survey has them.
 	Moving map[client.PartitionName]Reassignment
 
@@ -61,7 +62,7 @@ type Snapshot struct {
 type Gaps struct {
 	Metadata                               error // brokers and partitions may be outdated
 	Quorum, Topics, MinISR, Disks, Buckets error
-	ConfiguredVoters                       error
+	ConfiguredVoters, Blocked              error
 	Reports                                error // the report of a running broker is missing
 }
 

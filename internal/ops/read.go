@@ -184,6 +184,8 @@ func (s *Snapshot) ReadDetails(ctx context.Context, cl *client.Cluster) (err err
 	reading.Go(func() { s.Outdated = cl.Outdated(ctx, running) })
 	if s.Quorum != nil {
 		reading.Go(func() { s.ConfiguredVoters, s.Gaps.ConfiguredVoters = ConfiguredVoters(ctx, cl, running) })
+		brokers := len(s.allBrokers())
+		reading.Go(func() { s.readBlockedTopics(ctx, cl, running, brokers) })
 	}
 	if errors.Is(s.Gaps.Quorum, client.ErrClusterHidden) { // the disks need the same permission
 		s.Gaps.Disks = client.ErrClusterHidden
@@ -217,6 +219,7 @@ func (s *Snapshot) CopyDetails(earlier *Snapshot) {
 	s.Outdated = earlier.Outdated
 	s.MinISR, s.Gaps.MinISR = earlier.MinISR, earlier.Gaps.MinISR
 	s.ConfiguredVoters, s.Gaps.ConfiguredVoters = earlier.ConfiguredVoters, earlier.Gaps.ConfiguredVoters
+	s.Blocked, s.Gaps.Blocked = earlier.Blocked, earlier.Gaps.Blocked
 	s.Gaps.Disks = earlier.Gaps.Disks
 	for i := range s.Nodes {
 		if n, was := &s.Nodes[i], earlier.Node(s.Nodes[i].ID); n.Up && was != nil {

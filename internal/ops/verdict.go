@@ -15,7 +15,7 @@ import (
 var checks = []func(*Snapshot) Result{
 	checkController, checkReachable, checkUnlisted, checkFenced, checkPaths, checkDemotions, checkVoters, checkMetadata, checkCordons, checkDisks,
 	checkOffline, checkTruncations, checkDifferences, checkMinISR, checkInSync, checkListeners, checkKeytabs, checkClocks, checkConsumers,
-	checkScrub, checkLimits, checkCapacity, checkLinks, checkCompaction, checkRebalances,
+	checkScrub, checkLimits, checkCapacity, checkLinks, checkCompaction, checkRebalances, checkInternalTopics,
 }
 
 // Severity says how much a finding matters.

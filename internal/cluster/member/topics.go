@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/cluster/forward"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -157,9 +158,7 @@ func (c *Controller) decideInternal(propose forward.Propose, t meta.NewTopic, do
 		if reason := reservedByLink(im, t.Name); reason != "" {
 			return nil, &meta.Refusal{Code: wire.UnknownTopicOrPartition, Message: reason} // dead letters wait after this code
 		}
-		// Count the configured voters, too: some of them may not have started yet. A
-		// topic keeps its replication factor.
-		t.ReplicationFactor = min(factor, int16(max(len(c.named), im.BrokerCount(), 1)))
+		t.ReplicationFactor = min(factor, int16(config.MostInternalReplicas(len(c.named), im.ControllerCount(), im.BrokerCount())))
 		t.Configs = slices.Clone(configured)
 		for i := range t.Configs {
 			if s := &t.Configs[i]; s.Name == "min.insync.replicas" {

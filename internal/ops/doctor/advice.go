@@ -103,10 +103,10 @@ func allButOneCheck(ctx context.Context, cl *client.Cluster, s *ops.Snapshot) (c
 // internalTopicsCheck finds internal topics that their first use cannot create. It only warns,
 // because a cluster need not use each kind of coordinator.
 func internalTopicsCheck(ctx context.Context, cl *client.Cluster, s *ops.Snapshot) Check {
-	const name = "internal topics"
+	const name = ops.OfInternalTopics
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	blocked, err := ops.FindBlockedTopics(ctx, cl, s.Partitions, s.Running(), len(s.Nodes), len(s.Nodes)-len(s.Cordoned()))
+	blocked, err := s.FindBlockedTopics(ctx, cl, s.Running(), len(s.Nodes), len(s.Nodes)-len(s.Cordoned()))
 	switch err = cmp.Or(s.Gaps.Topics, err); {
 	case err != nil:
 		return Check{name, Skip, problem.Explain(err).Message, ""}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/config"
 	"github.com/millrace/millrace/internal/ops"
 	"github.com/millrace/millrace/internal/ops/problem"
 )
@@ -121,6 +122,7 @@ func (e *examination) examineMembers(ctx context.Context, s *ops.Snapshot, m kad
 	e.reportHealth(ops.OfFenced, ops.OfVoters)
 	e.reportOr(e.take(ops.OfCordons), spreadCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks))
 	e.Report(throttleCheck(ctx, e.cl, s).unless(s.Gaps.Topics))
+	e.take(ops.OfInternalTopics) // the next check also knows of cordons
 	e.Report(internalTopicsCheck(ctx, e.cl, s))
 	e.reportHealth(ops.OfUnlisted)
 }
@@ -136,6 +138,10 @@ func (e *examination) examineBrokers(ctx context.Context, s *ops.Snapshot, m kad
 		"a typing error in a name creates a topic", "set auto.create.topics.enable=false in server.properties, and use millrace topic create"))
 	e.Report(brokerSettings(ctx, e.cl, m.Brokers, "unclean.leader.election.enable", "true", "unclean elections",
 		"a replica without the latest records can become leader, and these records are lost", "set unclean.leader.election.enable=false"))
+	if c := brokerSettings(ctx, e.cl, m.Brokers, config.Rescue, "true", "rescue mode",
+		"stored quotas, connection limits and security settings are not in force", "restart without "+config.Rescue); c.Status == Warn {
+		e.Report(c)
+	}
 }
 
 func (e *examination) examineRecords(ctx context.Context, s *ops.Snapshot) {

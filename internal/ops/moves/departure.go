@@ -111,7 +111,7 @@ func checkInternalTopics(ctx context.Context, cl *client.Cluster, s *ops.Snapsho
 		}
 	}
 	blocked, err := retry.Get(ctx, cl, func(ctx context.Context) (*ops.BlockedTopics, error) {
-		return ops.FindBlockedTopics(ctx, cl, s.Partitions, without(s.Running(), leaving), brokers, open)
+		return s.FindBlockedTopics(ctx, cl, without(s.Running(), leaving), brokers, open)
 	})
 	if err != nil {
 		return problem.NoVerdict(fmt.Sprintf("it is unknown whether the internal topics can be created without node %d", leaving),
