@@ -40,10 +40,12 @@ func (n *Node) handleClusterLinks(conn *netio.Conn, reply *netio.Reply, header w
 	serve := links.ServeNode
 	if !cl.node {
 		allowed := n.clusterRightsOf(conn)
+		cl.senderWith(conn, header.ClientID)
+		by := new(cl.traced.sender.client)
 		conn.Hold() // a client has one request at a time
 		serve = func(body []byte) ([]byte, error) {
 			defer conn.Post(conn.Unhold)
-			return links.ServeClient(body, allowed)
+			return links.ServeClient(body, by, allowed)
 		}
 	}
 	reply.Keep()

@@ -30,7 +30,7 @@ type common struct {
 	options     Options
 	config      *config.Config
 	log         *slog.Logger
-	logger      rootLogger
+	logger      loggers
 	id          int32     // node.id
 	incarnation wire.UUID // random ID of this start
 
@@ -65,8 +65,7 @@ func newCommon(o Options) (n *common, err error) {
 	if err = tier.BucketOf(o.Config).Check(); err != nil {
 		return nil, fmt.Errorf("%s: %w", config.Bucket, err)
 	}
-	var logLevel *slog.LevelVar
-	o.Log, logLevel = loglevel.Adjustable(o.Log)
+	o.Log, _ = loglevel.Adjustable(o.Log)
 	n = &common{
 		options:       o,
 		config:        o.Config,
@@ -77,10 +76,11 @@ func newCommon(o Options) (n *common, err error) {
 		produceTimers: work.NewLoopTimers(sleep.Cores()),
 	}
 	_, _ = rand.Read(n.incarnation[:]) // never fails (crypto/rand)
-	n.logger = rootLogger{n.id, n.log, logLevel}
+	n.logger = newLoggers(n.id, n.log)
 	n.clocks.start(&o, n.id)
 	n.recorder = newRecorder(n.id, n.config, n.log)
 	n.events = events.NewList(n.id, n.log)
+	n.events.UseAuditLog(n.logger.byName[loglevel.Events].log)
 	n.metrics = newMetrics(n.recorder)
 	n.metrics.telemetry = n.newTelemetry()
 	n.openLogs.Most = mostOpenLogs()

@@ -67,7 +67,7 @@ type call struct {
 	// refusal is the result of a request that must not be proposed, or for which no controller was
 	// found.
 	refusal error
-	// loggers has the results of rootLogger.alter, once that has run.
+	// loggers has the results of loggers.alter, once that has run.
 	loggers map[int]meta.ResourceResult
 }
 

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -12,27 +13,42 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A node has one logger, root. Its level is in the memory of the node until the next start, as in
-// Kafka. So the node that a client asks changes it, and the controller has no part in that.
+// A node has the loggers root and events. Their levels are in the memory of the node until the next
+// start, as in Kafka. So the node that a client asks changes them, and the controller has no part in
+// that.
 
 // loggerSource is DYNAMIC_BROKER_LOGGER_CONFIG.
 const loggerSource config.Source = 6
 
-// rootLogger changes the level of the log of a node for clients.
-type rootLogger struct {
-	node  int32
-	log   *slog.Logger
-	level *slog.LevelVar // level of the field log
+// loggers changes the levels of the log of a node for clients.
+type loggers struct {
+	node   int32
+	byName map[string]logger
+}
+
+type logger struct {
+	log     *slog.Logger
+	level   *slog.LevelVar // level of the field log
+	initial slog.Level
+}
+
+// newLoggers adds the logger for events to the root logger of a node, which must be adjustable.
+func newLoggers(node int32, root *slog.Logger) loggers {
+	of := func(log *slog.Logger, level *slog.LevelVar) logger { return logger{log, level, level.Level()} }
+	return loggers{node, map[string]logger{loglevel.Root: of(loglevel.Adjustable(root)), loglevel.Events: of(loglevel.Branch(root))}}
 }
 
 // entries returns the loggers for DescribeConfigs.
-func (l *rootLogger) entries() []config.Entry {
-	return []config.Entry{{Name: loglevel.Root, Value: loglevel.Name(l.level.Level()), Source: loggerSource}}
+func (l *loggers) entries() (all []config.Entry) {
+	for _, name := range slices.Sorted(maps.Keys(l.byName)) {
+		all = append(all, config.Entry{Name: name, Value: loglevel.Name(l.byName[name].level.Level()), Source: loggerSource})
+	}
+	return all
 }
 
 // alter applies the changes of loggers in a request. It returns their results by the index
 // of the resource. A request that is handled again, for another controller, changes nothing more.
-func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
+func (l *loggers) alter(c *call, req *wire.IncrementalAlterConfigsRequest) map[int]meta.ResourceResult {
 	if c.loggers != nil {
 		return c.loggers
 	}
@@ -53,12 +69,14 @@ func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) ma
 			result.Code = code
 		} else if times[r.ResourceName] > 1 {
 			result.Code, result.Message = wire.InvalidRequest, "Each resource must appear at most once."
-		} else if level, err := l.requestedLevel(r); err != nil {
+		} else if levels, err := l.requestedLevels(r); err != nil {
 			result.Code, result.Message = err.code, err.text
 		} else if c.client.node && !c.trusted {
 			result.Code, result.Message = wire.InvalidRequest, "The request was sent to another node than "+r.ResourceName+"."
 		} else if !req.ValidateOnly {
-			l.set(level, c.caller.Principal)
+			for name, level := range levels {
+				l.byName[name].set(name, level, c.caller.Principal)
+			}
 		}
 		results[i] = result
 	}
@@ -66,55 +84,58 @@ func (l *rootLogger) alter(c *call, req *wire.IncrementalAlterConfigsRequest) ma
 	return results
 }
 
-// requestedLevel returns the level after the changes of a resource. The messages are Kafka's.
-func (l *rootLogger) requestedLevel(r *wire.IncrementalAlterConfigsRequestResource) (slog.Level, *refusal) {
+// requestedLevels returns the new level of each logger that a resource names. The messages are Kafka's.
+func (l *loggers) requestedLevels(r *wire.IncrementalAlterConfigsRequestResource) (map[string]slog.Level, *refusal) {
 	id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 	switch {
 	case err != nil:
-		return 0, &refusal{wire.InvalidRequest, "Node id must be an integer, but it is: " + r.ResourceName}
+		return nil, &refusal{wire.InvalidRequest, "Node id must be an integer, but it is: " + r.ResourceName}
 	case int32(id) != l.node:
-		return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected node id. Expected %d, but received %d", l.node, id)}
+		return nil, &refusal{wire.InvalidRequest, fmt.Sprintf("Unexpected node id. Expected %d, but received %d", l.node, id)}
 	}
-	level, named := l.level.Level(), map[string]bool{}
+	levels, named := map[string]slog.Level{}, map[string]bool{}
 	for _, s := range r.Configs {
 		if named[s.Name] {
-			return 0, &refusal{wire.InvalidRequest, "Error due to duplicate config keys"}
+			return nil, &refusal{wire.InvalidRequest, "Error due to duplicate config keys"}
 		}
 		named[s.Name] = true
 	}
 	for _, s := range r.Configs {
-		var known bool
-		level, known = loglevel.Parse(s.Value.Value)
+		target, exists := l.byName[s.Name]
+		level, known := loglevel.Parse(s.Value.Value)
 		switch op := meta.ConfigOp(s.ConfigOperation); {
 		case op == meta.AppendConfig:
-			return 0, &refusal{wire.InvalidRequest, "APPEND operation is not allowed for the BROKER_LOGGER resource"}
+			return nil, &refusal{wire.InvalidRequest, "APPEND operation is not allowed for the BROKER_LOGGER resource"}
 		case op == meta.SubtractConfig:
-			return 0, &refusal{wire.InvalidRequest, "SUBTRACT operation is not allowed for the BROKER_LOGGER resource"}
+			return nil, &refusal{wire.InvalidRequest, "SUBTRACT operation is not allowed for the BROKER_LOGGER resource"}
 		case op != meta.SetConfig && op != meta.DeleteConfig:
-			return 0, &refusal{wire.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", s.ConfigOperation)}
+			return nil, &refusal{wire.InvalidRequest, fmt.Sprintf("Unknown operation type %d is not allowed for the BROKER_LOGGER resource", s.ConfigOperation)}
 		case op == meta.SetConfig && !s.Value.Valid:
-			return 0, &refusal{wire.InvalidRequest, "Null value not supported for : " + s.Name}
-		case s.Name != loglevel.Root:
-			return 0, &refusal{wire.InvalidConfig, fmt.Sprintf("Logger %s does not exist!", s.Name)}
+			return nil, &refusal{wire.InvalidRequest, "Null value not supported for : " + s.Name}
+		case !exists:
+			return nil, &refusal{wire.InvalidConfig, fmt.Sprintf("Logger %s does not exist!", s.Name)}
+		case op == meta.DeleteConfig && s.Name == loglevel.Root:
+			return nil, &refusal{wire.InvalidRequest, "Removing the log level of the root logger is not allowed"}
 		case op == meta.DeleteConfig:
-			return 0, &refusal{wire.InvalidRequest, "Removing the log level of the root logger is not allowed"}
+			level = target.initial
 		case !known:
-			return 0, &refusal{wire.InvalidConfig,
-				fmt.Sprintf("Cannot set the log level of root to %s as it is not a supported log level. Valid log levels are %s",
-					s.Value.Value, loglevel.Names)}
+			return nil, &refusal{wire.InvalidConfig,
+				fmt.Sprintf("Cannot set the log level of %s to %s as it is not a supported log level. Valid log levels are %s",
+					s.Name, s.Value.Value, loglevel.Names)}
 		}
+		levels[s.Name] = level
 	}
-	return level, nil
+	return levels, nil
 }
 
 // set changes the level. It logs the change under the lower one of the two levels.
-func (l *rootLogger) set(level slog.Level, principal string) {
+func (l logger) set(name string, level slog.Level, principal string) {
 	was := l.level.Level()
 	if level == was {
 		return
 	}
 	l.level.Set(min(was, level))
-	l.log.Warn("the log level is changed until the next start", "from", loglevel.Name(was), "to", loglevel.Name(level), "principal", principal)
+	l.log.Warn("the log level is changed until the next start", "logger", name, "from", loglevel.Name(was), "to", loglevel.Name(level), "principal", principal)
 	l.level.Set(level)
 }
 

@@ -18,7 +18,9 @@ const aLogger = kmsg.ConfigResourceTypeBrokerLogger
 
 func loggersOf(t *testing.T, n *Node) (all string) {
 	for _, s := range ask[*kmsg.DescribeConfigsResponse](dial(t, n), describeRequest(4, aLogger, fmt.Sprint(n.id))).Resources[0].Configs {
-		all += fmt.Sprintf("%s=%s from %d", s.Name, *s.Value, s.Source)
+		if s.Name == "root" {
+			all += fmt.Sprintf("%s=%s from %d", s.Name, *s.Value, s.Source)
+		}
 	}
 	return all
 }
@@ -51,6 +53,7 @@ func TestLogLevelIsSeenAndSet(t *testing.T) {
 		{"-root", false, wire.InvalidRequest, "INFO"},
 		{"root=DEBUG root=WARN", false, wire.InvalidRequest, "INFO"},
 		{"root=DEBUG kafka=WARN", false, wire.InvalidConfig, "INFO"},
+		{"root=DEBUG events=OFF", false, wire.InvalidConfig, "INFO"},
 		{"root=ERROR", false, wire.None, "ERROR"},
 		{"root=DEBUG", false, wire.None, "DEBUG"},
 	} {

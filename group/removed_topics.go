@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -110,7 +111,7 @@ func (g *group) applyRemovals() {
 	}
 	for _, topic := range g.topics() {
 		if isRemoved(topic, wire.UUID{}) {
-			s.forget(g, topic, func(_ int32, c *committed) bool { return isRemoved(topic, c.topicID) })
+			s.forgetRemoved(g, topic, func(id wire.UUID) bool { return isRemoved(topic, id) })
 		}
 	}
 	s.forgetShared(g.id, func(topic string, id wire.UUID) bool { return !isRemoved(topic, id) })
@@ -120,8 +121,31 @@ func (g *group) applyRemovals() {
 func (s *Shard) RemoveGoneTopics(exists func(topic string, id wire.UUID) bool) {
 	s.eachGroup(func(g *group) {
 		for _, topic := range g.topics() {
-			s.forget(g, topic, func(_ int32, c *committed) bool { return !exists(topic, c.topicID) })
+			s.forgetRemoved(g, topic, func(id wire.UUID) bool { return !exists(topic, id) })
 		}
 		s.forgetShared(g.id, exists)
 	})
+}
+
+// forgetRemoved removes the offsets of a group that belong to a deleted topic with this name.
+func (s *Shard) forgetRemoved(g *group, topic string, isRemoved func(id wire.UUID) bool) {
+	var removed []int32
+	s.forget(g, topic, func(p int32, c *committed) bool {
+		isGone := isRemoved(c.topicID)
+		if isGone {
+			removed = append(removed, p)
+		}
+		return isGone
+	})
+	// The offset of an open transaction for a new topic with this name keeps its partition.
+	removed = slices.DeleteFunc(removed, func(p int32) bool { return g.offsets[topic][p] != nil || g.unstable[topic][p] != nil })
+	if len(removed) > 0 {
+		slices.Sort(removed)
+		s.noteRemovedTopic(g.id, topic, slices.Compact(removed))
+	}
+}
+
+// noteRemovedTopic names no client, because the present request has not deleted the topic.
+func (s *Shard) noteRemovedTopic(groupID, topic string, partitions []int32) {
+	s.note(groupID, actor{}, Event{Kind: events.OffsetsDeleted, Object: events.Object{Topic: topic}, Cause: "deleted with their topic", Partitions: partitions})
 }

@@ -184,6 +184,11 @@ func (s *Shard) forgetShared(groupID string, exists func(topic string, id wire.U
 			gone[set] = true
 		}
 	}
+	for _, set := range slices.Sorted(maps.Keys(gone)) {
+		if len(g.ready.ofSet(set)) > 0 {
+			s.noteRemovedTopic(groupID, g.names[set], nil)
+		}
+	}
 	drop := func(x slot) bool { return gone[x.set] }
 	if len(gone) > 0 {
 		g.writeStates(stateRecord{g.ready.without(drop), g.initializing.without(drop), g.deleting.without(drop)})

@@ -32,6 +32,7 @@ const (
 	Reassigned      Kind = "reassigned"
 	Elected         Kind = "elected"
 	ClusterChanged  Kind = "cluster-changed"
+	LinkChanged     Kind = "link-changed"
 
 	Retention      Kind = "retention"
 	RecordsDeleted Kind = "records-deleted"
@@ -90,6 +91,7 @@ var kinds = [...]kindInfo{
 	{Reassigned, OfAdministration, "a client has reassigned partitions"},
 	{Elected, OfAdministration, "a client has requested leader elections"},
 	{ClusterChanged, OfAdministration, "the nodes or features of the cluster were changed"},
+	{LinkChanged, OfAdministration, "a cluster link or the state of its topic was changed"},
 	{Retention, OfRecords, "retention has deleted records"},
 	{RecordsDeleted, OfRecords, "a client has deleted records"},
 	{BatchRefused, OfProducers, "a batch was refused"},
@@ -119,6 +121,14 @@ func (k Kind) Subject() string { return k.info().subject }
 // isAudited reports whether each event of the kind gets its own line, however many there are.
 func (k Kind) isAudited() bool {
 	return k.Subject() == OfAdministration
+}
+
+// mostPerWindow returns the number of different events of the kind that are recorded in one window.
+func (k Kind) mostPerWindow() int {
+	if k.Subject() == OfRecords || k == OffsetsDeleted {
+		return windowPerLoss
+	}
+	return windowPerKind
 }
 
 // KindNames returns the values that Filter.Kinds accepts: each subject, followed by its kinds.

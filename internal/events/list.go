@@ -1,6 +1,7 @@
 package events
 
 import (
+	"context"
 	"log/slog"
 	"slices"
 	"sync"
@@ -15,14 +16,15 @@ const (
 	// These are the numbers of different events in one window. Further events are only counted.
 	windowPerKind   = 300
 	windowPerObject = 50
-	// These are the numbers of events that stay in memory when a kind is trimmed. They exceed those
-	// of a window, so an event that may still be merged stays.
+	// One change can delete the data of all topics, and each owner must find the event of their own.
+	windowPerLoss = 10_000
+	// These are the numbers of events that stay in memory when a kind is trimmed.
 	keptPerKind   = 1000
 	keptPerObject = 100
 	trimAt        = keptPerKind + keptPerKind/5
 
 	// maxWaitingLines limits the lines of merged kinds that wait for a log which has stalled.
-	maxWaitingLines = 10_000
+	maxWaitingLines = 2 * windowPerLoss
 	// These are the longest times for which the log delays a response and the shutdown.
 	logPatience   = 100 * time.Millisecond
 	flushPatience = 2 * time.Second
@@ -34,6 +36,7 @@ const (
 type List struct {
 	node    int32
 	log     *slog.Logger
+	audit   *slog.Logger // see UseAuditLog
 	started time.Time
 	jobs    queue // see Later
 	lines   queue
@@ -60,12 +63,18 @@ type history struct {
 type entry struct {
 	Event
 	loggedCount, loggedRecords int64
+	isDropped                  bool // the history has removed it, but it may still be merged
 }
 
 // NewList returns the empty list of a node.
 func NewList(node int32, log *slog.Logger) *List {
-	return &List{node: node, log: log, started: time.Now(), kept: map[Kind]*history{}}
+	return &List{node: node, log: log, audit: log, started: time.Now(), kept: map[Kind]*history{}}
 }
+
+// UseAuditLog writes the events of administration to a logger with a level of its own, so that a quiet
+// log still says who has deleted a topic. No event is logged while that level is above INFO. The call
+// must precede the first event.
+func (l *List) UseAuditLog(audit *slog.Logger) { l.audit = audit }
 
 // Add records an event. It sets the count and the time unless the event has them. It copies the
 // texts, so they may be views of a request.
@@ -95,7 +104,7 @@ func (l *List) Add(e Event) {
 		e = e.omitted(e.Object)
 		x = l.mergeable[e.identity()]
 	}
-	if x == nil && l.perKind[e.Kind] >= windowPerKind {
+	if x == nil && l.perKind[e.Kind] >= e.Kind.mostPerWindow() {
 		e = e.omitted(Object{})
 		x = l.mergeable[e.identity()]
 	}
@@ -120,6 +129,9 @@ func (e *Event) omitted(of Object) Event {
 // at the end of the window.
 func (l *List) repeatLocked(x *entry, e *Event, now time.Time) {
 	x.merge(e)
+	if x.isDropped {
+		l.kept[x.Kind].noteDropped(x)
+	}
 	if x.Count >= 10*x.loggedCount {
 		l.logLocked(x)
 	}
@@ -187,11 +199,16 @@ func (h *history) trim() {
 			}
 			excess--
 			counts[x.Object]--
-			if x.Last.After(h.dropped) {
-				h.dropped = x.Last
-			}
+			h.noteDropped(x)
 			return true
 		})
+	}
+}
+
+func (h *history) noteDropped(x *entry) {
+	x.isDropped = true
+	if x.Last.After(h.dropped) {
+		h.dropped = x.Last
 	}
 }
 
@@ -220,7 +237,11 @@ func (l *List) write(e *Event) {
 	if e.Count > 1 {
 		args = append(args, "count", e.Count)
 	}
-	l.log.Info(e.Kind.info().message, args...)
+	if e.Kind.isAudited() {
+		l.audit.Info(e.Kind.info().message, args...)
+	} else if l.audit.Enabled(context.Background(), slog.LevelInfo) {
+		l.log.Info(e.Kind.info().message, args...)
+	}
 }
 
 // Later runs a job that finds events on another goroutine, after the earlier jobs. It is for the
@@ -256,7 +277,7 @@ func (l *List) Flush() {
 }
 
 // Select returns the events that match a filter, in no order. The list has all such events from the
-// time completeSince on.
+// time completeSince on, which lies after those that were dropped or only counted.
 func (l *List) Select(f *Filter) (list []Event, completeSince time.Time) {
 	now, completeSince := time.Now(), l.started
 	for _, k := range kinds {
@@ -266,8 +287,14 @@ func (l *List) Select(f *Filter) (list []Event, completeSince time.Time) {
 		l.mu.Lock() // for one kind at a time, because event loops may wait
 		if h := l.kept[k.kind]; h != nil {
 			for _, x := range h.entries {
-				if (f.Since <= 0 || now.Sub(x.Last) <= f.Since) && f.selectsAmongKind(&x.Event) {
+				if !f.selectsAmongKind(&x.Event) {
+					continue
+				}
+				if f.Since <= 0 || now.Sub(x.Last) <= f.Since {
 					list = append(list, x.Event)
+				}
+				if x.Omitted && x.Last.After(completeSince) {
+					completeSince = x.Last
 				}
 			}
 			if h.dropped.After(completeSince) {

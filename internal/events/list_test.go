@@ -204,3 +204,44 @@ func TestPartitionsAreSummedUp(t *testing.T) {
 		}
 	})
 }
+
+func TestEachTopicHasItsRetentionEvent(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		started := time.Now()
+		time.Sleep(time.Second)
+		deleted := func(i int) { l.Add(Event{Kind: Retention, Object: Object{Topic: fmt.Sprint("t", i)}, Records: 1}) }
+		for i := range 400 {
+			deleted(i)
+		}
+		if list, since := l.Select(&Filter{Topic: "t399"}); len(list) != 1 || list[0].Omitted || !since.Equal(started) {
+			t.Errorf("the list is %+v, and complete since %v", list, since)
+		}
+		for i := 400; i < 3000; i++ {
+			deleted(i)
+		}
+		if lines, _ := log.lines("topic=t"); lines != 3000 {
+			t.Errorf("3,000 topics have %d lines", lines)
+		}
+		time.Sleep(time.Second)
+		deleted(0) // it is merged with an event that is no longer in memory
+		if list, since := l.Select(&Filter{Topic: "t0"}); len(list) == 0 && since.Before(time.Now()) {
+			t.Errorf("the list lacks the event, but is complete since %v", since)
+		}
+	})
+}
+
+func TestAListIsCompleteOnlyAfterOmittedEvents(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, _ *testLog) {
+		started := time.Now()
+		time.Sleep(time.Second)
+		for i := range windowPerObject + 1 {
+			l.Add(joined("storm", fmt.Sprint(i)))
+		}
+		l.Add(joined("quiet", "c"))
+		for group, want := range map[string]time.Time{"": time.Now(), "storm": time.Now(), "quiet": started} {
+			if _, since := l.Select(&Filter{Group: group}); !since.Equal(want) {
+				t.Errorf("the list of %q is complete since %v, want %v", group, since, want)
+			}
+		}
+	})
+}

@@ -279,6 +279,52 @@ func TestEventsKeepSecrets(t *testing.T) {
 }
 
 // The controllers are separate, so each request is forwarded, and only they have its event.
+func TestOffsetsOfADeletedTopicAreAnEvent(t *testing.T) {
+	t.Parallel()
+	_, w := watchSingleNode(t)
+	w.tool.Must(0, "topic create orders")
+	w.tool.Succeed("a\n", "produce", "orders")
+	protocols := []string{"classic", "share"}
+	for _, protocol := range protocols {
+		w.tool.Must(0, "consume orders -n 1 -o start -g "+protocol+"-group --protocol "+protocol)
+	}
+	w.tool.Must(0, "topic delete orders --yes")
+	for _, protocol := range protocols {
+		w.expect("offsets-deleted", protocol+"-group", "orders", "deleted with their topic")
+	}
+}
+
+func TestEventsOfLinks(t *testing.T) {
+	t.Parallel()
+	p := newLinkPair(t, 1, 1)
+	commands(t, "-b", p.From()).Must(0, "topic create orders")
+	w := eventWatch{t, p.Target.Nodes, p.Tool()}
+	w.tool.Must(0, "link create old --from "+p.From())
+	w.expect("link-changed", "link old", "created", "127.0.0.1")
+	w.tool.Must(0, "link wait old")
+	w.tool.Must(0, "link failover old --all --yes")
+	w.expect("link-changed", "orders", "following -> failed-over", "127.0.0.1")
+	w.tool.Must(0, "link delete old --yes")
+	w.expect("link-changed", "link old", "deleted", "127.0.0.1")
+}
+
+func TestAdministrationIsLoggedAtAnyLevel(t *testing.T) {
+	t.Parallel()
+	b, w := watchSingleNode(t)
+	w.tool.Must(0, "topic create first second third")
+	w.tool.Must(0, "config set broker-logger/1 root=ERROR")
+	w.tool.Must(0, "topic delete first --yes")
+	w.expect("topic-deleted", "first", "millrace-cli")
+	w.tool.Must(0, "config set broker-logger/1 events=WARN")
+	w.tool.Must(0, "topic delete second --yes")
+	w.tool.Must(0, "config set broker-logger/1 -d events")
+	w.tool.Must(0, "topic delete third --yes")
+	w.expect("topic-deleted", "third")
+	if lines := linesWith(b.Log(), "event=topic-deleted", "second"); lines != nil {
+		t.Errorf("the logger is off, but the log has %q", lines)
+	}
+}
+
 func TestEventsOfACluster(t *testing.T) {
 	t.Parallel()
 	c := brokertest.NewSeparateCluster(t, millrace, 3, 1, brokertest.NoDemotion)

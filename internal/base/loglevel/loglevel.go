@@ -6,8 +6,11 @@ import (
 	"log/slog"
 )
 
-// Root is the name of the only logger. Kafka has it, too.
-const Root = "root"
+// The names of the loggers.
+const (
+	Root   = "root" // Kafka has it, too
+	Events = "events"
+)
 
 // Names lists the levels as Kafka does in its messages.
 const Names = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
@@ -58,6 +61,15 @@ func Adjustable(log *slog.Logger) (*slog.Logger, *slog.LevelVar) {
 			break
 		}
 	}
+	return slog.New(handler{log.Handler(), level}), level
+}
+
+// Branch returns a logger that writes to the same place as log, and the variable with its own level.
+// That level begins as the present one of log.
+func Branch(log *slog.Logger) (*slog.Logger, *slog.LevelVar) {
+	log, present := Adjustable(log)
+	level := new(slog.LevelVar)
+	level.Set(present.Level())
 	return slog.New(handler{log.Handler(), level}), level
 }
 

@@ -204,6 +204,16 @@ func (d *decision) eventOf(r meta.Record) events.Event {
 			return events.Event{Kind: events.TopicDeleted, Object: events.Object{Topic: t.Name},
 				Cause: "deleted with " + text.Counted(len(t.Partitions), "partition")}
 		}
+	case meta.ClusterLink:
+		verb := "created"
+		if d.before.ClusterLink(r.Name) != nil {
+			verb = "changed"
+		}
+		return about(events.LinkChanged, "link "+r.Name, verb+" with the source "+r.From)
+	case meta.RemoveClusterLinkRecord:
+		return about(events.LinkChanged, "link "+r.Name, "deleted")
+	case meta.TopicCopyRecord:
+		return copyEvent(d.before.TopicByID(r.TopicID), &r.Copy)
 	case meta.ACLRecord:
 		return aclEvent(&r)
 	case meta.QuotaRecord:
@@ -249,6 +259,16 @@ func (d *decision) eventOf(r meta.Record) events.Event {
 		return about(events.ClusterChanged, fmt.Sprint("node ", r.Node.ID), cause)
 	}
 	return events.Event{}
+}
+
+// copyEvent reports a new state of a topic of a link, such as its failover. The creation of the copy
+// has its own event, and catching up with the source is no change of administration.
+func copyEvent(t *meta.Topic, next *meta.TopicCopy) events.Event {
+	if t == nil || t.Copy == nil || t.Copy.State == next.State || (t.Copy.State == meta.Copying && next.State == meta.Following) {
+		return events.Event{}
+	}
+	return events.Event{Kind: events.LinkChanged, Object: events.Object{Topic: t.Name},
+		Cause: fmt.Sprintf("copy of the link %s: %s -> %s", next.Link, t.Copy.State, next.State)}
 }
 
 // aclEvent names the topic or group of a literal ACL, so that a filter finds it.

@@ -184,9 +184,9 @@ func (c *Client) ChangeRemote(change *meta.RemoteChange, done func(error)) {
 }
 
 // ChangeLink asks the controller for a change of a cluster link. done is called with the results of
-// meta.ChangeLink when this node has the decision.
-func (c *Client) ChangeLink(change *meta.LinkChange, done func(reasons map[string]string, err error)) {
-	c.askController(&controllerRequest{Link: change}, func(b *controllerResponse) { done(b.Reasons, b.err()) })
+// meta.ChangeLink when this node has the decision. by is nil for the findings of the link itself.
+func (c *Client) ChangeLink(change *meta.LinkChange, by *events.Client, done func(reasons map[string]string, err error)) {
+	c.askController(&controllerRequest{Link: change, details: details{Client: by}}, func(b *controllerResponse) { done(b.Reasons, b.err()) })
 }
 
 // ReportDirectories tells the controller in which directories replicas of this broker are. done is

@@ -21,8 +21,10 @@ func (c *Controller) watched(propose forward.Propose, from changes.Origin) forwa
 // origin says why another node asks for a change of topics, settings or ACLs.
 func (a *controllerRequest) origin() changes.Origin {
 	switch {
-	case a.Link != nil:
+	case a.Link != nil && a.Link.Findings != nil:
 		return changes.Origin{How: "by a cluster link"}
+	case a.Link != nil:
+		return changes.Origin{Client: a.Client}
 	case a.Streams != nil:
 		return changes.Origin{Client: a.Client, How: "for a streams group"}
 	case a.Create != nil, a.DeadLetters != "", a.Schemas != "":

@@ -87,8 +87,8 @@ type details struct {
 	Cluster     string    `json:",omitempty"`
 	// Epoch is the broker epoch of the sender of Admit or Register, if it has registered since its start.
 	Epoch int64 `json:",omitempty"`
-	// Client has caused Create or Streams. It is only for events, and releases up to 0.9.0 ignore
-	// it.
+	// Client has caused Create, Streams or Link. It is only for events, and releases up to 0.9.0
+	// ignore it.
 	Client *events.Client `json:",omitempty"`
 	// Request identifies a request that must take effect once. Nodes know it from level 7 on.
 	Request *forward.ID `json:",omitempty"`

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/clusterlink/copier"
 	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/clusterlink/source"
@@ -48,7 +49,7 @@ type Options struct {
 
 // Controller has the methods of member.Client that links need.
 type Controller interface {
-	ChangeLink(change *meta.LinkChange, done func(reasons map[string]string, err error))
+	ChangeLink(change *meta.LinkChange, by *events.Client, done func(reasons map[string]string, err error))
 	CreateOffsetsTopic(done func(error))
 	CatchUp(done func(error))
 }
@@ -115,9 +116,10 @@ func New(o Options) *Service {
 	s := &Service{o: o, links: map[string]*link{}, serving: make(chan struct{}, requestsAtOnce)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.openSource = func(link *meta.ClusterLink) sourceReader { return source.New(s.loginDir(), link) }
+	report := func(c *meta.LinkChange, done func(map[string]string, error)) { o.Controller.ChangeLink(c, nil, done) }
 	s.startCopier = func(link string) recordCopier {
 		return copier.Start(copier.Options{Link: link, NodeID: o.NodeID, Dir: s.loginDir(), Table: o.Table, Now: o.Now, Log: o.Log,
-			Change: o.Controller.ChangeLink, MoveStart: o.MoveStart})
+			Change: report, MoveStart: o.MoveStart})
 	}
 	return s
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
@@ -147,7 +148,7 @@ func (w *world) ask(q linkapi.Request, lacks ...meta.ACLOperation) (r linkapi.Re
 	w.mu.Unlock()
 	defer w.mu.Lock()
 	body, _ := json.Marshal(q)
-	body, err := w.services[2].ServeClient(body, func(op meta.ACLOperation) bool { return !slices.Contains(lacks, op) })
+	body, err := w.services[2].ServeClient(body, nil, func(op meta.ACLOperation) bool { return !slices.Contains(lacks, op) })
 	if err := errors.Join(err, json.Unmarshal(body, &r)); err != nil {
 		w.Fatal(err)
 	}
@@ -230,7 +231,7 @@ func (w *world) decide(decision func(im *meta.Image) []meta.Record) {
 	}
 }
 
-func (w *world) ChangeLink(c *meta.LinkChange, done func(map[string]string, error)) {
+func (w *world) ChangeLink(c *meta.LinkChange, _ *events.Client, done func(map[string]string, error)) {
 	var reasons map[string]string
 	var err error
 	w.decide(func(im *meta.Image) (rs []meta.Record) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
 	"github.com/millrace/millrace/internal/nodecall"
@@ -166,10 +167,10 @@ func awaitController(ctx context.Context, timeout time.Duration, call func(done 
 }
 
 // changeLink returns when this broker has applied the controller's decision.
-func (s *Service) changeLink(ctx context.Context, change *meta.LinkChange) (map[string]string, error) {
+func (s *Service) changeLink(ctx context.Context, change *meta.LinkChange, by *events.Client) (map[string]string, error) {
 	var reasons map[string]string
 	err := awaitController(ctx, controllerTimeout, func(done func(error)) {
-		s.o.Controller.ChangeLink(change, func(refused map[string]string, err error) {
+		s.o.Controller.ChangeLink(change, by, func(refused map[string]string, err error) {
 			reasons = refused
 			done(err)
 		})

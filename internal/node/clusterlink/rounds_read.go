@@ -80,7 +80,7 @@ func (r *rounds) copyMetadata(ctx context.Context, definition *meta.ClusterLink)
 		result := r.compare(ctx, state, im, definition)
 		var reasons map[string]string
 		if result.Findings != nil {
-			reasons, err = s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: result.Findings})
+			reasons, err = s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: result.Findings}, nil)
 			if err != nil {
 				return nil, err
 			}

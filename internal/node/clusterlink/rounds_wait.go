@@ -114,7 +114,7 @@ func (r *rounds) reportCaughtUp(ctx context.Context, snap *snapshot, copies posi
 	if len(findings.Changed) == 0 {
 		return
 	}
-	if _, err := s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: findings}); err != nil {
+	if _, err := s.changeLink(ctx, &meta.LinkChange{Link: r.name, Findings: findings}, nil); err != nil {
 		return // the next pass repeats it
 	}
 	// A topic that follows may be failed over, so it needs the offsets that the last round left out.

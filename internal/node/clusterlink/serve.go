@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/clusterlink/diff"
 	"github.com/millrace/millrace/internal/node/clusterlink/source"
 	"github.com/millrace/millrace/internal/node/linkapi"
@@ -26,7 +27,7 @@ const (
 
 // ServeClient returns the response to a linkapi.Request. allowed reports whether the client has a
 // right on the cluster. The call blocks, and its error means that the request is malformed.
-func (s *Service) ServeClient(body []byte, allowed func(meta.ACLOperation) bool) ([]byte, error) {
+func (s *Service) ServeClient(body []byte, by *events.Client, allowed func(meta.ACLOperation) bool) ([]byte, error) {
 	if !allowed(meta.OpDescribe) && !allowed(meta.OpAlter) {
 		return encodeRefusal(errDenied), nil
 	}
@@ -39,7 +40,7 @@ func (s *Service) ServeClient(body []byte, allowed func(meta.ACLOperation) bool)
 	if !allowed(q.Operation()) {
 		return encodeRefusal(errDenied), nil
 	}
-	response, err := s.respondToClient(s.ctx, &q)
+	response, err := s.respondToClient(s.ctx, &q, by)
 	if err != nil && s.ctx.Err() != nil {
 		err = temporary("Broker %d is shutting down.", s.o.NodeID)
 	}
@@ -56,7 +57,7 @@ func encodeRefusal(r *meta.Refusal) []byte {
 	return (&linkapi.Response{Code: r.Code, Message: r.Message}).Append(nil)
 }
 
-func (s *Service) respondToClient(ctx context.Context, q *linkapi.Request) (r linkapi.Response, err error) {
+func (s *Service) respondToClient(ctx context.Context, q *linkapi.Request, by *events.Client) (r linkapi.Response, err error) {
 	// The client may have made its last change through another broker.
 	outdated := awaitController(ctx, catchUpTimeout, s.o.Controller.CatchUp)
 	if q.Status == nil {
@@ -81,7 +82,7 @@ func (s *Service) respondToClient(ctx context.Context, q *linkapi.Request) (r li
 	case q.Change.Findings != nil:
 		err = refuse(wire.InvalidRequest, "Only the brokers of this cluster may report what they have found at the source of a link.")
 	default:
-		_, err = s.changeLink(ctx, q.Change)
+		_, err = s.changeLink(ctx, q.Change, by)
 	}
 	return r, err
 }

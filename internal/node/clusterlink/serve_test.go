@@ -140,7 +140,7 @@ func TestRefusedRequests(t *testing.T) {
 
 		for _, body := range []string{"", "{}", `{"status":{},"change":{}}`, `{"Store":{"Link":"old"}}`,
 			`{"status":{"partitions":[` + strings.Repeat(`"",`, 500_000) + `""]}}`} {
-			if _, err := w.services[1].ServeClient([]byte(body), func(meta.ACLOperation) bool { return true }); err == nil {
+			if _, err := w.services[1].ServeClient([]byte(body), nil, func(meta.ACLOperation) bool { return true }); err == nil {
 				w.Errorf("%.40s was accepted", body)
 			}
 		}

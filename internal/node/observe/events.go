@@ -11,7 +11,8 @@ import (
 type Events struct {
 	List []events.Event `json:"list"` // events, the oldest first
 	// CompleteSince is the time from which the nodes that have responded have all such events. A
-	// node forgets its events when it restarts, and old ones when it has too many.
+	// node forgets its events when it restarts, and old ones when it has too many. In a flood it only
+	// counts some.
 	CompleteSince time.Time `json:"complete_since"`
 	// Silent has the brokers and controllers that are down or have not responded in time. Unable
 	// has those of releases up to 0.9.0, which record no events.

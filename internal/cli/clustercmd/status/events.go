@@ -143,6 +143,10 @@ func (e *eventsCommand) printFirst(got *observe.Events, watching bool) error {
 	if incompleteEvents(got) != nil {
 		subject = "the part that is shown is"
 	}
+	if slices.ContainsFunc(got.List, func(e events.Event) bool { return e.Omitted }) {
+		cli.Tell("note: events may be missing until %s, because a node had too many and has only counted some", cli.EventTime(got.CompleteSince))
+		return nil
+	}
 	cli.Tell("note: %s complete since %s; the logs of the nodes have earlier events", subject, cli.EventTime(got.CompleteSince))
 	return nil
 }
