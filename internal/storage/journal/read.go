@@ -114,6 +114,21 @@ func (d Dir) firstHeader(name string) (h header, err error) {
 	return h, nil
 }
 
+// hasFirstWrite reports whether a file can be read and begins with a valid write.
+func (d Dir) hasFirstWrite(name string) bool {
+	f, err := d.FS.OpenFile(d.path(name), os.O_RDONLY, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	b := make([]byte, writeHeaderSize)
+	_, _ = f.ReadAt(b, 0) // after an error, parseWrite gets too few bytes
+	b = make([]byte, min(binary.BigEndian.Uint32(b[8:]), largestWrite))
+	n, _ := f.ReadAt(b, 0)
+	_, ok := parseWrite(b[:n], d.ID)
+	return ok
+}
+
 // Read finds the entries that a recovery needs.
 func (d Dir) Read(names []string) (r Contents, err error) {
 	var last, settled uint64
@@ -126,12 +141,12 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 		runs = append(runs, Run{Name: name, First: first.sequence})
 	}
 	// The newest file comes first, because it tells which writes a recovery needs. Older files that
-	// have only others are not read.
+	// have only others are not read, but a damaged first write may make the newest file look old.
 	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(b.First, a.First) })
 	newer := uint64(math.MaxUint64)
 	for i := range runs {
 		x := &runs[i]
-		if newer <= settled {
+		if newer <= settled && d.hasFirstWrite(x.Name) {
 			x.First = 0
 			continue
 		}
