@@ -12,8 +12,9 @@ import (
 
 // taken tells how far a journal write has taken the batches of a log.
 type taken struct {
-	o   *opened
-	end position
+	o    *opened
+	end  position
+	from int64 // offset of the first batch in the write; 0 if the write has none
 }
 
 // position is the end of a batch: its offset, and its place in a segment. Without a segment it is
@@ -115,9 +116,9 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 	if from.offset >= end {
 		l.mu.Unlock()
 		part.Await()
-		return taken{o, from}, false
+		return taken{o: o, end: from}, false
 	}
-	synced := l.offsets.syncedTo.Load()
+	synced, firstOffset := l.offsets.syncedTo.Load(), from.offset
 	segments := o.list.segments
 	to := position{end, o.list.active(), o.list.active().Size()}
 	first, bytes := len(segments)-1, -from.at
@@ -156,7 +157,7 @@ func (l *Log) take(part *journal.Part) (_ taken, done bool) {
 	l.mu.Lock()
 	o.inFlight = inFlight{part.Write, to}
 	l.mu.Unlock()
-	return taken{o, to}, false
+	return taken{o, to, firstOffset}, false
 }
 
 // unwrittenFrom returns where a journal write begins that follows the running write with this number.
@@ -174,6 +175,9 @@ func (l *Log) committed(t taken) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.mu.o == t.o && t.o.durable.segment != nil && t.end.offset >= l.offsets.flushedTo.Load() {
+		if durable := max(l.offsets.flushedTo.Load(), t.o.durable.offset); t.from > durable {
+			panic(fmt.Sprintf("engine: a journal write continues %s at offset %d, but the log is durable only to %d", l.files.dirName, t.from, durable))
+		}
 		l.offsets.flushedTo.Store(t.end.offset)
 		t.o.durable = t.end
 		t.end.segment.WriteBackSoon()

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -92,9 +93,7 @@ func (j *Journal[L, E]) drain() {
 func (j *Journal[L, E]) await(number uint64) {
 	for j.finishedTo < number {
 		oldest, q := j.running[0].number, j.running[0].queue
-		j.mu.Unlock()
-		q.Hurry()
-		j.mu.Lock()
+		_ = j.withoutMu(func() error { q.Hurry(); return nil }) // a failed assertion must not leave mu unlocked
 		for j.finishedTo < oldest {
 			j.finished.Wait()
 		}
@@ -263,6 +262,9 @@ func (j *Journal[L, E]) classify(err error) error {
 func (j *Journal[L, E]) finishInOrder() {
 	for len(j.running) > 0 && j.running[0].ended {
 		w := j.running[0]
+		if w.number != j.finishedTo+1 {
+			panic(fmt.Sprintf("journal: write %d finishes after write %d", w.number, j.finishedTo))
+		}
 		j.running = slices.Delete(j.running, 0, 1)
 		j.finish(w)
 		j.finishedTo = w.number
@@ -313,6 +315,7 @@ func (j *Journal[L, E]) noteWritten(w *write[L, E]) {
 	f.end += int64(len(w.io.Bytes))
 	f.last, j.settledOnDisk = j.sequence, w.settled
 	j.sequence++
+	j.checkWritten(w)
 	if w == &j.blank {
 		return
 	}
@@ -327,6 +330,20 @@ func (j *Journal[L, E]) noteWritten(w *write[L, E]) {
 	j.bytes.Add(uint64(len(w.buf)))
 	if w.done != nil {
 		j.submits.Add(1)
+	}
+}
+
+// checkWritten asserts that the state of the journal agrees with the bytes of its newest write,
+// which are all that a recovery sees. Later decisions rest on that state, such as the omission of a
+// void entry.
+func (j *Journal[L, E]) checkWritten(w *write[L, E]) {
+	f, b := j.current, w.io.Bytes
+	sequence, settled := binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
+	isInPlace := w.io.Offset+int64(len(b)) == f.end && sequence == f.last
+	settlesOwnFile := settled > f.first && len(j.old.files) == 0 // beside old files the value is theirs
+	if !isInPlace || settlesOwnFile || settled != j.settledOnDisk {
+		panic(fmt.Sprintf("journal: write %d at position %d says %d is settled, but its file has the writes %d to %d up to position %d, and %d is noted",
+			sequence, w.io.Offset, settled, f.first, f.last, f.end, j.settledOnDisk))
 	}
 }
 
