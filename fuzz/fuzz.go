@@ -74,6 +74,8 @@ var Targets = []Target{
 	{"JKSStore", "reads any bytes as a Java keystore; it must have the same entries with and without its password", "store password", JKSStore},
 	{"JoinRequest", "sends any request to join a cluster without a token; it must get no certificate", "request", JoinRequest},
 	{"JoinToken", "parses any text as a join token; written again, it must be the same", "text", JoinToken},
+	{"JournalCommits", "interleaves the writes, checkpoints and damage of the journal; acknowledged records must stay, or the loss be reported",
+		"script", model.JournalCommits},
 	{"JournalGroups", "reads any content of a journal file; each entry must lie inside it", "file", nil},
 	{"JournalReplay", "starts a log with any entries in the journal; a second start must find the same", "entries", nil},
 	{"KerberosFiles", "reads any bytes as a keytab and as a ticket cache", "content", nil},

@@ -18,6 +18,7 @@ var grammars = map[string][]*swarm.Grammar{
 		derivedState, fillers, removedFiles, limits, writesAfterCrashes},
 	"WriterRemovals": {anyRemovals, compactions, compactions, retentions, fillers, nestedTransactions, limits},
 	"WriterUploads":  {uploads},
+	"JournalCommits": {commits, commitSteps, commitSteps, checkpointSteps},
 	"DamageTwin":     {anyDamage, anyDamage, damagedEpochs, damageAlone, healedLosses, unevenCompaction, offlineRepairs},
 }
 
@@ -36,6 +37,43 @@ var anyWrites = &swarm.Grammar{
 		"a J E1 t|a J E1|G1 B B|G3 a B|G3 a G0 a|G1 b x110 w0",
 	Modifiers: faultsInside,
 	Longest:   longestScript * 3 / 4,
+}
+
+// commits has the steps of the commit protocol, and no phrase that leads to a certain bug. A step
+// without new batches does nothing, so most of them come with an append. The first flush of a log
+// syncs its own files, which the prelude does.
+var commits = &swarm.Grammar{
+	Header:    randomOptions(0, isSequential|hasReplicas|tinySegments),
+	Preludes:  "a0 a1 c2|a0 a1 c2 a0 a1 c2|a0 a1 c2 a0 a1 c2 a0 a1 c2 w0",
+	Required:  []string{"a s0-31|a0 s0|a1 s1|a0 a1 s2-15", "a s0-15|a0-1 c2|a0 a1 c2|f0-1|w0", "x1|x1 w0|t0-7|d|p|k", "f0-1|w0|w|a0-1 c2"},
+	Letters:   commitOperations,
+	Phrases:   "t0-7|t0-7 a0-1 c2|D a0-1 c2|x0|x1|x0 d|a y|a r|k a0 a1 c2|s0-31|f0-1|w0|a0-7 c2|M0-11",
+	Modifiers: "h0-3|h|o0-3|o16-19|o|E0|E1|E1",
+	Longest:   longestScript * 3 / 4,
+}
+
+// commitSteps has only the steps of the protocol, and all of them in each script. So each order of
+// four or five steps comes up within some thousand scripts. The preludes make spare files.
+var commitSteps = &swarm.Grammar{
+	Header:    randomOptions(0, isSequential|hasReplicas|tinySegments),
+	Preludes:  "a0 a1 c2 a0 a1 c2 x1 a0 a1 c2 w0 a0 a1 c2|a0 a1 c2 a0 a1 c2 x1 a0 a1 c2 w0 a0 a1 c2 x1 a0 a1 c2 x1 a0 c2 w0",
+	Required:  []string{"a0 s0", "a1 s1", "a0 a1 s2|s0-3", "a0 a1 s4-7", "a0 a1 s4-15", "f0|f0-1", "x1", "w0", "t0-1 c2|t0-3"},
+	Letters:   "fwpd",
+	Phrases:   "a0-1 c2|a0 c0|a1 c1|a0-1 o16-19 r0-1|a y|f0 f0|D a0-1 c2|k",
+	Modifiers: "|h0-3|o0-3|o16-19|E1",
+	Longest:   longestScript,
+}
+
+// checkpointSteps fills and retires journal files between the steps of a checkpoint, each of which
+// syncs one log.
+var checkpointSteps = &swarm.Grammar{
+	Header:    randomOptions(tinyThresholds, hasReplicas|tinySegments),
+	Preludes:  "a0 a1 c2 a0 a1 c2 x1 a0 a1 c2 w0 a0 a1 c2 x1 a0 a1 c2 x1 a0 c2 w0",
+	Required:  []string{"a0 c0|a0 s0", "a1 c1|a1 s1", "a0 a1 c2", "x1", "w1", "w1|w", "w0"},
+	Letters:   "wpf",
+	Phrases:   "t0-1 c2|d|k|f0",
+	Modifiers: "||h|o0-3|o16-19",
+	Longest:   longestScript,
 }
 
 // journalWrites commits through the journal, and removes or recovers records that only the journal

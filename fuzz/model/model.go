@@ -103,7 +103,8 @@ func parse(script []byte, letters, operations string) (options uint16, list []in
 // Describe returns the script in an input as text, or "" for a target of another package.
 func Describe(target string, script []byte) string {
 	alphabet, isKnown := map[string][2]string{"WriterDurability": {allOperations, durabilityOperations}, "DamageTwin": {twinLetters, twinOperations},
-		"WriterRemovals": {allOperations, removalOperations}, "WriterUploads": {uploadOperations, uploadOperations}}[target]
+		"WriterRemovals": {allOperations, removalOperations}, "WriterUploads": {uploadOperations, uploadOperations},
+		"JournalCommits": {commitOperations, commitOperations}}[target]
 	if !isKnown || len(script) == 0 {
 		return ""
 	}

@@ -73,3 +73,12 @@ func FuzzDamageTwin(f *testing.F) {
 	}
 	blind.Fuzz(f, DamageTwin)
 }
+
+// This target has no written seeds either.
+func FuzzJournalCommits(f *testing.F) {
+	for _, s := range swarm.Seeds(100) {
+		f.Add(s)
+		f.Add(Expand("JournalCommits", s))
+	}
+	blind.Fuzz(f, JournalCommits)
+}

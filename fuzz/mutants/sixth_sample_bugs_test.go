@@ -41,5 +41,5 @@ var sixthSampleBugs = []bug{
 	{"sample 6: a filler takes the leader epoch of the offset after it", "internal/storage/filler/filler.go",
 		`max(epochs.At(from), 0)`, `max(epochs.At(to), 0)`, false},
 	{"sample 6: a log whose directory was removed continues at its durable mark instead of its end", "engine/recover_lost_end.go",
-		`max(f.Written, f.LogStart)`, `max(f.Durable, f.LogStart)`, false},
+		`max(f.Written, f.LogStart, durableTo)`, `max(f.Durable, f.LogStart)`, false},
 }

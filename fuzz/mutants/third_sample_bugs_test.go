@@ -16,7 +16,7 @@ var thirdSampleBugs = []bug{
 	{"sample 3: a log with other replicas lets readers pass its missing first segments", "engine/loss_skip.go",
 		`if !ok || !isAlone {`, `if !ok {`, false},
 	{"sample 3: a log whose directory was removed continues at its durable mark", "engine/recover_lost_end.go",
-		`max(f.Written, f.LogStart)`, `max(f.Durable, f.LogStart)`, false},
+		`max(f.Written, f.LogStart, durableTo)`, `max(f.Durable, f.LogStart)`, false},
 	{"sample 3: a salvage takes records from a kept directory of another topic with the same name", "engine/repair_salvage.go",
 		`err != nil || id != pf.id {`, `err != nil || id.IsZero() {`, false},
 	{"sample 3: the offline repair restores an intact abort marker that directly follows the damage", "internal/storage/inspect/fill.go",
