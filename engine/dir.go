@@ -212,7 +212,7 @@ func (d *Dir) Tick(now int64) error {
 	d.fillReserve(d.checkSpace())
 	closing, open := 0, d.openLogs()
 	d.checkVolumes(open)
-	d.releaseDescriptors(open)
+	d.releaseOldSegments(open)
 	for _, l := range open {
 		if l.tick(now, closing < threshold.Count(idlePerTick)) {
 			closing++

@@ -48,38 +48,73 @@ func (d *Dir) hasRoomForLog() bool {
 
 func (d *Dir) lacksDescriptors() bool { return d.o.MayOpenLog != nil && !d.o.MayOpenLog() }
 
-// oldSegments has the sealed segments of a directory that readers have opened.
+// oldSegments has the sealed segments of a directory whose files are open, in the order in which
+// they were opened or sealed.
 type oldSegments struct {
 	sync.Mutex
 	list []*segment.Segment // some may be closed again
+
+	mappings func() (used, most int64) // vfs.Mappings, except in tests
 }
 
-// beforeSegmentOpens closes the segments that readers have opened, if descriptors are scarce. A walk
-// over a log could otherwise use up the reserve between two ticks.
+// mappingsPerSegment counts the log file and its two indexes.
+const mappingsPerSegment = 3
+
+// takeExcessLocked removes the oldest segments from the list, until the others hold at most half as
+// many mappings as are free. So old segments yield to partitions, and never use up the mappings.
+func (o *oldSegments) takeExcessLocked() []*segment.Segment {
+	used, most := o.mappings()
+	held := int64(len(o.list)) * mappingsPerSegment
+	allowed := max(most-used+held, 0) / 3
+	n := int(max(held-allowed, 0) / mappingsPerSegment)
+	excess := slices.Clone(o.list[:n])
+	clear(o.list[:n])
+	o.list = o.list[n:]
+	return excess
+}
+
+// closeFiles closes segments that were taken from the list. Busy ones return to it.
+func (o *oldSegments) closeFiles(taken []*segment.Segment) {
+	for _, s := range taken {
+		s.CloseFiles()
+		if s.Opened() {
+			o.Lock()
+			o.list = append(o.list, s)
+			o.Unlock()
+		}
+	}
+}
+
+// beforeSegmentOpens makes room for one more old segment. It closes all others if descriptors are
+// scarce, and otherwise those beyond the share of mappings. A walk over a log could otherwise use up
+// either between two ticks.
 func (d *Dir) beforeSegmentOpens(s *segment.Segment) {
-	var closing []*segment.Segment
-	scarce := d.lacksDescriptors()
-	d.oldSegments.Lock()
-	if scarce {
-		closing, d.oldSegments.list = d.oldSegments.list, nil
-	}
-	d.oldSegments.list = append(d.oldSegments.list, s)
-	d.oldSegments.Unlock()
-	for _, other := range closing {
-		other.CloseFiles()
-	}
-}
-
-func (o *oldSegments) forgetClosed() {
+	o, scarce := &d.oldSegments, d.lacksDescriptors()
 	o.Lock()
-	defer o.Unlock()
-	o.list = slices.DeleteFunc(o.list, func(s *segment.Segment) bool { return !s.Opened() })
+	closing := o.list
+	if scarce {
+		o.list = nil
+	} else {
+		closing = o.takeExcessLocked()
+	}
+	o.list = append(o.list, s)
+	o.Unlock()
+	o.closeFiles(closing)
 }
 
-// releaseDescriptors closes the old segments of logs while descriptors are scarce. Otherwise each stays
-// open for up to DirOptions.IdleAfter, and one fast reader or writer can open thousands in that time.
-func (d *Dir) releaseDescriptors(open []*Log) {
-	d.oldSegments.forgetClosed()
+// shrink forgets the closed segments, and closes those whose mappings are needed elsewhere by now.
+func (o *oldSegments) shrink() {
+	o.Lock()
+	o.list = slices.DeleteFunc(o.list, func(s *segment.Segment) bool { return !s.Opened() })
+	excess := o.takeExcessLocked()
+	o.Unlock()
+	o.closeFiles(excess)
+}
+
+// releaseOldSegments closes old segments while descriptors or mappings are scarce. Otherwise each
+// stays open for up to DirOptions.IdleAfter.
+func (d *Dir) releaseOldSegments(open []*Log) {
+	d.oldSegments.shrink()
 	scarce := sync.OnceValue(d.lacksDescriptors)
 	for _, l := range open {
 		if v := l.view.Load(); v == nil || len(v.segments) < 2 {

@@ -64,8 +64,9 @@ type Options struct {
 	// MayOpen reports whether the process can spare a file descriptor for a reader of a sealed segment.
 	// Readers that block do not ask. nil: it always can.
 	MayOpen func() bool
-	// BeforeOpen is called before the files of a sealed segment are opened for any reader. It may
-	// block, and may call CloseFiles of other segments to free descriptors. It may be nil.
+	// BeforeOpen is called before the files of a sealed segment are opened for any reader, and when
+	// they stay open after Seal. It may block, and may call CloseFiles of other segments to free
+	// descriptors and mappings. It may be nil.
 	BeforeOpen func(*Segment)
 	// OnError gets the first error after which the log directory must go offline: a failed sync, a
 	// memory fault, or an input/output error. It is called at most once for each segment.

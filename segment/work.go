@@ -184,6 +184,9 @@ func (s *Segment) do(wants int, closing []*files, need int64) (openErr, stepErr,
 			_ = s.fail(err)
 		}
 	}
+	if wants&wantSeal != 0 && s.Opened() && s.o.BeforeOpen != nil {
+		s.o.BeforeOpen(s)
+	}
 	return openErr, stepErr, pathErr
 }
 

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"fmt"
+	"math"
 	"math/bits"
 	"os"
 	"sync"
@@ -14,13 +15,33 @@ import (
 // addressSpace divides the virtual addresses of the process. A segment that takes appends is mapped
 // at its final size, by default 1 GiB, and a Raspberry Pi has only 512 GiB of addresses. Optional
 // mappings therefore stop at half of the space, which leaves room for the indexes. All mappings stop
-// at three quarters, because Go's runtime ends the process if its heap cannot grow.
+// at three quarters, because Go's runtime ends the process if its heap cannot grow. For the same
+// reason, the number of mappings stays below vm.max_map_count.
 type addressSpace struct {
 	size   int64
 	mapped atomic.Int64
+
+	maxCount int64
+	count    atomic.Int64
 }
 
-var addresses = sync.OnceValue(func() *addressSpace { return &addressSpace{size: freeAddresses()} })
+var addresses = sync.OnceValue(func() *addressSpace {
+	limit := MaxMapCount()
+	forRuntime := max(limit/32, min(256, limit/2))
+	return &addressSpace{size: freeAddresses(), maxCount: limit - forRuntime}
+})
+
+// MaxMapCount returns vm.max_map_count, or the largest possible value if it is unknown.
+func MaxMapCount() int64 {
+	limit := int64(math.MaxInt32)
+	text, _ := os.ReadFile("/proc/sys/vm/max_map_count")
+	_, _ = fmt.Sscan(string(text), &limit)
+	return limit
+}
+
+// Mappings returns the number of files that the process has mapped, and the number at which
+// File.Map fails with ENOMEM.
+func Mappings() (used, most int64) { return addresses().count.Load(), addresses().maxCount }
 
 // freeAddresses returns the bytes of address space that the kernel and ulimit -v leave the process.
 func freeAddresses() int64 {
@@ -54,14 +75,24 @@ func (a *addressSpace) mapFile(fd int, n int64, prot, flags int, optional bool) 
 	if optional {
 		most = a.size / 2
 	}
+	maxCount := a.maxCount
+	if prot&unix.PROT_WRITE == 0 {
+		maxCount -= maxCount / 64 // readers must not take the mappings that the next rolls need
+	}
 	err = unix.ENOMEM
-	if a.mapped.Add(n) <= most {
+	if mapped, count := a.mapped.Add(n), a.count.Add(1); mapped <= most && count <= maxCount {
 		b, err = unix.Mmap(fd, 0, int(n), prot, flags)
 	}
 	if err != nil {
-		a.mapped.Add(-n)
+		a.release(n)
 	}
 	return b, err
+}
+
+// release returns the share of a mapping of n bytes.
+func (a *addressSpace) release(n int64) {
+	a.mapped.Add(-n)
+	a.count.Add(-1)
 }
 
 // unmapped takes the place of an optional mapping. It still knows which pages are cached, so that an

@@ -268,7 +268,7 @@ func (m *osMapping) Unmap() error {
 	b := m.b
 	m.b = nil
 	if m.counted {
-		addresses().mapped.Add(-int64(len(b)))
+		addresses().release(int64(len(b)))
 	}
 	return unix.Munmap(b)
 }
