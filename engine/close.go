@@ -267,13 +267,13 @@ func (o *opened) writeDown(offsets *logOffsets, sync bool) error {
 	}
 	if o.changed && o.producerFiles.producersNew < end {
 		list := o.producers.Sorted()
-		bases := o.list.bases()
+		v := o.list.newView()
 		o.producerFiles.capturedAt, o.producerFiles.sinceCapture = end, end
 		// Without room for these files, the next open replays the batches since the last ones.
 		// Kafka's snapshot is not written without our file, because it has fewer batches.
-		err := o.producerFiles.save(end, list, bases, sync)
+		err := o.producerFiles.save(end, list, v, sync)
 		if err == nil {
-			err = o.producerFiles.writeSnapshot(end, list, bases, sync)
+			err = o.producerFiles.writeSnapshot(end, list, v, sync)
 		}
 		if err := unlessFull(err); err != nil {
 			return err

@@ -149,7 +149,8 @@ func (l *Log) beforeRoll(o *opened) error {
 // in steps, because the file grows with the log. An open checks the ends of the other segments.
 func (l *Log) listAfterRoll(r *rolled) error {
 	const segmentsPerStep = 64
-	if step := 1 + len(r.bases)/segmentsPerStep; len(r.bases)%step != 0 && !l.hasOffsetGaps.Load() {
+	n := len(r.view.segments)
+	if step := 1 + n/segmentsPerStep; n%step != 0 && !l.hasOffsetGaps.Load() {
 		return nil
 	}
 	return l.updateManifest(r.o, nil)

@@ -214,9 +214,9 @@ func (l *Log) note(why noteReason) error {
 	if aborts != o.abortsNoted {
 		txns = txnsOf(o.list.txns)
 	}
-	var bases []int64
+	var v *view
 	if save {
-		bases = o.list.bases()
+		v = o.list.newView()
 	}
 	active, inFile := o.list.active(), written
 	if active.Waiting() { // FlushedTo may be higher, but its last batches may be only in the journal
@@ -243,7 +243,7 @@ func (l *Log) note(why noteReason) error {
 			return l.files.fail(err)
 		}
 		inFile = written
-		if err := o.producerFiles.save(written, list, bases, true); err != nil {
+		if err := o.producerFiles.save(written, list, v, true); err != nil {
 			return l.files.fail(err)
 		}
 	}

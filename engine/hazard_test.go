@@ -20,7 +20,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 	l.slot.mu.Lock() // note, up to its copy of the producers
 	l.mu.Lock()
 	at := l.offsets.logEnd.Load()
-	list, bases := o.producerFiles.captureLocked(&o.producers, at), o.list.bases()
+	list, segments := o.producerFiles.captureLocked(&o.producers, at), o.list.newView()
 	l.mu.Unlock()
 	between := w.mustAppend(l, produced(2, 0, 0, 1, w.now), 0)
 	l.work.Lock() // a roll, before it writes any files
@@ -31,7 +31,7 @@ func TestRollBesideANoteLosesNoProducers(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.work.Unlock()
-	if err := o.producerFiles.save(at, list, bases, true); err != nil {
+	if err := o.producerFiles.save(at, list, segments, true); err != nil {
 		t.Fatal(err)
 	}
 	l.slot.mu.Unlock()
@@ -439,7 +439,7 @@ func TestATruncationToAnOldSnapshotKeepsAllBatches(t *testing.T) {
 	for sequence := int32(2); sequence < 5; sequence++ {
 		w.mustAppend(l, produced(1, 0, sequence, 1, w.now), 0)
 		o, end := l.mu.o, l.LogEnd()
-		must(t, o.producerFiles.save(end, o.producerFiles.captureLocked(&o.producers, end), o.list.bases(), true))
+		must(t, o.producerFiles.save(end, o.producerFiles.captureLocked(&o.producers, end), o.list.newView(), true))
 	}
 	must(t, l.TruncateTo(2))
 	if a := w.mustAppend(l, produced(1, 0, 0, 1, w.now), 0); !a.Duplicate || a.BaseOffset != 0 {

@@ -1,8 +1,11 @@
 package engine
 
 import (
+	"fmt"
 	"io/fs"
 	"math"
+	"os"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -113,5 +116,143 @@ func TestRollsBetweenTwoTicksKeepFewSegmentsOpen(t *testing.T) {
 		t.Errorf("%d log files were open, want at most %d", files.most, scarceFrom+1)
 	}
 	w.flush(l)
+	w.close()
+}
+
+// The kernel's list of the mappings is the measure, because its length is what the limit applies to.
+func TestOldSegmentsStayWithinTheirShareOfTheMappings(t *testing.T) {
+	const segments, most = 40, 90
+	config := Config{SegmentMs: 1, RetentionMs: 1 << 40, IndexInterval: -1}
+	w := newWorld(t, vfs.OS, t.TempDir())
+	var ofOthers int64
+	mapped := func() int64 {
+		list, err := os.ReadFile("/proc/self/maps")
+		must(t, err)
+		return int64(strings.Count(string(list), w.d.Path()+"/t-0/"))
+	}
+	open := func() *Log {
+		w.open().d.oldSegments.mappings = func() (int64, int64) { return mapped() + ofOthers, most }
+		return w.d.Log("t", testID, 0, config)
+	}
+	check := func(who string) {
+		t.Helper()
+		if n := mapped(); n > most/2 { // a third, and the segments in use
+			t.Fatalf("%s has left %d mappings of %d", who, n, most)
+		}
+	}
+	l := open()
+	for i := range int64(2 * segments) {
+		w.mustAppend(l, batch(1, 10, 1000+10*(i/2)), 1)
+		w.pump()
+		check("a writer")
+	}
+	w.close()
+	for name, visit := range map[string]func(i int64) error{
+		"a fetch": func(i int64) error {
+			return w.eventually(func() error {
+				slice, err := l.Read(2*i, math.MaxInt64, 100, true, false)
+				if err == segment.ErrCold {
+					slice, err = l.Read(2*i, math.MaxInt64, 100, true, true)
+				}
+				slice.Release()
+				return err
+			})
+		},
+		"a seek": func(i int64) error {
+			_, _, _, err := l.OffsetForTime(1000+10*i, true)
+			return err
+		},
+		"a scan": func(i int64) error {
+			return SegmentsOf(l).Scan(new(segment.Scanner), 2*i, func(record.Batch, []byte) bool { return true })
+		},
+		"scrubbing": func(i int64) error {
+			_, _, err := DamageOf(l).Check(2*i, 1)
+			return err
+		},
+	} {
+		ofOthers = 0
+		l = open()
+		_, _, err := SegmentsOf(l).find(0)
+		must(t, err)
+		for i := range int64(segments) {
+			must(t, visit(i))
+			check(name)
+		}
+		ofOthers = most
+		must(t, w.d.Tick(w.now))
+		if n := mapped(); n > mappingsPerSegment {
+			t.Errorf("after %s, old segments keep %d mappings although none is free", name, n)
+		}
+		w.close()
+	}
+}
+
+// allocatedBy returns the bytes that f allocates, as a measure of its work.
+func allocatedBy(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+// unsyncedDirs leaves out the syncs of directories, whose cost in a vfs.Mem grows with their size.
+type unsyncedDirs struct{ vfs.FS }
+
+func (unsyncedDirs) SyncDir(string) error { return nil }
+
+func TestARollAndAStartDoNotGrowFasterThanTheLog(t *testing.T) {
+	const few, many, measured = 200, 2000, 64
+	config := Config{SegmentMs: 1, SegmentBytes: 1024, RetentionMs: 1 << 40}
+	w := newWorld(t, unsyncedDirs{vfs.NewMem()}, "/data").open()
+	l := w.d.Log("t", testID, 0, config)
+	rollTo := func(segments int64) {
+		for i := l.LogEnd(); i < segments; i++ {
+			w.mustAppend(l, produced(7, 0, int32(i), 1, 1000+10*i), 1)
+			w.pump()
+		}
+	}
+	costs := func(segments int64) (rolls, start uint64) {
+		rollTo(segments - measured)
+		rolls = allocatedBy(func() { rollTo(segments) })
+		w.kill()
+		start = allocatedBy(func() {
+			l = w.open().d.Log("t", testID, 0, config)
+			_, _, err := SegmentsOf(l).find(0)
+			must(t, err)
+		})
+		return rolls, start
+	}
+	rolls, start := costs(few)
+	laterRolls, laterStart := costs(many)
+	if laterRolls > rolls*3/2 {
+		t.Errorf("%d rolls allocate %d bytes at %d segments, and %d at %d", measured, rolls, few, laterRolls, many)
+	}
+	if laterStart > start*many/few*3/2 { // slices grow in steps
+		t.Errorf("a start allocates %d bytes at %d segments, and %d at %d", start, few, laterStart, many)
+	}
+	w.close()
+}
+
+func TestProducerFilesGoWithTheBaseOffsetsThatCompactionRemoves(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{SegmentMs: 1, RetentionMs: 1 << 40})
+	for i := range int64(6) {
+		w.mustAppend(l, produced(7, 0, int32(i), 1, 1000+10*i), 1)
+	}
+	all := l.view.Load()
+	merged := &view{append(all.segments[:2:2], all.segments[4:]...)}
+	var p pruner
+	var asked []int64
+	remove := func(at int64) bool {
+		asked = append(asked, at)
+		return at != 8
+	}
+	list := p.prune([]int64{1, 2, 3, 4, 5, 7, 8}, all, remove)
+	list = p.prune(list, all, remove)
+	list = p.prune(list, merged, remove)
+	if got := fmt.Sprint(list, asked); got != "[1 4 5 8] [7 8 8 2 3 8]" {
+		t.Errorf("the files and the removals are %s", got)
+	}
 	w.close()
 }

@@ -35,7 +35,34 @@ type producerFiles struct {
 	isProvisional bool
 
 	// Offsets in the names of the files on disk, ascending. Guarded by tableSlot.mu.
-	snapshots, sidecars []int64
+	snapshots, sidecars           []int64
+	snapshotPruner, sidecarPruner pruner
+}
+
+// pruner finds the files that do not lie at the base offset of a segment. It remembers how far it
+// has found none, so that the work of a roll does not grow with the log.
+type pruner struct {
+	checkedTo int64 // the files below this offset lay at base offsets
+	// segment is the index of the segment with checkedTo. It changes when earlier ones are removed.
+	segment int
+}
+
+// prune calls remove for each offset that begins no segment, and returns the list without those
+// for which the result is true.
+func (p *pruner) prune(offsets []int64, v *view, remove func(at int64) bool) []int64 {
+	if v.find(p.checkedTo) != p.segment {
+		p.checkedTo = 0
+	}
+	from, _ := slices.BinarySearch(offsets, p.checkedTo)
+	kept := slices.DeleteFunc(offsets[from:], func(at int64) bool { return !v.hasBase(at) && remove(at) })
+	for _, at := range kept {
+		p.checkedTo = at
+		if !v.hasBase(at) {
+			break
+		}
+	}
+	p.segment = v.find(p.checkedTo)
+	return offsets[:from+len(kept)]
 }
 
 // load loads the producers from a file that is not newer than end. It returns the offset from which
@@ -159,7 +186,7 @@ func (f *producerFiles) captureLocked(ps *logstate.Producers, end int64) []logst
 }
 
 // save writes our producers file for an offset. The caller holds slot.mu.
-func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
+func (f *producerFiles) save(offset int64, list []logstate.Producer, v *view, sync bool) error {
 	if f.isProvisional {
 		return nil
 	}
@@ -180,12 +207,10 @@ func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int
 		// As Kafka does with its snapshots, keep the files at the base offsets of segments, for a
 		// truncation. Also keep the last two, for a start, and each one beside a snapshot of Kafka,
 		// which would otherwise be loaded in its place.
-		for i := len(f.sidecars) - 3; i >= 0; i-- {
-			at := f.sidecars[i]
-			if !slices.Contains(bases, at) && !slices.Contains(f.snapshots, at) && f.files.unlink(offsetName(at, producersSuffix)) == nil {
-				f.sidecars = slices.Delete(f.sidecars, i, i+1)
-			}
-		}
+		lastTwo := f.sidecars[max(len(f.sidecars)-2, 0)]
+		f.sidecars = f.sidecarPruner.prune(f.sidecars, v, func(at int64) bool {
+			return at < lastTwo && !hasOffset(f.snapshots, at) && f.files.unlink(offsetName(at, producersSuffix)) == nil
+		})
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -203,7 +228,7 @@ func (f *producerFiles) save(offset int64, list []logstate.Producer, bases []int
 
 // writeSnapshot writes Kafka's snapshot for an offset. As Kafka does, it keeps the snapshots at the
 // base offsets of segments and the newest one. The caller holds slot.mu.
-func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, bases []int64, sync bool) error {
+func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, v *view, sync bool) error {
 	if f.isProvisional || (len(list) == 0 && len(f.snapshots) == 0) {
 		return nil // Kafka creates a snapshot itself if there is none
 	}
@@ -212,8 +237,8 @@ func (f *producerFiles) writeSnapshot(offset int64, list []logstate.Producer, ba
 		return err
 	}
 	f.snapshots = insertOffset(f.snapshots, offset)
-	f.snapshots = slices.DeleteFunc(f.snapshots, func(at int64) bool {
-		return at < offset && !slices.Contains(bases, at) && f.files.unlink(offsetName(at, snapshotSuffix)) == nil
+	f.snapshots = f.snapshotPruner.prune(f.snapshots, v, func(at int64) bool {
+		return at < offset && f.files.unlink(offsetName(at, snapshotSuffix)) == nil
 	})
 	return nil
 }
@@ -225,7 +250,7 @@ func (f *producerFiles) dropOutside(from, to int64) (dropped bool, err error) {
 	outside := func(suffix string) func(int64) bool {
 		return func(at int64) bool {
 			// Our file stays as long as Kafka's, which would otherwise be loaded in its place.
-			if (at >= from && at <= to) || (suffix == producersSuffix && slices.Contains(f.snapshots, at)) {
+			if (at >= from && at <= to) || (suffix == producersSuffix && hasOffset(f.snapshots, at)) {
 				return false
 			}
 			failure := f.files.unlink(offsetName(at, suffix))
@@ -250,5 +275,11 @@ func insertOffset(list []int64, offset int64) []int64 {
 	if found {
 		return list
 	}
-	return slices.Insert(slices.Clone(list), i, offset)
+	return slices.Insert(list, i, offset)
+}
+
+// hasOffset reports whether an ascending list has an offset.
+func hasOffset(list []int64, offset int64) bool {
+	_, found := slices.BinarySearch(list, offset)
+	return found
 }

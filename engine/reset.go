@@ -130,7 +130,7 @@ func (o *opened) saveFirstProducers(offset int64, producers []logstate.Producer)
 	o.producerFiles.capturedAt = offset
 	err := o.files.syncDir()
 	if err == nil {
-		err = o.producerFiles.save(offset, producers, nil, true)
+		err = o.producerFiles.save(offset, producers, &view{}, true)
 	}
 	if err == nil {
 		err = o.files.syncDir()

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
-	"slices"
 
 	"github.com/millrace/millrace/internal/base/deadline"
 	"github.com/millrace/millrace/wire"
@@ -90,7 +89,7 @@ func (l *Log) retain(now, highWatermark int64, c *Config, hasCopy bool) (deleted
 func (o *opened) hasProducersFile(offset int64) bool {
 	o.slot.mu.Lock()
 	defer o.slot.mu.Unlock()
-	return slices.Contains(o.producerFiles.sidecars, offset) || slices.Contains(o.producerFiles.snapshots, offset)
+	return hasOffset(o.producerFiles.sidecars, offset) || hasOffset(o.producerFiles.snapshots, offset)
 }
 
 // nothingToRetain decides for closed logs whether retention has work, without opening them. The

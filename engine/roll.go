@@ -65,10 +65,10 @@ func (l *Log) Roll() error {
 
 // rolled is the state at a roll that must still be written to files.
 type rolled struct {
-	o     *opened
-	base  int64
-	list  []logstate.Producer
-	bases []int64
+	o    *opened
+	base int64
+	list []logstate.Producer
+	view *view
 }
 
 // roll replaces the active segment. No append runs between the time when rolling is set and the end
@@ -103,8 +103,8 @@ func (l *Log) roll() (*rolled, error) {
 	o.list.add(s, txnIndex{Txn: t})
 	o.roller.beginLocked(base) // the first flush syncs the names of the new files
 	r := &rolled{o: o, base: base, list: o.producerFiles.captureLocked(&o.producers, base)}
-	r.bases = o.list.bases()
-	l.view.Store(o.list.newView())
+	r.view = o.list.newView()
+	l.view.Store(r.view)
 	return r, nil
 }
 
@@ -130,7 +130,10 @@ func (l *Log) saveAfterRollIfCurrent(r *rolled) error {
 	defer l.slot.mu.Unlock()
 	l.mu.Lock()
 	current := l.mu.o == r.o && !r.o.isCut
-	txns := txnsOf(r.o.list.txns)
+	var txns []*index.Txn
+	if r.o.aborts != r.o.abortsNoted {
+		txns = txnsOf(r.o.list.txns)
+	}
 	l.mu.Unlock()
 	if !current {
 		return nil
@@ -149,10 +152,10 @@ func (r *rolled) save(txns []*index.Txn) error {
 			return err
 		}
 	}
-	if err := r.o.producerFiles.save(r.base, r.list, r.bases, true); err != nil {
+	if err := r.o.producerFiles.save(r.base, r.list, r.view, true); err != nil {
 		return err
 	}
-	return r.o.producerFiles.writeSnapshot(r.base, r.list, r.bases, true)
+	return r.o.producerFiles.writeSnapshot(r.base, r.list, r.view, true)
 }
 
 // roller decides when the active segment of an open log ends, and makes the files of the next one.

@@ -30,6 +30,12 @@ func (v *view) find(offset int64) int {
 // findOrFirst is find, but returns 0 for records that were deleted or never existed.
 func (v *view) findOrFirst(offset int64) int { return max(0, v.find(offset)) }
 
+// hasBase reports whether a segment begins at offset.
+func (v *view) hasBase(offset int64) bool {
+	i := v.find(offset)
+	return i >= 0 && v.segments[i].Base() == offset
+}
+
 // findSealed returns the index at which the list has a group of sealed segments, or -1.
 func (v *view) findSealed(group []*segment.Segment) int {
 	at := slices.Index(v.segments, group[0])
@@ -63,8 +69,9 @@ func (v *view) size() (bytes int64) {
 }
 
 // segmentList holds the segments of an open log, each with its transaction index. A change makes a
-// new slice, so earlier views stay as they are. Log.mu guards the list. Segments are added and
-// removed only under Log.work, so its holder may read the view without Log.mu.
+// new slice or appends behind the end of all views, so these stay as they are. Log.mu guards the
+// list. Segments are added and removed only under Log.work, so its holder may read the view without
+// Log.mu.
 type segmentList struct {
 	view
 	txns      []txnIndex         // one for each segment
@@ -72,12 +79,12 @@ type segmentList struct {
 }
 
 // newView returns the current segments for readers.
-func (sl *segmentList) newView() *view { return &view{sl.segments} }
+func (sl *segmentList) newView() *view { return &view{slices.Clip(sl.segments)} }
 
 // add appends a segment. If t has no index, the segment has no aborted transactions yet.
 func (sl *segmentList) add(s *segment.Segment, t txnIndex) {
-	sl.segments = append(slices.Clip(sl.segments), s)
-	sl.txns = append(slices.Clip(sl.txns), t)
+	sl.segments = append(sl.segments, s)
+	sl.txns = append(sl.txns, t)
 }
 
 // seal ends the appends to the last segment. The next flush syncs it.

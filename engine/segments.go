@@ -173,7 +173,7 @@ func (o *opened) keepProducers(n int, logStart int64) (deletable int, err error)
 	o.slot.mu.Lock()
 	earlier := producerFiles{files: o.files, snapshots: slices.Clone(o.producerFiles.snapshots), sidecars: slices.Clone(o.producerFiles.sidecars)}
 	o.slot.mu.Unlock()
-	hasFile := func(i int) bool { return slices.Contains(earlier.sidecars, o.list.segments[i].Base()) }
+	hasFile := func(i int) bool { return hasOffset(earlier.sidecars, o.list.segments[i].Base()) }
 	unneeded := n
 	for unneeded > 0 && o.list.segments[unneeded].Base() > logStart {
 		unneeded--
