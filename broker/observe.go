@@ -103,6 +103,7 @@ func (v View) reportTraffic(q *observe.Query, r *observe.Report) {
 	node.Refusals = v.reportRefusals()
 	node.Limits = v.Limits()
 	node.Truncations = n.losses.Truncations(observe.MaxTruncations)
+	node.Unsendable = n.table.Unsendable(observe.MaxTruncations)
 	node.Unconfirmed = n.losses.Unconfirmed(observe.MaxUnconfirmed)
 	node.Elections = n.losses.Elections(n.registration.ElectionWaits(), observe.MaxUnconfirmed)
 	node.ShortLogs = n.losses.ShortLogs(observe.MaxUnconfirmed)

@@ -117,9 +117,9 @@ func (l *Log) appendLocked(b record.Batch, leaderEpoch int32, now int64, c Check
 }
 
 // AppendFollower appends a batch as the leader has written it. Its base offset is LogEnd, or larger
-// if the log of the leader was compacted. A filler may also begin below LogEnd, and is then clipped. The
-// size and the sequence of the producer are not checked, because the leader has done that. Otherwise
-// it is the same as AppendChecked with AwaitsFlush.
+// if the log of the leader was compacted; see NeedsSkip. A filler may also begin below LogEnd, and is
+// then clipped. The size and the sequence of the producer are not checked, because the leader has done
+// that. Otherwise it is the same as AppendChecked with AwaitsFlush.
 func (l *Log) AppendFollower(b record.Batch, now int64) error { return l.appendUnchanged(b, now, true) }
 
 // AppendCopy is AppendFollower for a leader that copies the batches of another cluster.

@@ -202,7 +202,8 @@ type unsyncedDirs struct{ vfs.FS }
 func (unsyncedDirs) SyncDir(string) error { return nil }
 
 func TestARollAndAStartDoNotGrowFasterThanTheLog(t *testing.T) {
-	const few, many, measured = 200, 2000, 64
+	const few, many = 200, 2000
+	const measured = 64
 	config := Config{SegmentMs: 1, SegmentBytes: 1024, RetentionMs: 1 << 40}
 	w := newWorld(t, unsyncedDirs{vfs.NewMem()}, "/data").open()
 	l := w.d.Log("t", testID, 0, config)

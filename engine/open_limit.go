@@ -66,7 +66,7 @@ func (o *oldSegments) takeExcessLocked() []*segment.Segment {
 	used, most := o.mappings()
 	held := int64(len(o.list)) * mappingsPerSegment
 	allowed := max(most-used+held, 0) / 3
-	n := int(max(held-allowed, 0) / mappingsPerSegment)
+	n := max(len(o.list)-int(allowed/mappingsPerSegment), 0)
 	excess := slices.Clone(o.list[:n])
 	clear(o.list[:n])
 	o.list = o.list[n:]

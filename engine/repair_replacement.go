@@ -56,10 +56,10 @@ func (r *replacement) last() *segment.Cleaned { return r.parts[len(r.parts)-1] }
 
 // append adds a batch, in a new part if the last one would grow beyond maxBytes.
 func (r *replacement) append(b record.Batch, raw []byte, maxBytes int64) error {
-	fits := func() bool { return b.LastOffset()-r.bases[len(r.bases)-1] <= maxRelative }
-	if size := r.last().Size(); size > 0 && (r.isApart || b.MarksLoss() || size+int64(len(raw)) > maxBytes || !fits()) {
+	fits := b.LastOffset()-r.bases[len(r.bases)-1] <= maxRelative
+	if size := r.last().Size(); !fits || (size > 0 && (r.isApart || b.MarksLoss() || size+int64(len(raw)) > maxBytes)) {
 		base := r.next
-		if b.MarksLoss() {
+		if b.MarksLoss() || NeedsSkip(r.next, b) {
 			base = b.BaseOffset()
 		}
 		if err := r.last().Finish(); err != nil {
@@ -68,9 +68,6 @@ func (r *replacement) append(b record.Batch, raw []byte, maxBytes int64) error {
 		if err := r.addPart(base); err != nil {
 			return err
 		}
-	}
-	if !fits() {
-		return unfit("the batch at offset %d is too far from the start of its segment", b.BaseOffset())
 	}
 	r.next, r.isApart = b.NextOffset(), b.MarksLoss()
 	return r.last().AppendStored(b, raw)

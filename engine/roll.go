@@ -82,10 +82,15 @@ func (l *Log) roll() (*rolled, error) {
 	}
 	base := l.offsets.logEnd.Load()
 	l.mu.Unlock()
+	return l.rollAt(o, base, l.beforeRoll)
+}
 
+// rollAt calls prepare, and begins a segment at base, which becomes the end of the log. The caller
+// holds work.
+func (l *Log) rollAt(o *opened, base int64, prepare func(*opened) error) (*rolled, error) {
 	var s *segment.Segment
 	var t *index.Txn
-	err := l.beforeRoll(o)
+	err := prepare(o)
 	if err == nil {
 		s, t, err = o.roller.nextSegment(o.list.active(), base)
 	}
@@ -105,6 +110,7 @@ func (l *Log) roll() (*rolled, error) {
 	r := &rolled{o: o, base: base, list: o.producerFiles.captureLocked(&o.producers, base)}
 	r.view = o.list.newView()
 	l.view.Store(r.view)
+	l.offsets.logEnd.Store(base)
 	return r, nil
 }
 

@@ -28,7 +28,8 @@ import (
 //	11 the list of replicas that have left the ISR intact
 //	12 the switch to fsync of each topic, the list of replicas that have missed an unclean election
 //	13 the protection of topics against deletion, switches to fsync through the flush settings,
-//	   the list of doubted replicas that have not restarted
+//	   the list of doubted replicas that have not restarted,
+//	   gaps of any size in replicated logs
 //
 // Level 12 is that of release 0.10.0, and is frozen like the levels before it. New records and new
 // frames between nodes belong to level 13.
@@ -81,6 +82,8 @@ const (
 	FlushSettingsLevel int16 = 13
 	// LargeBatchLevel is the level from which every node reads a batch that expands beyond 64 MiB.
 	LargeBatchLevel int16 = 12
+	// GapLevel is the level from which followers can copy a gap of 2^31 offsets or more.
+	GapLevel int16 = 13
 	// LevelFeature is the name of the feature that stores the level. Clients do not see it.
 	LevelFeature = "millrace.level"
 )

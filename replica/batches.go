@@ -1,8 +1,8 @@
 package replica
 
 import (
+	"fmt"
 	"io"
-	"math"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/peer"
@@ -38,16 +38,19 @@ func firstBatch(log *engine.Log, at *peer.Position) (start, first int64, err err
 		return -1, -1, err
 	}
 	defer s.Release()
-	length, first, _, err := wholeBatches(s)
+	if s.Length == 0 { // the log ends with a gap
+		return start, first, nil
+	}
+	length, first, _, err := wholeBatches(s, first)
 	if err == nil && length == 0 {
-		_, first, _, err = legacyBatches(log, s, 0, true)
+		_, first, _, err = legacyBatches(log, s, first, 0, true)
 	}
 	return start, first, err
 }
 
 // wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
-// offset and end.
-func wholeBatches(s vfs.Slice) (length int, base, end int64, err error) {
+// offset and end. Only the first batch may end too far behind from for one frame.
+func wholeBatches(s vfs.Slice, from int64) (length int, base, end int64, err error) {
 	var rest []byte
 	for len(rest) == 0 && length < s.Length {
 		loan := s.Borrow(length) // a buffer ends with a batch
@@ -58,8 +61,8 @@ func wholeBatches(s vfs.Slice) (length int, base, end int64, err error) {
 		}
 		for len(rest) > 0 {
 			b, more, err := record.Next(rest)
-			if err != nil {
-				break // an incomplete batch
+			if err != nil || (length > 0 && b.NextOffset()-from > maxFrameOffsets) {
+				break // an incomplete batch, or one for the next frame
 			}
 			if length == 0 {
 				base = b.BaseOffset()
@@ -79,7 +82,7 @@ func clipFiller(s vfs.Slice, from int64) (record.Batch, error) {
 	if err != nil || !record.Batch(b).IsFiller() {
 		return nil, err
 	}
-	return filler.Clip(b, batchcheck.Range{From: from, To: from + math.MaxInt32}), nil
+	return filler.Clip(b, batchcheck.Range{From: from, To: from + maxFrameOffsets}), nil
 }
 
 func bytesOf(s vfs.Slice) ([]byte, error) {
@@ -97,7 +100,7 @@ func bytesOf(s vfs.Slice) ([]byte, error) {
 // format 2: as many as fit into room, but at least one. They get the leader epoch that the log has
 // for their offsets, because epochs must not go down in a log. Without wait it returns
 // segment.ErrCold, because the entries may have to be decompressed.
-func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches []byte, base, end int64, err error) {
+func legacyBatches(log *engine.Log, s vfs.Slice, from int64, room int, wait bool) (batches []byte, base, end int64, err error) {
 	if s.Length == 0 {
 		return nil, 0, 0, nil
 	}
@@ -111,7 +114,7 @@ func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches [
 	var u record.Upgrader
 	for {
 		entry, more, err := record.NextLegacy(rest)
-		if err != nil || (len(batches) > 0 && len(batches)+len(entry) > room) {
+		if err != nil || (len(batches) > 0 && (len(batches)+len(entry) > room || entry.LastOffset()-from >= maxFrameOffsets)) {
 			return batches, base, end, nil // the end, another format, or an incomplete entry
 		}
 		if err := entry.CheckSum(); err != nil {
@@ -119,8 +122,11 @@ func legacyBatches(log *engine.Log, s vfs.Slice, room int, wait bool) (batches [
 			return nil, 0, 0, err
 		}
 		out, b, err := u.Append(batches, entry, log.Limits())
-		if err != nil {
-			return nil, 0, 0, err
+		if err != nil && len(batches) > 0 {
+			return batches, base, end, nil // the next frame begins with this entry
+		} else if err != nil {
+			return nil, 0, 0, unsendableError{fmt.Errorf("an entry of an old message format cannot be converted: %w; "+
+				"raise max.message.bytes or remove it with millrace topic trim", err)}
 		}
 		epoch, err := log.EpochAt(b.BaseOffset())
 		if err != nil {

@@ -149,8 +149,10 @@ func (w CopyWriter) appendLocked(b record.Batch, now int64) error {
 		return refuse("has the leader epoch %d, and the epochs from %d on belong to this cluster", b.LeaderEpoch(), p.Topic.Copy().OwnFrom)
 	case b.BaseOffset() < end:
 		return refuse("overlaps the copied records, which end at offset %d", end)
-	case b.NextOffset()-end > math.MaxInt32 && !(b.IsFiller() && b.BaseOffset() == end): // a filler has its own segment
-		return refuse("follows a gap of %d offsets, and a segment can span only %d", b.BaseOffset()-end, math.MaxInt32)
+	case engine.NeedsSkip(end, b):
+		return refuse("follows a gap of %d offsets, which reaches beyond the end of the source's log", b.BaseOffset()-end)
+	case b.NextOffset()-b.BaseOffset() > maxFrameOffsets && !b.IsFiller():
+		return refuse("has more than %d offsets", maxFrameOffsets)
 	case log.NearlyFull():
 		return engine.ErrDiskFull
 	// Every possible successor must have taken a reset first. Otherwise a follower with the new

@@ -113,7 +113,7 @@ func hasBatchAt(log *engine.Log, offset int64) (bool, error) {
 		return false, err
 	}
 	defer s.Release()
-	length, base, _, err := wholeBatches(s)
+	length, base, _, err := wholeBatches(s, 0)
 	return length > 0 && base == offset, err
 }
 

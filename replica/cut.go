@@ -216,7 +216,10 @@ func (f *following) changeLog(h *peer.Header, change func(h *peer.Header) error,
 	p := f.p
 	header := *h
 	p.mu.Lock()
-	if !f.isCurrentLocked(&header, from...) || p.mu.cutting {
+	if isCurrent := f.isCurrentLocked(&header, from...); !isCurrent || p.mu.cutting {
+		if isCurrent && f.state == streaming { // it is skipping a gap, and gets the frame again afterwards
+			f.state = waiting
+		}
 		p.mu.Unlock()
 		return
 	}

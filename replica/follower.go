@@ -46,6 +46,7 @@ type following struct {
 	leaderHighWatermark int64 // may be above the end of this log
 	leaderLogStart      int64
 	pendingReset        int64 // see followFromRemote; 0: none
+	gapFrom, gapTo      int64 // the last Gap frame; see committedLocked
 	// refusesCut and refusedOffset are the result of HaltedAt. ResumeHalted sets lossAccepted.
 	refusedOffset            int64
 	refusesCut, lossAccepted bool
@@ -229,10 +230,10 @@ func checkData(h *peer.Header, body []byte) error {
 	return nil
 }
 
-// receive appends the records that the leader has sent. It does not keep body.
+// receive appends the records that the leader has sent, or skips a gap. It does not keep body.
 func (f *following) receive(h *peer.Header, body []byte, now int64) {
 	p := f.p
-	if err := checkData(h, body); err != nil {
+	if err := checkData(h, body); err != nil && h.Kind != peer.Gap {
 		f.refuse(h, wire.CorruptMessage, "refused records from the leader", err)
 		return
 	}
@@ -268,6 +269,8 @@ func (f *following) afterAppend(h *peer.Header, flush, later bool, err error) {
 	switch {
 	case errors.Is(err, ErrWait):
 		p.Log().WhenReady(f.resume)
+	case errors.Is(err, errSkipping):
+		p.table.o.Go(f.skipJob(*h))
 	case errors.Is(err, errGap):
 		f.again(h, true)
 	// Deleted records of another history are left in the first segment, and have a later leader
@@ -314,6 +317,9 @@ var errGap = errors.New("replica: a gap")
 // appendDataLocked appends the batches of one Data frame. With ErrWait it keeps the rest of them in
 // f.held.
 func (f *following) appendDataLocked(h peer.Header, body []byte, now int64, wake *woken) (flush, later bool, err error) {
+	if h.Kind == peer.Gap {
+		return false, false, f.beginSkipLocked(h)
+	}
 	p := f.p
 	end := h.BaseOffset + int64(h.Detail)
 	switch logEnd := p.Log().LogEnd(); {
@@ -368,7 +374,7 @@ func (f *following) resume() {
 	p := f.p
 	for {
 		p.mu.Lock()
-		if p.mu.following != f || f.state != streaming || len(f.held) == 0 {
+		if p.mu.following != f || f.state != streaming || len(f.held) == 0 || p.mu.cutting {
 			p.mu.Unlock()
 			return
 		}
@@ -426,7 +432,7 @@ func (f *following) followLocked(highWatermark, logStart int64, wake *woken) {
 		f.trimming = true
 		p.table.o.Go(f.trim)
 	default:
-		p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), wake)
+		p.publishHighWatermarkLocked(f.committedLocked(), wake)
 	}
 }
 
@@ -442,7 +448,7 @@ func (f *following) trim() {
 		on := to > start && p.mu.following == f && f.state == streaming
 		f.trimming = on
 		if !on && p.mu.following == f && f.state == streaming {
-			p.publishHighWatermarkLocked(min(f.leaderHighWatermark, p.Log().LogEnd()), &wake)
+			p.publishHighWatermarkLocked(f.committedLocked(), &wake)
 		}
 		p.mu.Unlock()
 		wake.fire()

@@ -261,7 +261,7 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		if h.Handle == 0 {
 			return fmt.Errorf("broker %d refuses this broker: %w", r.Leader, h.Code)
 		}
-	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Compacted, peer.GivenUp, peer.Data:
+	case peer.Subscribed, peer.Diverge, peer.OutOfRange, peer.Compacted, peer.GivenUp, peer.Data, peer.Gap:
 	default:
 		return fmt.Errorf("%w: %s from a leader", peer.ErrFrame, h.Kind)
 	}
@@ -282,7 +282,7 @@ func (r *Receiver) Receive(h *peer.Header, body []byte, now int64) error {
 		f.compacted(h)
 	case peer.GivenUp:
 		f.inheritGivenUp(h)
-	case peer.Data:
+	case peer.Data, peer.Gap:
 		f.receive(h, body, now)
 	}
 	return nil

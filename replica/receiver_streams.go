@@ -41,7 +41,7 @@ func (st *ReceiverStream) Next(dst []byte) []byte {
 // Receive handles one frame of the leader. It does not keep body. An error ends the stream.
 func (st *ReceiverStream) Receive(h *peer.Header, body []byte, now int64) error {
 	switch h.Kind {
-	case peer.Heartbeat, peer.Data, peer.GivenUp:
+	case peer.Heartbeat, peer.Data, peer.Gap, peer.GivenUp:
 		return st.receiver.Receive(h, body, now)
 	case peer.Ping:
 		st.respond(peer.EchoOf(*h))

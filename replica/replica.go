@@ -107,6 +107,8 @@ type Table struct {
 	removals   removals
 	reach      reachability
 
+	unsendables unsendables
+
 	registered bool                // an image has registered Options.Incarnation; guarded by mu
 	receivers  map[int32]*Receiver // receivers by leader; guarded by mu
 	unlisted   int                 // elements of replicated that pruneReplicated will remove; guarded by mu
@@ -411,6 +413,7 @@ func (t *Table) Tick(now int64) {
 	}
 	t.damaged.Store(&damaged)
 	t.reach.found.Store(found)
+	t.unsendables.tick(now)
 	t.logEndsChanged()
 	t.tickRepairs()
 }

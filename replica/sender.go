@@ -97,6 +97,7 @@ type subscription struct {
 	sentHighWatermark int64
 	sentLogStart      int64
 	sentGivenUp       int64 // belongs to Next while it reads the log
+	hasPulled         bool  // Next has read the log before; belongs to Next, too
 	ahead             []sent
 	inFlight          int
 }

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/peer"
@@ -168,6 +167,11 @@ func (st *SenderStream) appendRecordsLocked(dst []byte, sub *subscription, copyi
 		return dst, vfs.Slice{}, true
 	case err != nil:
 		s.failedLocked(sub, err)
+	case out.header.Kind == peer.Gap:
+		sub.next = out.header.HighWatermark
+		sub.ahead = append(sub.ahead, sent{end: sub.next, window: window})
+		s.queueLocked(sub)
+		return out.frames, vfs.Slice{}, false
 	case out.header.Length > 0:
 		return st.commitLocked(sub, &out, window), out.file, false
 	case !wait && next < sub.p.Log().LogEnd():
@@ -214,8 +218,15 @@ func (out *outgoing) read(sub *subscription) error {
 	var slice vfs.Slice
 	var converted []byte
 	var err error
-	if !out.held {
+	if !sub.hasPulled { // each failure ends the subscription, so only a new one can meet it again
+		err = s.table.unsendables.recent(sub.p, out.from)
+	}
+	if !out.held && err == nil {
+		sub.hasPulled = true
 		out.header, slice, converted, err = sub.pull(out.from, out.room, out.alone, out.wait)
+		if unsendable, ok := err.(unsendableError); ok {
+			s.table.unsendables.note(sub.p, out.from, unsendable)
+		}
 	}
 	if s.o.Interleave != nil {
 		s.o.Interleave()
@@ -225,6 +236,9 @@ func (out *outgoing) read(sub *subscription) error {
 	}
 	out.frames = s.appendGivenUp(out.frames, sub)
 	h := out.header
+	if h.Kind == peer.Gap {
+		out.frames = h.Append(out.frames)
+	}
 	if h.Length == 0 {
 		return nil
 	}
@@ -312,7 +326,8 @@ func (s *Sender) failedLocked(sub *subscription, err error) {
 // records that are not in memory give segment.ErrCold.
 //
 // Entries of formats 0 and 1 are converted to batches of format 2, because followers of every
-// release can append these. They are in converted, and slice is empty. So is a clipped filler.
+// release can append these. They are in converted, and slice is empty. So is a clipped filler. The
+// header may also be that of a Gap.
 func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.Header, slice vfs.Slice, converted []byte, err error) {
 	p := sub.p
 	h = peer.Header{Kind: peer.Data, Code: flushCode(p.Topic.Config()), Handle: sub.handle, LeaderEpoch: sub.leaderEpoch, BaseOffset: from}
@@ -321,17 +336,18 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		if slice, err = p.Log().Read(max(from, start), end, room, alone, wait); err != nil {
 			return h, slice, nil, err
 		}
+		endsWithGap := slice.Length == 0 && from >= start
 		var base, next int64
 		var length int
-		length, base, next, err = wholeBatches(slice)
+		length, base, next, err = wholeBatches(slice, from)
 		if err == nil && length == 0 {
-			converted, base, next, err = legacyBatches(p.Log(), slice, room, wait)
+			converted, base, next, err = legacyBatches(p.Log(), slice, from, room, wait)
 			slice.Release()
 			slice, length = vfs.Slice{}, len(converted)
 		} else {
 			slice.Length = length
 		}
-		if err == nil && length == record.HeaderSize && ((from >= start && base < from) || next-from > math.MaxInt32) {
+		if err == nil && length == record.HeaderSize && ((from >= start && base < from) || next-from > maxFrameOffsets) {
 			if converted, err = clipFiller(slice, from); converted != nil {
 				slice.Release()
 				slice, next = vfs.Slice{}, record.Batch(converted).NextOffset()
@@ -344,14 +360,25 @@ func (sub *subscription) pull(from int64, room int, alone, wait bool) (h peer.He
 		if c := &sub.compaction; err == nil && c.reported && p.Log().RemovedSince(c.version, from) {
 			err = wire.OffsetOutOfRange
 		}
-		if err != nil || length == 0 {
-			slice.Release()
-			return h, vfs.Slice{}, nil, err
+		switch {
+		case err != nil:
+		case length > 0:
+			err = sub.fitFrame(&h, length, base, next)
+		case alone && wait && endsWithGap && sub.sendsGaps():
+			h = gapFrame(&h, end)
 		}
-		h.Length, h.Detail = length, int32(next-from)
+		if err != nil || h.Length == 0 {
+			slice.Release()
+			slice, converted = vfs.Slice{}, nil
+			if err != nil || h.Kind != peer.Gap {
+				return h, slice, nil, err
+			}
+		}
 	}
-	h.HighWatermark = p.highWatermark.Load()
-	h.LogStart = min(p.startForFollowers(p.Log().LogStart()), h.HighWatermark)
+	if h.Kind == peer.Data {
+		h.HighWatermark = p.highWatermark.Load()
+		h.LogStart = min(p.startForFollowers(p.Log().LogStart()), h.HighWatermark)
+	}
 	// The records belong to this leader epoch if it has not changed since, because only a follower
 	// cuts its log.
 	if epoch, leads := p.Leads(); !leads || epoch != sub.leaderEpoch {

@@ -107,6 +107,17 @@ func checkInSync(s *Snapshot) Result {
 			Headline: "a replica is out of sync in " + countWithInternal(names),
 		})
 	}
+	for _, n := range s.Reported {
+		var list []string
+		for _, u := range n.Unsendable {
+			list = append(list, text.Printable(fmt.Sprintf("%s-%d from offset %d: %s", cmp.Or(u.Topic, "hidden topic"), u.Partition, u.Offset, u.Reason)))
+		}
+		if list != nil {
+			headline := fmt.Sprintf("broker %d cannot send a log to a follower", n.ID)
+			r.add(Finding{Severity: Degraded, Headline: headline, Text: fmt.Sprintf("%s (%s)", headline, client.FirstFew(list)),
+				Remedy: "remove the cause that the finding names, and the replica catches up by itself"})
+		}
+	}
 	return r
 }
 

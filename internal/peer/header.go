@@ -110,6 +110,8 @@ func (h *Header) check(length int64) error {
 		return bad("%s with leader epoch %d and detail %d", h.Kind, h.LeaderEpoch, h.Detail)
 	case h.Kind == Data && h.Detail == 0, (h.Kind == Data || h.Kind == Part) && h.BaseOffset+int64(h.Detail) < 0:
 		return bad("data of %d offsets from %d", h.Detail, h.BaseOffset)
+	case h.Kind == Gap && h.HighWatermark <= h.BaseOffset:
+		return bad("a gap from %d to %d", h.BaseOffset, h.HighWatermark)
 	}
 	return nil
 }

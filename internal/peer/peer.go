@@ -13,8 +13,8 @@
 // since, are recognised and dropped.
 //
 // From level 9 on, a leader whose stream is saturated asks for additional ones (Widen); see [Width].
-// They carry Data, Part, GivenUp and Ping for the subscriptions of the first stream, and Receipt and
-// Echo in the other direction. All other frames stay on the first stream. The leader closes an
+// They carry Data, Part, Gap, GivenUp and Ping for the subscriptions of the first stream, and Receipt
+// and Echo in the other direction. All other frames stay on the first stream. The leader closes an
 // additional stream when it no longer needs it, or when the first one ends.
 package peer
 
@@ -58,10 +58,13 @@ const (
 	// Leader: BaseOffset is the number of bytes of records before this frame on its stream, and HighWatermark
 	// the leader's clock in µs. See Meter.
 	Ping
-	Echo     // follower: a Ping has arrived; the other fields are those of the Ping
-	Widen    // leader: Detail is the number of additional streams that the follower should open
-	Start    // follower: LogStart is the first offset that it can serve to consumers
-	lastKind = Start
+	Echo  // follower: a Ping has arrived; the other fields are those of the Ping
+	Widen // leader: Detail is the number of additional streams that the follower should open
+	Start // follower: LogStart is the first offset that it can serve to consumers
+	// Leader, from level 13 on: its log has no records from BaseOffset up to HighWatermark, exclusive, and
+	// no Data frame can span that gap. The follower raises the end of its log and acknowledges it.
+	Gap
+	lastKind = Gap
 )
 
 // Additional is the Detail of the Hello of a stream that the follower has opened after a Widen.
@@ -75,7 +78,7 @@ const AwaitsFlush wire.Code = 1
 func (k Kind) String() string {
 	names := [...]string{
 		"none", "hello", "subscribe", "subscribed", "diverge", "out of range", "refused", "data", "ack", "marks", "nack", "heartbeat", "compacted",
-		"want", "piece", "part", "receipt", "given up", "ping", "echo", "widen", "start",
+		"want", "piece", "part", "receipt", "given up", "ping", "echo", "widen", "start", "gap",
 	}
 	if int(k) < len(names) {
 		return names[k]

@@ -164,6 +164,8 @@ type Node struct {
 	BrokenPaths []Path `json:"broken_paths,omitempty"`
 	// Truncations has records of this node that their leaders lack, until an operator accepts the loss.
 	Truncations []Truncation `json:"truncations,omitempty"`
+	// Unsendable has the logs that this node cannot send to a follower. Releases up to 0.10.0 leave it out.
+	Unsendable []Unsendable `json:"unsendable,omitempty"`
 	// Unconfirmed has the replicas that may have lost committed records in a crash, and lead only with
 	// a second witness. Their partitions are offline.
 	Unconfirmed []Replica `json:"unconfirmed,omitempty"`

@@ -70,6 +70,11 @@ func (r *Report) restrict(user Rights) {
 		n.ShortLogs = slices.DeleteFunc(n.ShortLogs, func(p Replica) bool { return hidden(p.Topic) })
 		n.Elections = slices.DeleteFunc(n.Elections, func(e Election) bool { return hidden(e.Topic) })
 		hideTruncatedTopics(n.Truncations, hidden)
+		for j := range n.Unsendable {
+			if hidden(n.Unsendable[j].Topic) {
+				n.Unsendable[j].Topic = ""
+			}
+		}
 		if n.Scrub != nil {
 			n.Scrub.hideTopics(hidden)
 		}

@@ -17,6 +17,14 @@ type Truncation = struct {
 	Path   string `json:"path,omitempty"`
 }
 
+// Unsendable is an offset from which a leader cannot send its log to followers.
+type Unsendable = struct {
+	Topic     string `json:"topic"` // empty if the user may not see the topic
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Reason    string `json:"reason"`
+}
+
 func hideTruncatedTopics(list []Truncation, hidden func(topic string) bool) {
 	for i := range list {
 		if t := &list[i]; hidden(t.Topic) {

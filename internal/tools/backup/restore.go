@@ -307,6 +307,9 @@ func (r *restorer) restorePartition(ctx context.Context, dir *engine.Dir, p *par
 		case b.BaseOffset() > end && !hasGaps:
 			err, hasGaps = l.ExpectHoles(), true
 		}
+		if err == nil && engine.NeedsSkip(l.LogEnd(), b) {
+			err = engine.SkipTo(l, b.BaseOffset())
+		}
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
@@ -322,6 +323,11 @@ func (m *Mirror) append(p *copied, b record.Batch) error {
 	}
 	if err := m.reserveProducerIDsOf(p.topic.Name, b); err != nil {
 		return err
+	}
+	if engine.NeedsSkip(p.log.LogEnd(), b) {
+		if err := engine.SkipTo(p.log, b.BaseOffset()); err != nil {
+			return err
+		}
 	}
 	if err := WhenReady(p.log, func() error { return p.log.AppendFollower(b, time.Now().UnixMilli()) }); err != nil {
 		return err

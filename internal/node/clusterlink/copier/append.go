@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/meta"
@@ -145,6 +146,14 @@ func (p *partition) appendAll(batches []byte) error {
 		case fetch.LacksOffsets(next, b):
 			p.progress.noteGap()
 		}
+		// No checksum covers a base offset, so the writer refuses a gap that the source's end contradicts.
+		if engine.NeedsSkip(next, b) && b.NextOffset() <= p.sourceEnd {
+			err := p.skipAfter(run, b.BaseOffset(), timeout)
+			run, bytes = run[:0], 0
+			if err != nil {
+				return err
+			}
+		}
 		empty = false
 		run = append(run, b)
 		next, lastEpoch = b.NextOffset(), max(lastEpoch, b.LeaderEpoch())
@@ -180,6 +189,22 @@ func (p *partition) appendRun(run []record.Batch, timeout <-chan time.Time) erro
 		}
 		return err
 	})
+}
+
+// skipAfter appends the batches before a wide gap, and lets the copy end behind that gap.
+func (p *partition) skipAfter(run []record.Batch, offset int64, timeout <-chan time.Time) error {
+	if len(run) > 0 {
+		if err := p.appendRun(run, timeout); err != nil {
+			return err
+		}
+	}
+	if err := p.onDisk(func() error { return p.writer.Skip(offset) }); err != nil {
+		return err
+	}
+	p.end = offset
+	p.last = nil
+	p.sendsEpoch = false // the epoch of the last batch may end inside the gap
+	return nil
 }
 
 // awaitReplicas waits until the log is open and all in-sync replicas have reached its end.
