@@ -34,7 +34,6 @@ type node struct {
 	at          brokerproc.Cluster // addresses of this node, and of a second one that some cases add
 	second      *brokertest.Node   // nil until a case needs it
 	saslAddress string
-	cpuClock    int32
 	versions    map[int16]int16 // the version in which each advertised API is sent, by key
 	sent        sync.Map        // has the keys of the requests that the current load has sent
 
@@ -60,10 +59,12 @@ var commonSettings = []string{
 	"inter.broker.listener.name=PLAINTEXT", "delegation.token.secret.key=audit", brokertest.NoDemotion,
 }
 
-func startNode(t *testing.T) *node {
+// startNode starts an empty node, under a wrapper command if there is one.
+func startNode(t *testing.T, wrapper ...string) *node {
 	n := &node{at: brokertest.Addresses(t, 2), saslAddress: brokertest.FreeAddresses(t, brokerproc.IsolatedHost())[0]}
+	dir := t.TempDir()
 	n.Node = brokertest.NewNode(t, binary.Path(t)).Set(commonSettings...).Set(
-		"node.id=1", "log.dirs="+t.TempDir()+","+t.TempDir(), "millrace.admin.listener=127.0.0.1:0",
+		"node.id=1", "log.dirs="+dir+","+t.TempDir(), "millrace.admin.listener=127.0.0.1:0",
 		fmt.Sprintf("listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s,CONTROLLER://%s", n.at.Clients[0], n.saslAddress, n.at.Controllers[0]),
 		"controller.quorum.bootstrap.servers="+n.at.Controllers[0], "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
 		fmt.Sprintf("listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_%s=%q;",
@@ -71,8 +72,9 @@ func startNode(t *testing.T) *node {
 		"group.initial.rebalance.delay.ms=0")
 	// With two event loops, each has bystanders on any machine.
 	n.Env = append(os.Environ(), "GOMAXPROCS=2")
+	n.Dir = dir
+	n.Command = append(wrapper, n.Command...)
 	n.StartAndAwait()
-	n.cpuClock = int32(^n.Pid()<<3 | 2) // see clock_getcpuclockid(3)
 
 	client := n.Client()
 	advertised, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), client)
@@ -154,7 +156,8 @@ func (n *node) produceWithNewIDs(i int) kmsg.Request {
 // cpu returns the CPU time of all threads of the node.
 func (n *node) cpu() time.Duration {
 	var now unix.Timespec
-	_ = unix.ClockGettime(n.cpuClock, &now) // if the node has ended, the next request fails
+	clock := int32(^n.Pid()<<3 | 2)    // see clock_getcpuclockid(3)
+	_ = unix.ClockGettime(clock, &now) // if the node has ended, the next request fails
 	return time.Duration(now.Nano())
 }
 
