@@ -174,6 +174,7 @@ func TestOldSegmentsStayWithinTheirShareOfTheMappings(t *testing.T) {
 		l = open()
 		_, _, err := SegmentsOf(l).find(0)
 		must(t, err)
+		w.pump()
 		for i := range int64(segments) {
 			must(t, visit(i))
 			check(name)
