@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/threshold"
-	"github.com/millrace/millrace/internal/vfs"
 )
 
 // Close closes all logs. A clean close flushes and trims them, and the next start scans nothing.
@@ -52,6 +51,7 @@ func (d *Dir) Close(clean bool) error {
 			d.fillReserve(free)
 		}
 		d.closeTrash()
+		d.noteStopTime()
 	}
 	if d.Err() != nil {
 		// A sync of this stop may have failed, and no job of Dir.fail can record that any more.
@@ -124,10 +124,5 @@ func (d *Dir) markClean() error {
 		return err
 	}
 	h.Running = false
-	// An operator may have put back files that a log lacks, and this stop has not synced those.
-	mayGetFiles := func(l *Log) bool { return l.Damaged() || len(Losses(l)) > 0 }
-	if info, err := d.fs.Stat(d.o.Path); err == nil && !slices.ContainsFunc(d.allLogs(), mayGetFiles) {
-		h.StoppedAt = vfs.ChangeTime(info) // see syncChanged
-	}
 	return d.table.WriteHeader(h)
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"io/fs"
+	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logtable"
 	"github.com/millrace/millrace/internal/vfs"
@@ -21,6 +22,22 @@ type volumeSync struct {
 	stoppedAt int64           // files with no later change time are durable; -1: unknown
 	synced    map[uint64]bool // by device
 	err       error
+}
+
+// noteStopTime is the last step of a clean stop. After an error the next start syncs the volumes.
+func (d *Dir) noteStopTime() {
+	h := d.table.Header()
+	// An operator may have put back files that a log lacks, and this stop has not synced those.
+	mayGetFiles := func(l *Log) bool { return l.Damaged() || len(Losses(l)) > 0 }
+	info, err := d.fs.Stat(d.o.Path)
+	if err != nil || h.Running || d.Err() != nil || vfs.ChangeTime(info) == 0 || slices.ContainsFunc(d.allLogs(), mayGetFiles) {
+		return
+	}
+	_ = d.fs.SetModTime(d.o.Path, info.ModTime()) // this sets the change time, which then covers all files
+	if info, err := d.fs.Stat(d.o.Path); err == nil {
+		h.StoppedAt = vfs.ChangeTime(info)
+		_ = d.table.WriteHeader(h) // the other header has the clean stop, too
+	}
 }
 
 // syncAtStart makes the files durable that the start is going to trust.
@@ -59,8 +76,8 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 		}
 	}
 	for _, e := range entries {
-		if e.Name() == tableName || e.Name() == cleanName {
-			continue // the stop has written them last, and the start syncs or removes them
+		if e.Name() == tableName {
+			continue // the stop has written it last, and each start syncs it
 		}
 		info := s.visit(d.path(e.Name()))
 		if info == nil || !info.IsDir() || (isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt) {

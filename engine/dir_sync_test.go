@@ -112,6 +112,24 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 	}
 }
 
+// A stop deletes old files and allocates the reserve after it has written its marker.
+func TestTheLastStepsOfAStopAreNoChange(t *testing.T) {
+	root := t.TempDir()
+	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+	w.d.deleteLater(trash{at: w.now, name: "t-0/old", unlink: func() error {
+		runLater(t, root, "touch data/t-0/old; rm data/t-0/old")
+		return nil
+	}})
+	w.d.o.Pause = func() {} // as in a broker, whose stop deletes the files itself
+	w.d.BeginStop()
+	w.close()
+	if w.open().close(); disk.syncs != [2]int{} {
+		t.Errorf("the start has synced the volumes %v times", disk.syncs)
+	}
+}
+
 func TestAStartSyncsADirectoryThatHasReturnedBeforeTheStop(t *testing.T) {
 	root := t.TempDir()
 	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}

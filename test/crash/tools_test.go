@@ -85,7 +85,7 @@ func TestAZeroedJournalIsReported(t *testing.T) {
 		d.command(0, append([]string{"--iterations=0", "--zero"}, files...), "shred")
 		tool.Expect(4, "log verify "+b.Dir, "lost-tail")
 		b.StartAndAwait()
-		tool.Until(3, "cluster health -b "+b.Kafka, "has lost")
+		tool.Until(3, "cluster health -b "+b.Kafka, topic+"-0")
 		tool.Expect(0, "cluster accept-loss --yes -b "+b.Kafka)
 		tool.Until(0, "cluster health -b "+b.Kafka)
 		b.Stop()
