@@ -56,7 +56,8 @@ func addController(c *brokertest.Cluster, id int, settings ...string) *brokertes
 // would keep the level of the cluster down (KAFKA-20395).
 func TestADeadControllerIsShownAndReplaced(t *testing.T) {
 	t.Parallel()
-	c := brokertest.NewSeparateCluster(t, millrace, 2, 3, patientSessions, "millrace.admin.listener=127.0.0.1:0")
+	c := brokertest.NewSeparateCluster(t, millrace, 2, 3, patientSessions, "millrace.admin.listener=127.0.0.1:0",
+		"offsets.topic.replication.factor=2", "transaction.state.log.replication.factor=2", "share.coordinator.state.topic.replication.factor=2")
 	brokertest.StartAll(c.Nodes...)
 	m, console := commands(t, "-b", c.At.Clients[0]), c.Nodes[0]
 	m.Until(0, "topic create single -p 2 -r 1")
