@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/cluster/changes"
 	"github.com/millrace/millrace/internal/events"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/replica"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -33,11 +35,20 @@ func (c *call) noteLimit(topic, what string, err error) {
 		e = capacity.Producers.Refusal(what)
 	case errors.Is(err, engine.ErrTooManyOpen):
 		e = capacity.OpenPartitions.Refusal(what)
+	case errors.Is(err, syscall.ENOMEM) && mappingsAreScarce():
+		e = capacity.Mappings.Refusal(what)
 	default:
 		return
 	}
 	e.Topic = topic
 	c.note(e)
+}
+
+// mappingsAreScarce tells a lack of mappings from a lack of memory or address space, which have the
+// same errno.
+func mappingsAreScarce() bool {
+	used, most := vfs.Mappings()
+	return 100*used >= capacity.WarnPercent*most
 }
 
 // identifyRemote sets the sender of a request that has come to the controller from another node, or

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/capacity"
 	"github.com/millrace/millrace/internal/schemas"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 )
 
@@ -37,6 +38,7 @@ func (v View) Limits() []ReportLimit {
 		coordinated(capacity.ShareStates, n.shares.memory.Max, meta.ShareStateTopic, n.shares.coordinator.StateBytes()),
 		coordinated(capacity.Schemas, registry.MaxBytes, schemas.Topic, map[int32]int64{0: int64(registry.Bytes)}),
 		capacity.OpenPartitions.Use(n.openLogs.Open(), n.openLogs.Most),
+		capacity.Mappings.Use(vfs.Mappings()),
 	}
 }
 

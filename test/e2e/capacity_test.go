@@ -27,8 +27,12 @@ func longName(i int) string { return fmt.Sprintf("careless-%0*d", longNameSize-l
 
 // withSmallMemory returns a wrapper in which the server sees a machine with 128 MiB.
 func withSmallMemory(t *testing.T) []string {
-	wrapper := append([]string{"unshare", "-rm"},
-		shell(fmt.Sprintf("echo 'MemTotal: 131072 kB' >%[1]s/meminfo && mount --bind %[1]s/meminfo /proc/meminfo", t.TempDir()))...)
+	return withProcFile(t, "/proc/meminfo", "MemTotal: 131072 kB")
+}
+
+// withProcFile returns a wrapper in which the server reads another text from a file.
+func withProcFile(t *testing.T, path, text string) []string {
+	wrapper := append([]string{"unshare", "-rm"}, shell(fmt.Sprintf("echo '%[2]s' >%[1]s/file && mount --bind %[1]s/file %[3]s", t.TempDir(), text, path))...)
 	if out, err := exec.Command(wrapper[0], append(wrapper[1:], "true")...).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: no mount namespace: %v: %s", err, out)
 	}
@@ -170,6 +174,21 @@ func TestTheLimitOfOpenPartitionsIsSeenComing(t *testing.T) {
 		produceTo(t, c, "t", p)
 	}
 	w.expect("limit-reached", "a batch was refused at the limit of open partitions")
+}
+
+func TestTheLimitOfMappingsIsSeenComing(t *testing.T) {
+	t.Parallel()
+	const partitions = 150
+	b := startWith(t, withProcFile(t, "/proc/sys/vm/max_map_count", "500"), t.TempDir(), 0, "millrace.durability=os")
+	w := eventWatch{t, []*broker{b}, commands(t, "-b", b.Kafka)}
+	create(t, b, "t", partitions, nil)
+	c := dial(b)
+	defer c.Close()
+	for p := range int32(partitions) {
+		produceTo(t, c, "t", p)
+	}
+	w.expect("limit-reached", "a batch was refused at the limit of file mappings")
+	w.tool.Must(3, "cluster health -o json", "file mappings use", "raise vm.max_map_count with sysctl")
 }
 
 func TestTheWarningCountsTheLossOfANodeAndOldGroupsSurviveIt(t *testing.T) {
