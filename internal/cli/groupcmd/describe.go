@@ -169,13 +169,19 @@ func incomplete(groups []groupinfo.Description, missing error) error {
 			unknown = append(unknown, fmt.Sprintf("group %q: %s", g.Name, g.Error))
 		}
 	}
+	const mostLines = 20
+	shown := slices.Clone(unknown[:min(len(unknown), mostLines)])
+	if more := len(unknown) - len(shown); more > 0 {
+		shown = append(shown, "and "+cli.Counted(more, "more group")+"; -o json has the error of each")
+	}
 	if missing != nil {
 		unknown = append(unknown, "groups of a broker that did not respond: "+cli.Explain(missing).Message)
+		shown = append(shown, unknown[len(unknown)-1])
 	}
 	if len(unknown) == 0 {
 		return nil
 	}
-	f := cli.NewFailure(cli.ExitFailed, "incomplete", "the result is incomplete: "+strings.Join(unknown, "\n          "),
+	f := cli.NewFailure(cli.ExitFailed, "incomplete", "the result is incomplete: "+strings.Join(shown, "\n          "),
 		"millrace cluster health shows the problems of brokers and partitions")
 	return f.DeniedIfAll(unknown)
 }

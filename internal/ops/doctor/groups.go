@@ -13,9 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/ops/problem"
 )
 
-// groupsPerTimeout is the number of groups for which a measurement gets one more time-out.
-const groupsPerTimeout = 20_000
-
 // idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
 // group is missing or incomplete.
 func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64, unread, err error) {
@@ -26,7 +23,7 @@ func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64,
 	if unread != nil && !client.IsPartial(unread) {
 		return nil, nil, unread
 	}
-	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout*time.Duration(2+len(listed)/groupsPerTimeout)))
+	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout+groupinfo.TimeFor(cl, len(listed))))
 	defer cancel()
 	groupinfo.NoteOffline(ctx, cl)
 	groups := groupinfo.DescribeListed(ctx, cl, listed)
