@@ -19,7 +19,7 @@ type bypass struct {
 
 // noteCommit counts a commit. Only a commit ends a sample, so that a stall of the disk belongs to the
 // congestion that follows it.
-func (b *bypass) noteCommit(d writepath.Disk, bytes, took int64, journaled bool, now int64) {
+func (b *bypass) noteCommit(e *writepath.Estimate, d writepath.Disk, bytes, took int64, journaled bool, now int64) {
 	b.sample.Committed += bytes
 	if journaled {
 		b.sample.Journaled += bytes
@@ -32,7 +32,7 @@ func (b *bypass) noteCommit(d writepath.Disk, bytes, took int64, journaled bool,
 		if b.mode.BusyFrom() == 0 || b.sample.Journaled < b.sample.Committed {
 			b.unused = 0
 		}
-		b.mode.Next(d, b.sample)
+		b.mode.Next(e, d, b.sample)
 		b.sample = writepath.Sample{}
 		b.began = now
 	}
@@ -57,7 +57,7 @@ func BandwidthOf(d *Disk) float64 {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.observed.bypass.mode.Bandwidth
+	return d.observed.estimate.Saturated
 }
 
 // switching is set by the linker for the tests with power cuts. The mode then changes every 17 ms.

@@ -266,7 +266,7 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 		d.leastWindow = bytes / Request
 	}
 	d.countLocked(Commit, bytes, now-took, now)
-	d.observed.bypass.noteCommit(StateOf(d), bytes, took, journaled, now)
+	d.observed.bypass.noteCommit(&d.observed.estimate, StateOf(d), bytes, took, journaled, now)
 }
 
 // Disks has the schedulers of a node. Log directories on the same device share one.

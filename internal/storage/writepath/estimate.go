@@ -3,24 +3,84 @@ package writepath
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 const (
-	FullWindow   = 255  // writes; their median is within 4 %, if the p99 is three times as high
-	leastWindow  = 5    // writes; their median survives two stalls
-	latencyAge   = 60e9 // ns after which the latency is replaced, because a volume may have moved
-	fsyncWrites  = 3    // an fsync waits for so many writes in a row: the records, and ext4's journal
-	transferTime = 2    // ns for a byte on a SATA link, which do not make a disk a network volume
+	FullWindow     = 255       // writes; their median is within 4 %, if the p99 is three times as high
+	leastWindow    = 5         // writes; their median survives two stalls
+	latencyAge     = 60e9      // ns after which the latency is replaced, because a volume may have moved
+	fsyncWrites    = 3         // an fsync waits for so many writes in a row: the records, and ext4's journal
+	transferTime   = 2         // ns for a byte on a SATA link, which do not make a disk a network volume
+	leastBandwidth = 20e6      // bytes a second; a disk with a queue below that is sick, not full
+	fullWrite      = 768 << 10 // bytes; a write of the journal has at most 1 MiB, and leaves the rest waiting
 )
+
+// Sample describes the work of a disk between two commits that are at least SampleTime apart.
+type Sample struct {
+	Time                 time.Duration
+	Committed, Journaled int64         // bytes that commits have made durable, and the journal's part of them
+	Moved, Read, Largest int64         // bytes of all work, of its reads, and of the largest commit
+	Slowest              time.Duration // the longest write of the journal, or round of fsyncs
+}
+
+func (s *Sample) add(x Sample) {
+	*s = Sample{s.Time + x.Time, s.Committed + x.Committed, s.Journaled + x.Journaled,
+		s.Moved + x.Moved, s.Read + x.Read, max(s.Largest, x.Largest), max(s.Slowest, x.Slowest)}
+}
+
+// These return bytes a second.
+func (s Sample) load() float64 { return float64(s.Committed) / s.Time.Seconds() }
+func (s Sample) rate() float64 { return max(float64(s.Moved)/s.Time.Seconds(), leastBandwidth) }
 
 // Estimate is what the commits of a disk have shown about it. The zero value knows nothing.
 type Estimate struct {
 	// The latency is the lowest median of any recent window of writes, because a busy CPU or another
-	// program only ever adds time. All values are in ns, and are 0 until they are known.
-	window                     [FullWindow]int64 // the first filled elements are sorted
+	// program only ever adds time. The times are in ns.
+	window                     [FullWindow]int64 // sorted up to filled
 	filled                     int
 	median, next, renewAt      int64 // next replaces median at the time renewAt
 	fastestWrite, fastestFsync int64 // these stand in until there are leastWindow writes
+
+	bandwidth      float64 // bytes a second; it rises with any span that writes more, and falls with a long queue
+	Saturated      float64 // the bandwidth when the bypass mode was last on; 0: never
+	carried, round record  // the highest load that the journal has kept up with, and the latest rounds
+}
+
+// record is a load in bytes a second, with the longest commit of its span.
+type record struct {
+	load      float64
+	wait, age time.Duration
+}
+
+// noteSpan counts the samples of a span, in the bypass mode or outside of it.
+func (e *Estimate) noteSpan(s Sample, isBypassing bool) {
+	for _, r := range [...]*record{&e.carried, &e.round} {
+		if r.age += s.Time; r.age > longest { // the partitions in use may have changed
+			*r = record{}
+		}
+	}
+	// Reads may have hit the page cache, and the first commits have begun before the span.
+	e.bandwidth = max(e.bandwidth, float64(s.Moved-s.Read)/(s.Time+s.Slowest).Seconds(), leastBandwidth)
+	// The journal can outrun its write-back for a while, so a load counts only if it would fit twice.
+	load := min(s.load(), e.bandwidth/2)
+	if isBypassing {
+		e.round, e.Saturated = record{load: s.load(), wait: s.Slowest}, e.bandwidth
+	} else if s.Largest < fullWrite && noise*load >= e.carried.load {
+		e.carried = record{load: max(load, e.carried.load), wait: s.Slowest}
+	}
+}
+
+// noteSaturation sets the bandwidth, and reports whether it differs from that of the last bypass mode.
+func (e *Estimate) noteSaturation(bandwidth float64) (isNew bool) {
+	e.bandwidth = bandwidth
+	return max(bandwidth, e.Saturated) > change*min(bandwidth, e.Saturated)
+}
+
+// suitsRounds reports whether the bypass mode may begin without a long queue. On a local disk a short
+// one often means a busy CPU, and with few IOPS a needless round takes hundreds of milliseconds.
+func (e *Estimate) suitsRounds(d Disk) bool {
+	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || (e.round.wait > 0 && e.round.wait < shortQueue/2))
 }
 
 // Latency returns the typical duration in ns of a small write without a queue, or 0.

@@ -44,3 +44,35 @@ func TestTheLatencyIsTheTypicalOne(t *testing.T) {
 		}
 	}
 }
+
+func TestTheBandwidthIsNeverOverestimated(t *testing.T) {
+	const ms = time.Millisecond
+	for name, s := range map[string]Sample{ // of a disk with 100 MB/s
+		"writes":                             {Time: span, Moved: 40e6, Slowest: ms},
+		"reads of the page cache":            {Time: span, Moved: 440e6, Read: 400e6, Slowest: ms},
+		"a round that began before the span": {Time: span, Moved: 60e6, Slowest: 200 * ms},
+	} {
+		var e Estimate
+		e.noteSpan(s, true)
+		if e.Saturated < 99e6 || e.Saturated > 100e6 {
+			t.Errorf("%s: %v", name, e.Saturated)
+		}
+	}
+}
+
+func TestTheCarriedLoadAndTheRoundsAge(t *testing.T) {
+	var e Estimate
+	e.noteSpan(Sample{Time: span, Committed: 20e6, Moved: 20e6, Slowest: 2 * span}, true)
+	e.noteSpan(Sample{Time: span, Committed: 12e6, Moved: 30e6, Largest: fullWrite}, false)
+	if e.round.load != 50e6 || e.carried.load != 0 {
+		t.Errorf("after rounds and a growing queue: %+v and %+v", e.round, e.carried)
+	}
+	e.noteSpan(Sample{Time: span, Committed: 12e6, Moved: 30e6}, false)
+	light := Sample{Time: time.Minute, Committed: 60e6, Moved: 120e6}
+	for passed := time.Minute; passed < 2*longest; passed += light.Time {
+		e.noteSpan(light, false)
+		if (passed < longest && (e.carried.load != 30e6 || e.round.wait == 0)) || (passed > longest && (e.carried.load != 1e6 || e.round.wait != 0)) {
+			t.Fatalf("after %v: %+v and %+v", passed, e.carried, e.round)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 // volume answers a load with samples, as a disk does. Rates are in MB/s, and sizes in MB.
 type volume struct {
 	Mode
+	Estimate
 	bandwidth float64
 	latency   time.Duration
 	// mostInRounds is the most that rounds commit, and round their duration.
@@ -34,7 +35,7 @@ func knownVolume(t *testing.T) *volume {
 	v.run(time.Second, 12)
 	v.run(3*time.Second, 45)
 	v.run(5*time.Second, 12)
-	if got := v.Bandwidth / 1e6; got < 58 || got > 70 {
+	if got := v.Saturated / 1e6; got < 58 || got > 70 {
 		t.Fatalf("the bandwidth of 65 MB/s was learned as %v", got)
 	}
 	return v
@@ -64,14 +65,14 @@ func (v *volume) step(load float64) {
 	v.waiting -= committed
 	read := min(v.reads*dt, budget-moved)
 	moved += read
-	v.Next(Disk{Latency: int64(v.latency), Congested: slowest > v.latency+LongQueue},
+	v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: slowest > v.latency+LongQueue},
 		Sample{SampleTime, int64(committed * 1e6), int64(journaled * 1e6), int64(moved * 1e6), int64(read * 1e6), int64(largest * 1e6), slowest})
 }
 
 // stall stops the disk while the load goes on.
 func (v *volume) stall(length time.Duration, load float64) {
 	v.waiting += load * length.Seconds()
-	v.Next(Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 0, 4096, length})
+	v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 0, 4096, length})
 }
 
 // run offers a load, and returns a character for each sample: B in the bypass mode, and else a dot.
@@ -103,8 +104,8 @@ func until(modes string, mode byte) time.Duration {
 func TestASpikeStartsTheModeAtOnce(t *testing.T) {
 	v := newVolume()
 	v.run(time.Second, 12)
-	if v.Bandwidth != 0 {
-		t.Errorf("a disk that was never full has a bandwidth of %v", v.Bandwidth)
+	if v.Saturated != 0 {
+		t.Errorf("a disk that was never full has a bandwidth of %v", v.Saturated)
 	}
 	if got := until(v.run(3*time.Second, 45), 'B'); got > 400*time.Millisecond {
 		t.Errorf("the first spike starts the mode after %v", got)
@@ -149,8 +150,9 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			v.reads = 100
 			return v.run(time.Minute, 25)
 		},
-		"few IOPS": func(v *volume) string {
-			v.latency = 2 * time.Millisecond
+		"a queue that does not grow, on a disk that may have few IOPS": func(v *volume) string {
+			v.latency, v.inFlight, v.round = 2*time.Millisecond, 0.4, 400*time.Millisecond
+			v.Estimate.round.wait = v.round
 			return v.run(time.Minute, 40)
 		},
 		"a sick disk": func(v *volume) string {
@@ -177,7 +179,7 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 		for _, v := range []*volume{newVolume(), knownVolume(t)} {
 			v.run(time.Second, 1)
 			if got := cause(v); strings.Contains(got, "B") {
-				t.Errorf("%s, with the bandwidth %v: on for %v s", name, v.Bandwidth, lengths(got, true))
+				t.Errorf("%s, with the bandwidth %v: on for %v s", name, v.Saturated, lengths(got, true))
 			}
 		}
 	}
@@ -240,8 +242,8 @@ func TestTheModeNoticesMoreBandwidth(t *testing.T) {
 func TestTheModeNoticesLessBandwidth(t *testing.T) {
 	v := knownVolume(t)
 	v.bandwidth = 32
-	if got := until(v.run(3*time.Second, 22), 'B'); got > 2*time.Second || v.Bandwidth > 35e6 {
-		t.Errorf("the mode begins after %v, with the bandwidth %v", got, v.Bandwidth)
+	if got := until(v.run(3*time.Second, 22), 'B'); got > 2*time.Second || v.Saturated > 35e6 {
+		t.Errorf("the mode begins after %v, with the bandwidth %v", got, v.Saturated)
 	}
 	v.run(5*time.Second, 5)
 	if got := until(v.run(time.Second, 22), 'B'); got > 50*time.Millisecond {
@@ -290,5 +292,61 @@ func TestTheModeEndsSoonAfterTheWritesOfAnotherProgram(t *testing.T) {
 				t.Errorf("%v of writes: on for %v s, and then until %v", length, lengths(during, true), last)
 			}
 		}
+	}
+}
+
+func TestSaturationStartsTheModeOnADiskWithAHighLatency(t *testing.T) {
+	v := newVolume()
+	v.latency = 2 * time.Millisecond
+	if got := until(v.run(3*time.Second, 45), 'B'); got < longQueue || got > 2*time.Second {
+		t.Errorf("the first spike starts the mode after %v", got)
+	}
+	v.run(5*time.Second, 12)
+	if got := until(v.run(3*time.Second, 45), 'B'); got > 100*time.Millisecond {
+		t.Errorf("the rounds were quick, and the next spike starts the mode after %v", got)
+	}
+}
+
+// A checkpoint or the kernel's write-back can make a disk with few IOPS look full at any load.
+func TestTheModeMustPay(t *testing.T) {
+	const load = 15
+	// queue lets the journal commit the load with a queue that does not grow.
+	queue := func(v *volume, length time.Duration) (modes string) {
+		const bytes = load * 1e6 / int64(time.Second/SampleTime)
+		for v.BusyFrom() == 0 && length > 0 {
+			v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{SampleTime, bytes, bytes, 2 * bytes, 0, bytes, 20 * time.Millisecond})
+			length -= SampleTime
+		}
+		return v.run(5*time.Second, load)
+	}
+	misled := func() *volume {
+		v := newVolume()
+		v.logs, v.round = 60, 200*time.Millisecond
+		v.run(5*time.Second, load)
+		if on := lengths(queue(v, 3*time.Second), true); len(on) != 1 || on[0] > 1 {
+			t.Fatalf("rounds that are slower than the journal was last for %v s", on)
+		}
+		return v
+	}
+	v := misled()
+	for i := range 100 {
+		if got := queue(v, 5*time.Second); strings.Contains(got, "B") {
+			t.Fatalf("queue %d starts the mode again for the same load", i)
+		}
+	}
+	v.run(longest, load)
+	if got := queue(v, 5*time.Second); !strings.Contains(got, "B") {
+		t.Error("the failed rounds are never forgotten")
+	}
+
+	v = misled()
+	if got := until(v.run(3*time.Second, 45), 'B'); got > time.Second {
+		t.Errorf("a higher load starts the mode after %v", got)
+	}
+
+	v = misled()
+	v.bandwidth = 26
+	if got := v.run(time.Minute, load); strings.Count(got, "B") < len(got)*3/4 {
+		t.Errorf("the journal no longer carries the load, and the mode is on for only %v s", lengths(got, true))
 	}
 }

@@ -33,9 +33,6 @@ const (
 	LongQueue = 6e6   // commits that take so much longer than the latency show congestion
 )
 
-// isVolume reports whether congestion is the sign of a limit. On a local disk it often means a busy CPU.
-func (d Disk) isVolume() bool { return d.Limited || d.Latency >= SlowWrite }
-
 // hasQueue reports whether a commit of this duration has waited in the disk's queue.
 func (d Disk) hasQueue(took time.Duration) bool { return int64(took) > d.Latency+LongQueue }
 
