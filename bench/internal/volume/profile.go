@@ -36,13 +36,14 @@ type profile struct {
 
 // The limits of cloud are those of Amazon's gp3, and the limits of small those of Azure's P10
 // without bursts. Narrow has two fifths of the limits of cloud, so that two cores can fill it and stay
-// partly idle. All latencies are assumptions.
+// partly idle. All latencies are assumptions. Those of all volumes vary, because rules that suit a
+// constant latency can fail on a real disk. The profile uneven is another name of cloud.
 var profiles = map[string]profile{
 	"free":   {iops: 1e9, bytesPerSecond: 1e12},
-	"cloud":  {iops: 3000, bytesPerSecond: 125 << 20, read: 500 * time.Microsecond, write: 800 * time.Microsecond, merges: true},
+	"cloud":  {iops: 3000, bytesPerSecond: 125 << 20, read: 500 * time.Microsecond, write: 800 * time.Microsecond, merges: true, uneven: true},
 	"uneven": {iops: 3000, bytesPerSecond: 125 << 20, read: 500 * time.Microsecond, write: 800 * time.Microsecond, merges: true, uneven: true},
-	"narrow": {iops: 1200, bytesPerSecond: 50 << 20, read: 500 * time.Microsecond, write: 800 * time.Microsecond, merges: true},
-	"small":  {iops: 500, bytesPerSecond: 100e6, read: 2 * time.Millisecond, write: 2 * time.Millisecond},
+	"narrow": {iops: 1200, bytesPerSecond: 50 << 20, read: 500 * time.Microsecond, write: 800 * time.Microsecond, merges: true, uneven: true},
+	"small":  {iops: 500, bytesPerSecond: 100e6, read: 2 * time.Millisecond, write: 2 * time.Millisecond, uneven: true},
 	"laptop": {iops: 1e5, bytesPerSecond: 1e9, flush: 3 * time.Millisecond},
 }
 

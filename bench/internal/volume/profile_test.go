@@ -32,8 +32,8 @@ func TestTheLimitsAdmitOneSecondOfRequestsInASecond(t *testing.T) {
 	}
 }
 
-func TestOnlyAnUnevenDiskVariesAndPauses(t *testing.T) {
-	for name, want := range map[string]struct{ p99, paused float64 }{"cloud": {1, 0}, "uneven": {3, 0.006}} {
+func TestEachVolumeVariesAndPauses(t *testing.T) {
+	for name, want := range map[string]struct{ p99, paused float64 }{"cloud": {3, 0.006}, "narrow": {3, 0.006}, "small": {3, 0.006}} {
 		l := limiter{profile: profiles[name], random: rand.New(rand.NewPCG(1, 2))}
 		var factors []float64 // of the profile's latency
 		const requests = 200_000
