@@ -10,6 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/base/machine"
 	"github.com/millrace/millrace/internal/config"
+	"github.com/millrace/millrace/internal/metric"
+	"github.com/millrace/millrace/internal/node/reporter"
 	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
@@ -87,6 +89,21 @@ func TestTheViewShowsTheBypassMode(t *testing.T) {
 		if got := n.View().Node().Directories[0].Bypassing; got != on {
 			t.Errorf("the mode is %v, and the view has %v", on, got)
 		}
+	}
+}
+
+func TestTheViewAndTheReportShowTheLatencyAndTheOverloadOfADisk(t *testing.T) {
+	effort.Costly(t)
+	t.Parallel()
+	n := startNode(t)
+	disk := n.disks.Data[0].Disk()
+	iosched.ForceBypass(disk, true)
+	disk.Committed(1, 1000, true)
+	if d := n.View().Node().Directories[0]; d.WriteLatency == 0 || d.Overloaded < time.Second {
+		t.Errorf("the view has a latency of %v, and an overload of %v", d.WriteLatency, d.Overloaded)
+	}
+	if d := reporter.NewLoad(&metric.Counts{}, n.disks.All).Disks[0]; d.WriteLatency == 0 || d.Overloaded < time.Second {
+		t.Errorf("the report has %+v", d)
 	}
 }
 

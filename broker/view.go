@@ -127,6 +127,10 @@ type DirectoryStats struct {
 	Bypassing bool
 	// Bandwidth has the bytes a second at which producers last saturated the disk, or 0.
 	Bandwidth float64
+	// WriteLatency is the typical duration of a small write without a queue; 0: unknown.
+	WriteLatency time.Duration
+	// Overloaded counts the seconds in the bypass mode, or with producers held back.
+	Overloaded time.Duration
 	// Lateness covers the partitions with millrace.fsync.replicas=all-but-one.
 	Lateness replica.Lateness
 }
@@ -197,6 +201,8 @@ func (v View) Node() NodeStats {
 		d.Limited = disk.Limited
 		d.Bypassing = disk.BusyFrom > 0
 		d.Bandwidth = iosched.BandwidthOf(dir.Disk())
+		d.WriteLatency = time.Duration(disk.Latency)
+		d.Overloaded = iosched.OverloadOf(dir.Disk()).Total
 		if late := lateness[dir]; late != nil {
 			d.Lateness = *late
 		}

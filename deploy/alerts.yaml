@@ -129,6 +129,14 @@ groups:
           summary: "{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its space left."
           description: Enlarge the volume or shorten the retention of large topics, because a full disk refuses producers.
 
+      - alert: MillraceDiskOverloaded
+        expr: rate(millrace_disk_overloaded_seconds_total[10m]) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.directory }} of {{ $labels.instance }} is overloaded for {{ $value | humanizePercentage }} of the time."
+          description: Producers need over half of its bandwidth and wait longer. Give the volume more bandwidth or IOPS, or add a log directory on a second one.
+
       - alert: MillraceCertificateExpiring
         expr: min by (job, instance) (millrace_tls_certificate_expiry_seconds) < 14 * 86400
         for: 5m

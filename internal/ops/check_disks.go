@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/node/observe"
 )
 
 // DiskProblem is a log directory that has failed, is full, or has a damaged partition.
@@ -84,6 +86,7 @@ func checkDisks(s *Snapshot) Result {
 			}
 		}
 	}
+	addOverloadedDisks(&r, s.Reported)
 	switch silent := s.idsWhere(func(n *Node) bool { return !n.Described }); {
 	case len(silent) == len(s.Nodes) && s.Gaps.Disks == nil:
 		r.Skipped = "no broker has described its log directories"
@@ -91,6 +94,31 @@ func checkDisks(s *Snapshot) Result {
 		r.Skipped = fmt.Sprintf("broker %s has not described its log directories; no other is full or has failed", text.JoinNumbers(silent))
 	}
 	return r
+}
+
+// oftenOverloaded is a tenth of the time that a node reports, as in the alert
+// MillraceDiskOverloaded. A single spike or the growth of a new journal stays below it.
+const oftenOverloaded = time.Minute
+
+// addOverloadedDisks finds the disks whose producers often need more than the journal can take.
+func addOverloadedDisks(r *Result, nodes []observe.Node) {
+	for _, n := range nodes {
+		if n.Load == nil {
+			continue
+		}
+		for _, d := range n.Load.Disks {
+			if d.Overloaded >= oftenOverloaded {
+				r.add(Finding{
+					Severity: Weak,
+					Text: fmt.Sprintf("%s of broker %d was overloaded for %s of the last 10 minutes, which raises the produce latency: "+
+						"it was in the bypass mode, or held producers back", d.Directory, n.ID, text.Duration(d.Overloaded)),
+					Remedy:       observe.SaturatedRemedy,
+					Headline:     fmt.Sprintf("broker %d has an overloaded disk", n.ID),
+					remedyInNote: true,
+				})
+			}
+		}
+	}
 }
 
 // checkCordons finds cordoned brokers and disks. A cordon is meant to last only until they are empty.

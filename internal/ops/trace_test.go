@@ -34,6 +34,7 @@ import (
 //	group NAME members=N age=DURATION out=RATE
 //	bucket BROKER [failure=TEXT]
 //	scrub BROKER [first=AGE] [checked=AGE]
+//	overloaded BROKER PATH SECONDS
 //	stuck BROKER TOPIC CAUSE [error=TEXT]  its compaction has been due for 90 minutes
 //	rebalancing BROKER GROUP KIND [reason=TEXT]   the user may not describe the group "hidden"
 //	link BROKER [PROBLEM]...
@@ -141,6 +142,10 @@ func (c *tracedCluster) apply(words []string) {
 		}
 		s.At = time.Unix(1_800_000_000, 0)
 		s.Reported = append(s.Reported, observe.Node{ID: id(), Scrub: &observe.Scrub{FirstAt: ago("first"), CheckedAt: ago("checked")}})
+	case "overloaded":
+		seconds, _ := strconv.Atoi(words[3])
+		disk := observe.DiskCounts{Directory: words[2], Overloaded: time.Duration(seconds) * time.Second}
+		s.Reported = append(s.Reported, observe.Node{ID: id(), Load: &observe.Load{Disks: []observe.DiskCounts{disk}}})
 	case "stuck":
 		l := observe.StuckLog{Topic: words[2], Cause: observe.CompactionCause(words[3]), Waited: 90 * time.Minute, Error: options["error"]}
 		state := &observe.Compaction{StuckCount: map[observe.CompactionCause]int{l.Cause: 1}, Stuck: []observe.StuckLog{l}}

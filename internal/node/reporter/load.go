@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/metric"
 	"github.com/millrace/millrace/internal/node/observe"
+	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/syncprobe"
 )
 
@@ -22,6 +23,8 @@ func NewLoad(flushes *metric.Counts, dirs engine.Dirs) *observe.Load {
 	for _, dir := range dirs {
 		d := observe.DiskCounts{Directory: dir.Path(), Busy: time.Duration(dir.Disk().BusyNs())}
 		d.Syncs, d.Syncing = dir.Syncs()
+		d.WriteLatency = time.Duration(iosched.StateOf(dir.Disk()).Latency)
+		d.Overloaded = iosched.OverloadOf(dir.Disk()).Lately
 		work, _ := dir.Disk().Stats()
 		for _, class := range work {
 			d.Requests += class.Requests

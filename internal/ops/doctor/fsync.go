@@ -74,7 +74,7 @@ func fsyncChecksOf(r *observe.Report) (checks []Check) {
 			continue
 		}
 		c := fsyncCheck(brokerFsync, n.Fsyncs)
-		c.Found = fmt.Sprintf("broker %d: %s", n.ID, c.Found)
+		c.Found = fmt.Sprintf("broker %d: %s%s", n.ID, c.Found, typicalWrites(n.Load))
 		checks = append(checks, c)
 	}
 	if old != nil {
@@ -84,4 +84,21 @@ func fsyncChecksOf(r *observe.Report) (checks []Check) {
 		checks = append(checks, Check{brokerFsync, Skip, gap, ""})
 	}
 	return checks
+}
+
+// typicalWrites describes the latencies by which a broker chooses its write path. It returns "" for
+// a broker that has not written yet, or whose release does not report them.
+func typicalWrites(load *observe.Load) string {
+	var found []string
+	if load != nil {
+		for _, d := range load.Disks {
+			if d.WriteLatency > 0 {
+				found = append(found, text.Duration(d.WriteLatency)+" in "+d.Directory)
+			}
+		}
+	}
+	if found == nil {
+		return ""
+	}
+	return "; a typical write takes " + strings.Join(found, ", ")
 }

@@ -11,7 +11,7 @@ import (
 func TestDoctorRatesTheFsyncLatencyOfEachDirectory(t *testing.T) {
 	fast := observe.DiskSync{Path: "/a", Latency: 2 * time.Millisecond}
 	got := fsyncChecksOf(&observe.Report{Silent: []int32{6}, Nodes: []observe.Node{
-		{ID: 1, Fsyncs: []observe.DiskSync{fast}},
+		{ID: 1, Fsyncs: []observe.DiskSync{fast}, Load: &observe.Load{Disks: []observe.DiskCounts{{Directory: "/b"}, {Directory: "/a", WriteLatency: time.Millisecond}}}},
 		{ID: 2, Fsyncs: []observe.DiskSync{fast, {Path: "/b", Latency: 300 * time.Millisecond}}},
 		{ID: 3, Fsyncs: []observe.DiskSync{{Path: "/a", Latency: 1300 * time.Millisecond, Unfinished: true}}},
 		{ID: 4, Fsyncs: []observe.DiskSync{fast, {Path: "/b", Error: "no space"}}},
@@ -19,7 +19,7 @@ func TestDoctorRatesTheFsyncLatencyOfEachDirectory(t *testing.T) {
 	}})
 	got = append(got, fsyncChecksOf(&observe.Report{Restricted: true})...)
 	want := []string{
-		"ok broker 1: 2 ms in /a",
+		"ok broker 1: 2 ms in /a; a typical write takes 1 ms in /a",
 		"warn broker 2: 2 ms in /a, 300 ms in /b; with the durability fsync",
 		"warn broker 3: more than 1.3 s in /a",
 		"skip broker 4: 2 ms in /a, not measured in /b: no space",

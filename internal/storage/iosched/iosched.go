@@ -86,8 +86,9 @@ type Disk struct {
 
 	observed observer
 
-	stats Stats
-	load  load
+	stats     Stats
+	load      load
+	overloads overloads
 	// busyNs is the time with at least one operation in flight, and busyTo the end of the last one.
 	busyNs, busyTo int64
 }
@@ -267,6 +268,9 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	}
 	d.countLocked(Commit, bytes, now-took, now)
 	d.observed.bypass.noteCommit(&d.observed.estimate, StateOf(d), bytes, took, journaled, now)
+	if StateOf(d).BusyFrom > 0 {
+		d.overloads.note(now)
+	}
 }
 
 // Disks has the schedulers of a node. Log directories on the same device share one.

@@ -113,6 +113,7 @@ func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 		return false
 	}
 	j.waits.Add(1)
+	iosched.NoteBackpressure(j.o.Disk)
 	j.stalled = append(j.stalled, retry)
 	if len(j.free) > 0 {
 		j.resume()

@@ -156,6 +156,17 @@ tests:
           - {labels: '{alertname="MillraceBucketUploadsStalled"}', value: 1}
           - {labels: '{alertname="MillraceBucketBacklogFillsDisk"}', value: 1}
 
+  - name: one disk is overloaded for three seconds in ten, and another for three minutes at a stretch
+    interval: 1m
+    input_series:
+      - {series: 'millrace_disk_overloaded_seconds_total{job="millrace", instance="n0", directory="/spikes"}', values: 0+18x40}
+      - {series: 'millrace_disk_overloaded_seconds_total{job="millrace", instance="n0", directory="/once"}', values: 0+0x9 0+60x3 180+0x26}
+    promql_expr_test:
+      - expr: count by (alertname, directory) (max_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MillraceDiskOverloaded", directory="/spikes"}', value: 1}
+
   - name: uploads keep up while a new disk fills, and the bucket has no backup
     interval: 1m
     input_series:
