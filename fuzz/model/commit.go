@@ -78,7 +78,7 @@ type commitLog struct {
 	batches    [][]byte
 	durable    int64 // a power cut keeps the batches below this offset
 	revision   int   // the number of operations that have removed batches
-	isChanging bool  // such an operation runs, so the marks of the log promise nothing
+	isChanging bool  // such an operation runs or a recovery has failed, so the marks promise nothing
 }
 
 func (l *commitLog) end() int64 { return int64(len(l.batches)) }
@@ -280,7 +280,7 @@ func (c *committer) prepare(list []*commitLog) (logs []*engine.Log, committed []
 	committed = make([]bool, len(list))
 	return logs, committed, func() {
 		for i, l := range list {
-			if committed[i] && l.revision == before[i].revision {
+			if committed[i] && l.revision == before[i].revision && !l.isChanging {
 				l.durable = max(l.durable, before[i].end())
 			}
 		}

@@ -60,7 +60,11 @@ func (c *committer) probe(how ending) {
 func (c *committer) open(l *commitLog) *engine.Log {
 	if l.log == nil {
 		log, hasAlarm := c.recover(l)
-		if hasAlarm && !c.hasFailed {
+		if c.hasFailed && (c.dir.Err() != nil || log.Ready() != nil) { // the next start checks it
+			l.log, l.isChanging = log, true
+			return log
+		}
+		if hasAlarm {
 			c.failf("log %d raises an alarm without damage: %v", l.number, engine.Losses(log))
 		}
 		c.check(l, log)
@@ -71,7 +75,8 @@ func (c *committer) open(l *commitLog) *engine.Log {
 
 func (c *committer) recover(l *commitLog) (log *engine.Log, hasAlarm bool) {
 	log = c.dir.Log("t", l.id, l.number, l.config)
-	if err := c.retry(func() error { _, err := log.Producers(); return err }); !log.Failed() {
+	err := c.retry(func() error { _, err := log.Producers(); return err })
+	if !log.Failed() {
 		c.must(err)
 	}
 	_, hasLostEnd := log.LostEnd()

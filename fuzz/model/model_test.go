@@ -74,11 +74,14 @@ func FuzzDamageTwin(f *testing.F) {
 	blind.Fuzz(f, DamageTwin)
 }
 
-// This target has no written seeds either.
+// This target has no written seeds either. A wrong order of steps reaches no new code, so a search
+// spends most of its time on new generated scripts, and little on mutations of single operations.
 func FuzzJournalCommits(f *testing.F) {
-	for _, s := range swarm.Seeds(100) {
+	for i, s := range swarm.Seeds(1000) {
 		f.Add(s)
-		f.Add(Expand("JournalCommits", s))
+		if i%8 == 0 {
+			f.Add(Expand("JournalCommits", s))
+		}
 	}
 	blind.Fuzz(f, JournalCommits)
 }

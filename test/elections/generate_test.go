@@ -132,7 +132,8 @@ func survivorHistories(stride int) iter.Seq[history] {
 		count := 0
 		for _, f := range faultsOf(all) {
 			for _, order := range orders {
-				survivor, a, b := order[0], order[1], order[2]
+				survivor := order[0]
+				a, b := order[1], order[2]
 				outage := []step{{action: start, node: 1}, {action: start, node: 2}, {action: start, node: 3}, {action: run, mask: 1},
 					{action: writeAlone}, {action: crash, node: a}, {action: crash, node: b}, {action: newController}}
 				mayExpire := [][]step{nil, {{action: fence, node: survivor}}}
