@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -37,21 +38,25 @@ func (gl *groupLags) collect(ctx context.Context, q *groupQuery) (l GroupList) {
 		}
 		return code != wire.None
 	}
-	// The shards work at the same time in each phase, so that a silent one does not use up the time
-	// of the others. The first phase leaves time for the second.
-	first, cancel := context.WithTimeout(ctx, timeLeft(ctx)*2/3)
-	defer cancel()
+	// The shards are ranked in turn, so that later ones can pass over most of their idle groups. A
+	// silent shard leaves time for the others, and for reading the offsets.
+	rankedBy := time.Now().Add(timeLeft(ctx) * 2 / 3)
 	named := gl.byShard(q.names)
-	surveys := make([]groupSurvey, len(running))
-	var waits []func(context.Context) wire.Code
 	for i, shard := range running {
-		surveys[i] = groupSurvey{query: q, shard: shard, names: named[shard], listedAll: len(q.names) > 0}
-		waits = append(waits, gl.submit(shard, surveys[i].step))
-	}
-	for i := range surveys {
-		if !failed(waits[i](first)) {
-			surveys[i].addTo(&l, &q.choice)
+		v := &groupSurvey{query: q, shard: shard, leastRank: q.choice.LeastRank, names: named[shard]}
+		if len(q.names) > 0 && len(v.names) == 0 {
+			continue
 		}
+		patience := time.Until(rankedBy) / time.Duration(min(len(running)-i, 2))
+		if patience <= 0 {
+			l.Silent++
+			continue
+		}
+		one, cancel := context.WithTimeout(ctx, patience)
+		if !failed(gl.submit(shard, v.step)(one)) {
+			v.addTo(&l, &q.choice)
+		}
+		cancel()
 	}
 	chosen := map[int32][]observe.Candidate{}
 	for _, c := range q.choice.Finish() {
@@ -60,7 +65,7 @@ func (gl *groupLags) collect(ctx context.Context, q *groupQuery) (l GroupList) {
 	l.Omitted = q.choice.OmittedActive + q.choice.OmittedIdle
 	l.Exceeded = l.Omitted > 0
 	read := make([][]GroupStats, len(chosen))
-	waits = nil
+	var waits []func(context.Context) wire.Code
 	for shard, rest := range chosen {
 		into := &read[len(waits)]
 		waits = append(waits, gl.submit(shard, func(s *group.Shard, _ int64) (more bool) {
@@ -123,51 +128,55 @@ func (gl *groupLags) submit(shard int32, step func(*group.Shard, int64) (more bo
 type groupSurvey struct {
 	query     *groupQuery
 	shard     int32
+	leastRank int64    // see observe.Choice
 	names     []string // named groups that are not visited yet
-	from      string   // for Shard.ListFrom
-	listedAll bool
-	listed    []group.Listing // groups of the current step
+	from      string   // for Shard.ActivityFrom
 
-	candidates []observe.Candidate
-	counts     groupCounts
-	leftOut    int
+	candidates       []observe.Candidate
+	counts           groupCounts
+	leftOut, omitted int
 }
-
-var anyGroup = group.NewFilter(nil, nil)
 
 // step visits a few groups. It runs on the goroutine of the shard.
 func (v *groupSurvey) step(s *group.Shard, now int64) (more bool) {
-	v.listed = v.listed[:0]
-	if !v.listedAll {
-		v.from = s.ListFrom(anyGroup, v.from, &v.listed)
-		v.listedAll = v.from == ""
-	} else if len(v.names) > 0 {
-		if is, exists := s.Lookup(v.names[0]); exists {
-			v.listed = append(v.listed, is)
+	if len(v.names) > 0 {
+		if is, exists := s.Lookup(v.names[0]); exists && (!v.query.withMembers || s.Members(is.Group) > 0) {
+			v.visit(is, s.Activity(now, is.Group))
 		}
 		v.names = v.names[1:]
+		return len(v.names) > 0
 	}
-	for _, is := range v.listed {
-		v.counts[is.Kind][is.State]++
-		if v.query.withMembers && s.Members(is.Group) == 0 {
-			continue
+	least := v.leastRank
+	if v.query.withMembers {
+		least = math.MaxInt64
+	}
+	v.from = s.ActivityFrom(now, least, v.from, func(is group.Listing, a group.Activity) {
+		if !v.query.withMembers || (a.Active && s.Members(is.Group) > 0) {
+			v.visit(is, a)
 		}
-		a := s.Activity(now, is.Group)
-		if is.Group == "" || len(is.Group) > longestGroup || a.Partitions > offsetsOfGroup {
-			v.leftOut++
-			continue
-		}
+	})
+	return v.from != ""
+}
+
+func (v *groupSurvey) visit(is group.Listing, a group.Activity) {
+	v.counts[is.Kind][is.State]++
+	switch {
+	case is.Group == "" || len(is.Group) > longestGroup || a.Partitions > offsetsOfGroup:
+		v.leftOut++
+	case !a.Active && a.Rank < v.leastRank:
+		v.omitted++
+	default:
 		c := observe.Candidate{Name: is.Group, Shard: v.shard, Active: a.Active, Rank: a.Rank, Cost: max(a.Topics, 1)}
 		if v.query.partitions {
 			c.Cost += a.Partitions
 		}
 		v.candidates = append(v.candidates, c)
 	}
-	return !v.listedAll || len(v.names) > 0
 }
 
 func (v *groupSurvey) addTo(l *GroupList, choice *observe.Choice) {
 	l.LeftOut += v.leftOut
+	choice.OmittedIdle += v.omitted
 	for kind := range v.counts {
 		for state, n := range v.counts[kind] {
 			l.counts[kind][state] += n
@@ -176,7 +185,6 @@ func (v *groupSurvey) addTo(l *GroupList, choice *observe.Choice) {
 	for _, c := range v.candidates {
 		choice.Add(c)
 	}
-	v.candidates = nil
 }
 
 // readGroup returns a group with its offsets. It runs on the goroutine of the shard.

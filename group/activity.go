@@ -26,19 +26,41 @@ type Activity struct {
 	Topics, Partitions int
 }
 
-// Activity returns the activity of a group without visiting its offsets. The shard remembers that it
-// has seen members, because a share group commits nothing.
+// Activity returns the activity of a group without visiting its offsets.
 func (s *Shard) Activity(now int64, groupID string) (a Activity) {
-	g := s.current(groupID)
-	if g == nil {
-		return a
+	if g := s.groups[groupID]; g != nil {
+		a = g.activity(s.wall(now))
+		g.addSize(&a)
 	}
+	return a
+}
+
+// ActivityFrom is one step of a walk over all groups, like ListFrom. Counting is most of the cost of a
+// visit, so Topics and Partitions are 0 for a group that is idle and has a rank below leastRank.
+func (s *Shard) ActivityFrom(now, leastRank int64, from string, visit func(Listing, Activity)) (next string) {
+	wall := s.wall(now)
+	return s.walk(from, func(g *group) int {
+		a := g.activity(wall)
+		if a.Active || a.Rank >= leastRank {
+			g.addSize(&a)
+		}
+		visit(g.membership.listing(), a)
+		return a.Topics
+	})
+}
+
+func (g *group) addSize(a *Activity) {
+	g.applyRemovals()
 	a.Topics, a.Partitions = len(g.offsets), g.offsetCount()
-	s.SharePartitions(groupID, func(_ *meta.Topic, partitions []int32) {
+	g.shard.SharePartitions(g.id, func(_ *meta.Topic, partitions []int32) {
 		a.Topics++
 		a.Partitions += len(partitions)
 	})
-	wall := s.wall(now)
+}
+
+// activity ranks the group. It remembers that it has seen members, because a share group commits
+// nothing.
+func (g *group) activity(wall int64) (a Activity) {
 	if g.membership.count() > 0 {
 		g.used.add(wall)
 		a.Active, a.Rank = true, math.MaxInt64-g.used.first

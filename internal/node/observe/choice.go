@@ -23,6 +23,9 @@ type Choice struct {
 	MostIdle int // the cost of the chosen groups that are not active
 	// The numbers of groups without room are complete after Finish.
 	OmittedActive, OmittedIdle int
+	// LeastRank rises when the room is used up. The caller may count an idle group below it in
+	// OmittedIdle, instead of finding its cost and adding it.
+	LeastRank int64
 
 	kept   []Candidate
 	chosen int // length of kept after the last trim
@@ -67,4 +70,8 @@ func (c *Choice) trim() {
 		}
 	}
 	c.kept, c.chosen = fitting, len(fitting)
+	// The last percent may stay unused, because groups rarely fill the room exactly.
+	if len(fitting) > 0 && min(room, idleRoom) <= c.MostIdle/100 {
+		c.LeastRank = fitting[len(fitting)-1].Rank
+	}
 }

@@ -17,6 +17,9 @@ func TestChoiceKeepsTheHighestRanksThatFit(t *testing.T) {
 			t.Fatalf("%d candidates are kept", len(c.kept))
 		}
 	}
+	if c.LeastRank < idle-100 {
+		t.Errorf("the caller must still measure each group from the rank %d", c.LeastRank)
+	}
 	var names []string
 	for _, g := range c.Finish() {
 		names = append(names, g.Name)
