@@ -109,7 +109,7 @@ func Cluster(ctx context.Context, cl *client.Cluster, o Options) (gaps []error) 
 	verdict := s.Judge()
 	e.pending, e.gaps = verdict.Results, verdict.Gaps()
 	e.examineMembers(ctx, s, m)
-	watched, unread, idleErr := idleGroups(ctx, cl) // the groups are checked again after the other checks
+	watched, unread, idleErr := idleGroups(ctx, cl, nil) // the groups are checked again after the other checks
 	first := time.Now()
 	e.examineBrokers(ctx, s, m)
 	e.examineRecords(ctx, s)

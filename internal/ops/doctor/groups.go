@@ -14,8 +14,9 @@ import (
 )
 
 // idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
-// group is missing or incomplete.
-func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64, unread, err error) {
+// group is missing or incomplete. before is an earlier result, or nil. It saves the ages of the
+// groups whose lag is the same.
+func idleGroups(ctx context.Context, cl *client.Cluster, before map[string]int64) (idle map[string]int64, unread, err error) {
 	began := time.Now()
 	listing, cancel := context.WithTimeout(ctx, 2*cl.Timeout)
 	defer cancel()
@@ -26,19 +27,38 @@ func idleGroups(ctx context.Context, cl *client.Cluster) (idle map[string]int64,
 	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout+groupinfo.TimeFor(cl, len(listed))))
 	defer cancel()
 	groupinfo.NoteOffline(ctx, cl)
-	groups := groupinfo.DescribeListed(ctx, cl, listed)
+	var groups []groupinfo.Description
+	var others []groupinfo.Summary
+	for _, g := range listed {
+		if g.State == "Empty" { // a description would only confirm that it has no members
+			groups = append(groups, groupinfo.Description{Summary: g})
+		} else {
+			others = append(others, g)
+		}
+	}
+	groups = append(groups, groupinfo.DescribeListed(ctx, cl, others)...)
 	if err := groupinfo.AddLags(ctx, cl, groups); err != nil {
 		return nil, nil, err
 	}
-	timer := groupinfo.NewTimer(cl)
-	defer timer.Close()
-	_ = timer.Add(ctx, groups) // without ages, markers and aborted records count as unread
 	idle = map[string]int64{}
+	var unsure []groupinfo.Description // their lag may have only markers and aborted records
 	for _, g := range groups {
 		if unread == nil && g.Err != nil {
 			unread = client.Gap("the group "+text.Printable(g.Name), g.Err)
 		}
-		if lag, _ := groupinfo.SumUnread(g.Partitions); len(g.Members) == 0 && lag != nil && *lag > 0 {
+		switch {
+		case len(g.Members) > 0 || g.Lag == nil || *g.Lag == 0:
+		case before[g.Name] == *g.Lag:
+			idle[g.Name] = *g.Lag
+		default:
+			unsure = append(unsure, g)
+		}
+	}
+	timer := groupinfo.NewTimer(cl)
+	defer timer.Close()
+	_ = timer.Add(ctx, unsure) // without ages, markers and aborted records count as unread
+	for _, g := range unsure {
+		if lag, _ := groupinfo.SumUnread(g.Partitions); lag != nil && *lag > 0 {
 			idle[g.Name] = *lag
 		}
 	}
@@ -57,7 +77,7 @@ func growing(ctx context.Context, cl *client.Cluster, before map[string]int64, e
 	if clock.Sleep(ctx, time.Until(first.Add(time.Second))) != nil {
 		return Check{name, Skip, "interrupted", ""}
 	}
-	after, unread, err := idleGroups(ctx, cl)
+	after, unread, err := idleGroups(ctx, cl, before)
 	if err != nil {
 		return Check{name, Skip, problem.Explain(err).Message, ""}
 	}
