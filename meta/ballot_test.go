@@ -251,3 +251,14 @@ func TestComparisonsOfEarlierReleasesAreResolved(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAHighWatermarkShowsThatALogExtendsAnEmptiedWitness(t *testing.T) {
+	for highWatermark, want := range map[int64]int32{37: 1, 38: 2} {
+		longer := logOf(0, 66)
+		longer.HighWatermark = highWatermark
+		b := newBallot(leadWait, nil, witness(1, LogEnd{Start: 38, HighWatermark: 38, StoredTo: 38}), outsider(2, longer))
+		if v := b.decide(); v.leader == nil || v.leader.id != want {
+			t.Errorf("with the high watermark %d the verdict is %+v, want broker %d", highWatermark, v, want)
+		}
+	}
+}

@@ -110,6 +110,11 @@ func (b *ballot) extends(r, base *candidate) bool {
 	if r.Unreadable || base.Unreadable || abandoned || (b.hasLoneRecords(base) && r.HighWatermark <= other.End) {
 		return false
 	}
+	// A sure copy that retention has emptied has no epoch to compare. Only the high watermark of r
+	// then shows that r has not diverged below that copy's start.
+	if len(base.Epochs) == 0 && !base.short && !base.suspect && r.HighWatermark < base.Start {
+		return false
+	}
 	return own.End > other.End && r.StoredTo >= other.End && r.has(other)
 }
 
