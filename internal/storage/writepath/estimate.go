@@ -8,7 +8,8 @@ import (
 
 const (
 	FullWindow     = 255       // writes; their median is within 4 %, if the p99 is three times as high
-	leastWindow    = 5         // writes; their median survives two stalls
+	leastWindow    = 5         // writes; fewer say too little about a latency that varies
+	mostSpread     = 5         // a disk seldom takes so many times as long as for its quickest 3 % of writes
 	latencyAge     = 60e9      // ns after which the latency is replaced, because a volume may have moved
 	fsyncWrites    = 3         // an fsync waits for so many writes in a row: the records, and ext4's journal
 	transferTime   = 2         // ns for a byte on a SATA link, which do not make a disk a network volume
@@ -86,7 +87,7 @@ func (e *Estimate) suitsRounds(d Disk) bool {
 // Latency returns the typical duration in ns of a small write without a queue, or 0.
 func (e *Estimate) Latency() int64 {
 	if e.median == 0 && e.filled >= leastWindow {
-		return e.window[e.filled/2]
+		return e.windowMedian()
 	}
 	return cmp.Or(e.median, e.fastestWrite, e.fastestFsync) // an fsync may have had nothing to write
 }
@@ -107,7 +108,7 @@ func (e *Estimate) NoteCommit(bytes, took int64, journaled, alone bool, now int6
 	e.filled = len(slices.Insert(e.window[:e.filled], at, took))
 	e.renewAt = cmp.Or(e.renewAt, now+latencyAge)
 	if e.filled == FullWindow || (e.filled >= leastWindow && now >= e.renewAt) {
-		e.next = lower(e.next, e.window[e.filled/2])
+		e.next = lower(e.next, e.windowMedian())
 		e.median = lower(e.median, e.next)
 		e.filled = 0
 		if now >= e.renewAt {
@@ -115,6 +116,12 @@ func (e *Estimate) NoteCommit(bytes, took int64, journaled, alone bool, now int6
 			e.renewAt = now + latencyAge
 		}
 	}
+}
+
+// windowMedian leaves out the writes that have waited for a CPU or a stall, even if they are the majority.
+func (e *Estimate) windowMedian() int64 {
+	undelayed, _ := slices.BinarySearch(e.window[:e.filled], mostSpread*e.window[e.filled/32])
+	return e.window[undelayed/2]
 }
 
 // lower returns the lower of two durations, of which the first may be unknown.

@@ -22,16 +22,17 @@ func TestTheLatencyIsTheTypicalOne(t *testing.T) {
 		took   func(i int) time.Duration
 		want   time.Duration
 	}{
-		"a constant latency":          {1000, 2 * ms, 4096, func(int) time.Duration { return ms }, ms},
-		"a varying latency":           {100_000, 2 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
-		"the same under a light load": {200, 100 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
-		"the first write stalls":      {2, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(1-i)*time.Second) }, ms},
-		"the first two writes stall":  {5, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(2-i)*time.Second) }, ms},
-		"large writes of a SATA disk": {1000, 2 * ms, 128 << 10, func(int) time.Duration { return 520 * time.Microsecond }, ms / 4},
-		"a CPU that is busy for 50 s": {5300, 10 * ms, 4096, func(i int) time.Duration { return ms/5 + time.Duration(min(i/300, 1))*3*ms }, ms / 5},
-		"a volume that became slower": {20_000, 10 * ms, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/300, 1))*3*ms }, 4 * ms},
-		"the same with rare writes":   {300, time.Second, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/100, 1))*3*ms }, 4 * ms},
-		"a volume that became faster": {900, 10 * ms, 4096, func(i int) time.Duration { return 4*ms - time.Duration(min(i/300, 1))*3*ms }, ms},
+		"a constant latency":            {1000, 2 * ms, 4096, func(int) time.Duration { return ms }, ms},
+		"a varying latency":             {100_000, 2 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
+		"the same under a light load":   {200, 100 * ms, 4096, func(int) time.Duration { return varying(2 * ms) }, 2 * ms},
+		"the first write stalls":        {2, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(1-i)*time.Second) }, ms},
+		"the first two writes stall":    {5, ms, 4096, func(i int) time.Duration { return max(ms, time.Duration(2-i)*time.Second) }, ms},
+		"large writes of a SATA disk":   {1000, 2 * ms, 128 << 10, func(int) time.Duration { return 520 * time.Microsecond }, ms / 4},
+		"a CPU that is busy for 50 s":   {5300, 10 * ms, 4096, func(i int) time.Duration { return ms/5 + time.Duration(min(i/300, 1))*3*ms }, ms / 5},
+		"a CPU that delays most writes": {20_000, 10 * ms, 4096, func(i int) time.Duration { return ms/5 + time.Duration(i%10)*ms }, ms / 5},
+		"a volume that became slower":   {20_000, 10 * ms, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/300, 1))*3*ms }, 4 * ms},
+		"the same with rare writes":     {300, time.Second, 4096, func(i int) time.Duration { return ms + time.Duration(min(i/100, 1))*3*ms }, 4 * ms},
+		"a volume that became faster":   {900, 10 * ms, 4096, func(i int) time.Duration { return 4*ms - time.Duration(min(i/300, 1))*3*ms }, ms},
 	} {
 		var e Estimate
 		for i := range c.writes {
