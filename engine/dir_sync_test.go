@@ -104,7 +104,8 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 				}
 				_ = w.d.Log("t", testID, 0, Config{}).Ready()
 				w.pump()
-				if w.close(); !exists(w, cleanName) {
+				w.close()
+				if !exists(w, cleanName) {
 					break // a log is offline
 				}
 			}
@@ -125,7 +126,8 @@ func TestTheLastStepsOfAStopAreNoChange(t *testing.T) {
 	w.d.o.Pause = func() {} // as in a broker, whose stop deletes the files itself
 	w.d.BeginStop()
 	w.close()
-	if w.open().close(); disk.syncs != [2]int{} {
+	w.open().close()
+	if disk.syncs != [2]int{} {
 		t.Errorf("the start has synced the volumes %v times", disk.syncs)
 	}
 }

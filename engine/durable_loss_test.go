@@ -154,7 +154,8 @@ func TestALostEndOfTheMetadataLogCountsAsADamagedJournal(t *testing.T) {
 		w.flush(l)
 		w.acknowledge(l, 3)
 		must(t, w.d.Tick(w.now))
-		if w = w.powerOff(); isLost {
+		w = w.powerOff()
+		if isLost {
 			w.removeJournal(1)
 		}
 		must(t, w.ready(w.open().d.Log(metadataTopic, testID, 0, Config{Durable: true})))
