@@ -125,7 +125,7 @@ func (k Kind) isAudited() bool {
 
 // mostPerWindow returns the number of different events of the kind that are recorded in one window.
 func (k Kind) mostPerWindow() int {
-	if k.Subject() == OfRecords || k == OffsetsDeleted {
+	if k.Subject() == OfRecords || k == OffsetsDeleted || k == GroupDeleted {
 		return windowPerLoss
 	}
 	return windowPerKind

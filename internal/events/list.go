@@ -16,7 +16,7 @@ const (
 	// These are the numbers of different events in one window. Further events are only counted.
 	windowPerKind   = 300
 	windowPerObject = 50
-	// One change can delete the data of all topics, and each owner must find the event of their own.
+	// One change can delete the data of all topics or groups, and each owner must find their event.
 	windowPerLoss = 10_000
 	// These are the numbers of events that stay in memory when a kind is trimmed.
 	keptPerKind   = 1000
@@ -48,7 +48,7 @@ type List struct {
 	// These fields describe the current window.
 	windowEnd time.Time
 	mergeable map[identity]*entry
-	perKind   map[Kind]int
+	perKind   map[identity]int // the keys are those of Event.class
 	perObject map[identity]int // only the kind and the object of the key are set
 	timer     *time.Timer      // logs the repetitions at the end of the window; nil if there are none
 }
@@ -96,7 +96,7 @@ func (l *List) Add(e Event) {
 		l.endWindowLocked()
 		l.windowEnd = now.Add(window)
 		l.mergeable = map[identity]*entry{}
-		l.perKind = map[Kind]int{}
+		l.perKind = map[identity]int{}
 		l.perObject = map[identity]int{}
 	}
 	x := l.mergeable[e.identity()]
@@ -104,7 +104,7 @@ func (l *List) Add(e Event) {
 		e = e.omitted(e.Object)
 		x = l.mergeable[e.identity()]
 	}
-	if x == nil && l.perKind[e.Kind] >= e.Kind.mostPerWindow() {
+	if x == nil && l.perKind[e.class()] >= e.Kind.mostPerWindow() {
 		e = e.omitted(Object{})
 		x = l.mergeable[e.identity()]
 	}
@@ -114,15 +114,29 @@ func (l *List) Add(e Event) {
 	}
 	x = l.keepLocked(&e)
 	l.mergeable[x.identity()] = x
-	l.perKind[x.Kind]++
+	l.perKind[x.class()]++
 	l.perObject[identity{kind: x.Kind, object: x.Object}]++
 	l.logLocked(x)
 }
 
-// omitted returns the event that counts e in its place.
+// class returns the key of the events that share the limit of a kind. Each cause of LimitReached is a
+// class of its own, because the application that fills one limit is refused under ever new names, and
+// must not hide the refusals at another.
+func (e *Event) class() identity {
+	if e.Kind == LimitReached {
+		return identity{kind: e.Kind, cause: e.Cause}
+	}
+	return identity{kind: e.Kind}
+}
+
+// omitted returns the event that counts e in its place. It has the same class.
 func (e *Event) omitted(of Object) Event {
-	return Event{At: e.At, Last: e.Last, Count: e.Count, Kind: e.Kind, Object: of, Records: e.Records, Omitted: true,
-		Cause: "further events are only counted, because there were too many different ones within a minute"}
+	const why = "further events are only counted, because there were too many different ones within a minute"
+	x := Event{At: e.At, Last: e.Last, Count: e.Count, Kind: e.Kind, Object: of, Records: e.Records, Omitted: true, Cause: why}
+	if cause := e.class().cause; cause != "" {
+		x.Cause, x.Detail = cause, "("+why+")"
+	}
+	return x
 }
 
 // repeatLocked merges a repetition. It gets a line when the count has grown tenfold, and otherwise

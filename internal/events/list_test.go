@@ -149,6 +149,36 @@ func TestAFloodHidesNothing(t *testing.T) {
 	})
 }
 
+func TestRefusalsAtOneLimitHideNoOtherLimit(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		const names = 2 * windowPerKind
+		for i := range names {
+			l.Add(Event{Kind: LimitReached, Object: Object{Group: fmt.Sprint("report-", i)}, Cause: "groups are full"})
+		}
+		l.Add(Event{Kind: LimitReached, Object: Object{Transaction: "billing"}, Cause: "ids are full"})
+		l.Flush()
+		if lines, count := log.lines("groups are full"); lines > windowPerKind+4 || count != names {
+			t.Errorf("the refused groups have %d lines, which count %d events", lines, count)
+		}
+		if lines, _ := log.lines("transactionalID=billing"); lines != 1 {
+			t.Errorf("the refused id has %d lines", lines)
+		}
+	})
+}
+
+func TestEachGroupOfABulkDeletionIsLogged(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		const groups = 2 * windowPerKind
+		for i := range groups {
+			l.Add(Event{Kind: GroupDeleted, Object: Object{Group: fmt.Sprint("report-", i)}})
+		}
+		l.Flush()
+		if lines, _ := log.lines("group=report-"); lines != groups {
+			t.Errorf("%d deleted groups have %d lines", groups, lines)
+		}
+	})
+}
+
 func TestAStalledLogDelaysNoCaller(t *testing.T) {
 	withList(t, func(t *testing.T, l *List, log *testLog) {
 		log.stalled = make(chan struct{})
