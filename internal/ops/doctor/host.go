@@ -115,9 +115,9 @@ func mapCountCheck(setting string, used int) Check {
 	const fix = "sysctl -w vm.max_map_count=1048576, and the same line in /etc/sysctl.d/"
 	switch {
 	case used > limit*9/10:
-		return Check{"vm.max_map_count", Fail, found + ": the broker will soon fail to open segments", fix}
+		return Check{"vm.max_map_count", Fail, found + ": the broker will soon refuse further partitions", fix}
 	case limit < 262144:
-		return Check{"vm.max_map_count", Warn, fmt.Sprintf("%s: enough for about %s segments", found, text.Thousands(int64(limit/3))), fix}
+		return Check{"vm.max_map_count", Warn, fmt.Sprintf("%s: enough for about %s open partitions", found, text.Thousands(int64(limit*3/10))), fix}
 	}
 	return Check{"vm.max_map_count", OK, found, ""}
 }
