@@ -103,8 +103,14 @@ func TestALinkAndItsFollowersCopyWideGaps(t *testing.T) {
 func TestAWideGapWaitsForTheUpgradeAndStallsNoOtherPartition(t *testing.T) {
 	t.Parallel()
 	c := newLinkCluster(t, 3)
-	c.Nodes[2].Command[0] = binary.Release(t, "0.10.0")
+	for _, n := range c.Nodes { // a cluster that a new node founds would refuse the old one
+		n.Command[0] = binary.Release(t, "0.10.0")
+	}
 	brokertest.StartAll(c.Nodes...)
+	for _, n := range c.Nodes[:2] {
+		n.Command[0] = binary.Path(t)
+		n.Restart()
+	}
 	plantWideGaps(t, c.Nodes[0])
 	tool := commands(t, "-b", c.At.Clients[0])
 	tool.Until(0, "topic create other -p 1 -r 3 -c min.insync.replicas=3")
