@@ -50,11 +50,11 @@ func (l *Log) Read(offset, bound int64, maxBytes int, minOne, block bool) (vfs.S
 		}
 		s, err := l.readView(v, offset, min(bound, end), maxBytes, minOne, block)
 		switch {
-		case err == nil && bound < asked && s.Length == 0 && minOne: // only a gap lies before the damage
-			if _, err = l.boundBeforeDamage(bound, asked); err != nil {
-				return l.readMissing(v, bound, asked, fits, err)
-			}
-			return s, nil
+		case err == nil && bound < asked && s.Length == 0 && minOne:
+			// Only a gap lies before the damage, which may be repaired by now. An empty slice would make
+			// a follower skip all offsets up to asked.
+			offset, bound = bound, asked
+			continue
 		case err == nil || errors.Is(err, ErrWait) || errors.Is(err, segment.ErrCold):
 			return s, err
 		case l.view.Load() != v:

@@ -5,9 +5,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
+	"github.com/millrace/millrace/internal/storage/damagelist"
 )
 
 var wideGaps = [][]int64{
@@ -132,4 +134,33 @@ func TestARepairBringsBackASegmentBehindAWideGap(t *testing.T) {
 	w.expectOffsets(l, "after the repair", offsets)
 	w.kill()
 	w.expectOffsets(w.open().d.Log("t", testID, 0, config), "after a restart", offsets)
+}
+
+// A leader takes an empty slice for a gap up to the end of its log.
+func TestAReadCrossesAGapWhileTheDamageBehindItIsRepaired(t *testing.T) {
+	const behind = 3_000_000_000
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{Compacted: true})
+	for _, offset := range []int64{0, behind, 2 * behind} {
+		must(t, w.copyAt(l, offset))
+	}
+	l.files.noteDamage(damagelist.Range{Range: batchcheck.Range{From: behind, To: behind + 1}, Kind: damagelist.Missing}, errGone)
+	if _, err := l.Read(1, l.LogEnd(), 1<<20, true, true); !isCorrupt(err) {
+		t.Fatalf("a read before the repair: %v", err)
+	}
+
+	l.view.Load().segments[0].CloseFiles()
+	var repaired atomic.Bool
+	w.mem().SetHook(func(_, _ string) error { // the read opens the segment again
+		if !repaired.Swap(true) {
+			l.files.forgetAllDamage()
+		}
+		return nil
+	})
+	slice, err := l.Read(1, l.LogEnd(), 1<<20, true, true)
+	must(t, err)
+	defer slice.Release()
+	if slice.Length == 0 {
+		t.Error("the read has found no record")
+	}
 }
