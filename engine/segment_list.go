@@ -114,6 +114,10 @@ func (sl *segmentList) unsynced() []*segment.Segment {
 
 // forgetUnflushed notes that sealed segments need no further sync.
 func (sl *segmentList) forgetUnflushed(sealed []*segment.Segment) {
+	if n := len(sealed); n <= len(sl.unflushed) && slices.Equal(sl.unflushed[:n], sealed) {
+		sl.unflushed = slices.Delete(sl.unflushed, 0, n) // after a recovery these may be all segments
+		return
+	}
 	sl.unflushed = slices.DeleteFunc(sl.unflushed, func(s *segment.Segment) bool { return slices.Contains(sealed, s) })
 }
 
