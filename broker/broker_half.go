@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/netip"
 	"slices"
@@ -218,7 +219,8 @@ func (h *brokerHalf) open(m *member.Member) {
 	h.transactions = h.newTransactions()
 	h.shares.open(h)
 	h.openReports()
-	h.losses = losses.New(losses.Options{NodeID: h.id, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log})
+	h.losses = losses.New(losses.Options{NodeID: h.id, Dirs: h.disks.Data, Table: h.table, Image: h.image, Log: h.log,
+		Go: func(search func(context.Context)) bool { return h.reporter.Go(search) }})
 	h.schemas.open(h)
 	h.clusterLinks = h.newClusterLinks()
 }

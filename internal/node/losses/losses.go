@@ -25,6 +25,8 @@ type Options struct {
 	Table  *replica.Table
 	Image  func() *meta.Image
 	Log    *slog.Logger
+	// Go runs a func on a goroutine that ends before the logs close. It returns false after that.
+	Go func(func(context.Context)) bool
 }
 
 // Finder looks for lost records. Its methods block, and any goroutine may call them.
@@ -42,6 +44,9 @@ func New(o Options) *Finder { return &Finder{o: o} }
 const (
 	// searchTime limits a search, because a request waits for it.
 	searchTime = time.Second
+	// longestWait limits that wait if a single log takes longer, because it has very many segments
+	// or its disk is slow.
+	longestWait = 3 * searchTime
 	// pauseFactor is the pause after a search, as a multiple of its duration. Tools may ask each
 	// second, and a broker may have a million segments.
 	pauseFactor = 50
@@ -52,6 +57,20 @@ const (
 // Search looks at the names and sizes of the segment files, so that a log that no client has used
 // shows its losses, too. It does nothing during another search, or soon after a long one.
 func (f *Finder) Search() {
+	done := make(chan struct{})
+	started := f.o.Go(func(ctx context.Context) {
+		defer close(done)
+		f.search(ctx)
+	})
+	if started {
+		select {
+		case <-done:
+		case <-time.After(longestWait):
+		}
+	}
+}
+
+func (f *Finder) search(ctx context.Context) {
 	if !f.mu.TryLock() {
 		return
 	}
@@ -60,7 +79,7 @@ func (f *Finder) Search() {
 	if began.Before(f.nextAt) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), searchTime)
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
 	for _, dir := range f.o.Dirs {
 		engine.CheckKept(dir)
@@ -158,7 +177,7 @@ func (f *Finder) describe(p *replica.Partition) (d lossapi.Partition, ok bool) {
 // Serve returns the response to a request.
 func (f *Finder) Serve(request lossapi.Request) (r lossapi.Response) {
 	if len(request.Accept) == 0 {
-		f.Search()
+		f.search(context.Background()) // the operator waits for the whole result
 		f.o.Table.Each(func(p *replica.Partition) bool {
 			if d, ok := f.describe(p); ok {
 				r.Partitions = append(r.Partitions, d)
