@@ -85,7 +85,7 @@ gate: build ## nine workloads against the limits in bench/goals*.yaml, which sui
 	@$(BIN) bench gate --allow-disturbed bench/goals-replicas.yaml dist/gate/replicas
 	$(GO) test ./broker -vet=off -count=1 -v -run TestTheRecorderCostsLittleCPU -alone
 
-audit: build ## each API in its largest ordinary form on one large node, where no bystander may wait; 3 minutes; CASES=regexp: by name; PROFILES=folder: store CPU profiles
+audit: build ## each API in its largest ordinary form on one large node, where no bystander may wait, and an old node; 8 minutes; CASES=regexp: by name; PROFILES=folder: store CPU profiles
 	$(if $(PROFILES),@mkdir -p '$(PROFILES)')
 	$(WITH_BINARY) $(GO) test ./test/audit -vet=off -count=1 -v -timeout 30m -run 'TestAudit/($(or $(CASES),.))' -large -profiles '$(abspath $(PROFILES))'
 

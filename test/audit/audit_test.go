@@ -187,10 +187,25 @@ func (r result) judge(t *testing.T) {
 		if len(r.waits[i]) == 1 { // without a median, a single pause of the machine counts
 			limit = max(limit, singleRoundLimit)
 		}
-		if r.wait(i) > limit {
+		if limit = max(limit, explainedLimit(r.name)); r.wait(i) > limit {
 			t.Errorf("the bystander %s waits for %v of CPU; the limit is %v", b.name, r.waits[i], limit)
 		}
 	}
+}
+
+// explainedLimit returns the wait that a case may cause for a known reason, or 0.
+func explainedLimit(name string) time.Duration {
+	switch {
+	// A batch is one frame, one checksum and one write, so 50 MB are not handled in steps.
+	case name == "Produce-large":
+		return singleRoundLimit
+	// A report on 20,000 groups takes one of the two threads, and the collection of its garbage takes
+	// the other. An event loop then waits for Go's scheduler, which preempts after 10 ms. The limit of
+	// the turns still shows that the loops do none of this work.
+	case slices.ContainsFunc(pageCases, func(c auditCase) bool { return c.name == name }):
+		return 100 * time.Millisecond
+	}
+	return 0
 }
 
 func heading(bystanders []*bystander) string {

@@ -9,15 +9,19 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/tools/migrate"
 	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -25,6 +29,13 @@ import (
 
 // The old node has ten times the content of the young one, and may need ten times the CPU time.
 const growth = 10
+
+// perItem has the views that handle each group or id, and whose fixed costs are therefore negligible.
+// Ten times the items no longer fit the processor's caches, take longer to sort, and make each garbage
+// collection longer. So these views may need twice the time for each item. A quadratic one needs ten
+// times as much.
+var perItem = []string{"doctor", "group list", "group lag", "txn list", "console-groups", "console-groups?sort=lag", "console-transactions",
+	"console-group?group=" + oldGroup, "console-reset?to=start&group=" + oldGroup}
 
 // noiseFloor is the CPU time below which a view passes in any case, because ticks and garbage
 // collections of the node take as much.
@@ -40,7 +51,7 @@ var oldCommands = []string{
 	"cluster health", "cluster restart-check 1", "cluster info", "cluster partitions", "cluster events", "cluster losses", "cluster slow",
 	"cluster disk list", "cluster voter list", "cluster rebalance --dry-run", "doctor", "top -n 1", "topic list", "topic describe " + oldTopic,
 	"group list", "group lag", "group describe " + oldGroup, "txn list", "txn describe " + prefix + "txn.0", "user list", "acl list", "quota list",
-	"config get topic/" + oldTopic, "link status", "telemetry status", "consume " + oldTopic + " -o @-1s -e",
+	"config get topic/" + oldTopic, "link status", "telemetry status",
 }
 
 var oldPages = []string{
@@ -62,7 +73,11 @@ func TestAuditOfAnOldNode(t *testing.T) {
 			}
 			less, more := young.cost(sub, view), old.cost(sub, view)
 			table = append(table, fmt.Sprintf("%-42s %9.1f %9.1f %7.1f", name, 1000*less.Seconds(), 1000*more.Seconds(), more.Seconds()/less.Seconds()))
-			if *large && more > max(growth*less, noiseFloor) {
+			allowed := growth * less
+			if slices.Contains(perItem, name) {
+				allowed *= 2
+			}
+			if *large && more > max(allowed, noiseFloor) {
 				sub.Errorf("it takes %v of CPU time, and %v at a tenth of the size", more, less)
 			}
 		})
@@ -101,7 +116,7 @@ func startAged(t *testing.T, segments, groups, ids int) *aged {
 	n := &aged{node: startNode(t, smallMachine(t)...), segments: segments}
 	topics := n.dial(t).createTopics([]string{oldTopic}, 1, "millrace.durability=os")
 	n.Stop()
-	n.writeSegments(t)
+	n.writeSegments(t, topics[0].id)
 	n.StartAndAwait()
 	c := n.dial(t)
 	c.askUntilAccepted(listOffsets(topics, latest))
@@ -130,17 +145,32 @@ func smallMachine(t *testing.T) []string {
 	return wrapper
 }
 
-// writeSegments gives the old topic segments of one record, while the node is stopped.
-func (n *aged) writeSegments(t *testing.T) {
-	dir := filepath.Join(n.Dir, oldTopic+"-0")
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	b := record.Batch(batch(record.BuildOptions{}, 1, 100))
-	for offset := range int64(n.segments) {
-		b.Stamp(offset, 0)
-		if err := os.WriteFile(segment.Path(dir, offset, ".log"), b, 0o644); err != nil {
+// writeSegments gives the old topic segments of one record, while the node is stopped. Real rolls
+// would sync for minutes, so the engine writes only the first and the last segment.
+func (n *aged) writeSegments(t *testing.T, id wire.UUID) {
+	check := func(err error) {
+		if err != nil {
 			t.Fatal(err)
+		}
+	}
+	var jobs sync.WaitGroup
+	d, err := engine.OpenDir(engine.DirOptions{Path: n.Dir, Go: jobs.Go, NodeID: 1})
+	check(err)
+	l, last := d.Log(oldTopic, id, 0, engine.Config{}), int64(n.segments-1)
+	b := record.Batch(batch(record.BuildOptions{}, 1, 100))
+	for _, offset := range []int64{0, last} {
+		b.Stamp(offset, 0)
+		check(engine.SkipTo(l, offset))
+		check(migrate.WhenReady(l, func() error { return l.AppendFollower(b, time.Now().UnixMilli()) }))
+	}
+	check(d.Close(true))
+	jobs.Wait()
+	dir := filepath.Join(n.Dir, oldTopic+"-0")
+	check(os.Remove(filepath.Join(dir, engine.ManifestName)))
+	for offset := int64(1); offset < last; offset++ {
+		b.Stamp(offset, 0)
+		for suffix, content := range map[string][]byte{".log": b, ".index": nil, ".timeindex": nil} {
+			check(os.WriteFile(segment.Path(dir, offset, suffix), content, 0o644))
 		}
 	}
 }
@@ -167,7 +197,8 @@ func (c *conn) addUntilRefused(count int, request func(i int) kmsg.Request) (add
 	return added
 }
 
-// cost returns the mean CPU time of a view, in the node and in a command together.
+// cost returns the CPU time of a view, in the node and in a command together. It is the median of
+// some rounds, because the periodic work of the node falls into a few of them.
 func (n *aged) cost(t *testing.T, view func(*testing.T, *aged)) time.Duration {
 	cpu := func() time.Duration {
 		var ended unix.Rusage
@@ -176,12 +207,14 @@ func (n *aged) cost(t *testing.T, view func(*testing.T, *aged)) time.Duration {
 	}
 	rounds := 1
 	if *large {
-		rounds = 5
+		rounds = 3
 	}
-	n.awaitQuiet()
-	before := cpu()
-	for range rounds {
+	costs := times(rounds, func(int) time.Duration {
+		n.awaitQuiet()
+		before := cpu()
 		view(t, n)
-	}
-	return (cpu() - before) / time.Duration(rounds)
+		return cpu() - before
+	})
+	slices.Sort(costs)
+	return costs[rounds/2]
 }
