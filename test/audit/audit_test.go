@@ -199,9 +199,9 @@ func explainedLimit(name string) time.Duration {
 	// A batch is one frame, one checksum and one write, so 50 MB are not handled in steps.
 	case name == "Produce-large":
 		return singleRoundLimit
-	// A report on 20,000 groups takes one of the two threads, and the collection of its garbage takes
-	// the other. An event loop then waits for Go's scheduler, which preempts after 10 ms. The limit of
-	// the turns still shows that the loops do none of this work.
+	// A report on 20,000 groups computes on goroutines of its own, which together with the garbage
+	// collector can occupy both threads. An event loop then waits for Go's scheduler, which preempts
+	// after 10 ms. The limit of the turns still shows that the loops do none of this work.
 	case slices.ContainsFunc(pageCases, func(c auditCase) bool { return c.name == name }):
 		return 100 * time.Millisecond
 	}

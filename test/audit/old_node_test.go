@@ -197,8 +197,8 @@ func (c *conn) addUntilRefused(count int, request func(i int) kmsg.Request) (add
 	return added
 }
 
-// cost returns the CPU time of a view, in the node and in a command together. It is the median of
-// some rounds, because the periodic work of the node falls into a few of them.
+// cost returns the CPU time of a view, in the node and in a command together. It is the least of
+// some rounds, because periodic work, such as the search for lost files, falls into the others.
 func (n *aged) cost(t *testing.T, view func(*testing.T, *aged)) time.Duration {
 	cpu := func() time.Duration {
 		var ended unix.Rusage
@@ -215,6 +215,5 @@ func (n *aged) cost(t *testing.T, view func(*testing.T, *aged)) time.Duration {
 		view(t, n)
 		return cpu() - before
 	})
-	slices.Sort(costs)
-	return costs[rounds/2]
+	return slices.Min(costs)
 }

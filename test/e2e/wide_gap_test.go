@@ -24,7 +24,7 @@ var wideGaps = [][2]int64{{0, 0}, {1000, -1}, {2_000_000_000, 2_999_999_999}, {3
 func plantWideGaps(t *testing.T, n *brokertest.Node) {
 	tool := commands(t, "-b", n.Kafka)
 	tool.Until(0, "topic create gaps -p 1 -r 1 -c cleanup.policy=compact -c retention.ms=-1")
-	tool.Must(0, "cluster move gaps --to 1")
+	tool.Until(0, "cluster move gaps --to 1")
 	n.Stop()
 	dir := filepath.Join(n.Dir, "gaps-0")
 	noError(t, os.MkdirAll(dir, 0o755))
@@ -107,10 +107,13 @@ func TestAWideGapWaitsForTheUpgradeAndStallsNoOtherPartition(t *testing.T) {
 		n.Command[0] = binary.Release(t, "0.10.0")
 	}
 	brokertest.StartAll(c.Nodes...)
-	for _, n := range c.Nodes[:2] {
-		n.Command[0] = binary.Path(t)
-		n.Restart()
+	upgrade := func(i int) {
+		c.Nodes[i].Stop()
+		c.Nodes[i].Command[0] = binary.Path(t)
+		c.Start(i)
 	}
+	upgrade(0)
+	upgrade(1)
 	plantWideGaps(t, c.Nodes[0])
 	tool := commands(t, "-b", c.At.Clients[0])
 	tool.Until(0, "topic create other -p 1 -r 3 -c min.insync.replicas=3")
@@ -124,9 +127,7 @@ func TestAWideGapWaitsForTheUpgradeAndStallsNoOtherPartition(t *testing.T) {
 		t.Errorf("the stream has ended:\n%s", log)
 	}
 
-	c.Nodes[2].Stop()
-	c.Nodes[2].Command[0] = binary.Path(t)
-	c.Start(2)
+	upgrade(2)
 	c.AwaitPartitions(admin, "gaps", "three replicas in sync", func(p kadm.PartitionDetail) bool { return len(p.ISR) == 3 })
 
 	// A repair brings back the segment between two gaps.
