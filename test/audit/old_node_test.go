@@ -34,7 +34,8 @@ const growth = 10
 // Ten times the items no longer fit the processor's caches, take longer to sort, and make each garbage
 // collection longer. So these views may need twice the time for each item. A quadratic one needs ten
 // times as much.
-var perItem = []string{"doctor", "group list", "group lag", "txn list", "console-groups", "console-groups?sort=lag", "console-transactions",
+var perItem = []string{"doctor", "group list", "group lag", "txn list", "group describe " + oldGroup,
+	"console-groups", "console-groups?sort=lag", "console-transactions",
 	"console-group?group=" + oldGroup, "console-reset?to=start&group=" + oldGroup}
 
 // noiseFloor is the CPU time below which a view passes in any case, because ticks and garbage
