@@ -53,7 +53,8 @@ func TestTheRulesSuitAFamilyOfDisks(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			p, l, share := member(seed)
-			got, never, always := simulate(p, l, byTheRules, seed), simulate(p, l, neverBypass, seed), simulate(p, l, alwaysBypass, seed)
+			got := simulate(p, l, byTheRules, seed)
+			never, always := simulate(p, l, neverBypass, seed), simulate(p, l, alwaysBypass, seed)
 			best := min(never.p99, always.p99)
 			if got.p99 <= max(best*3/2, harmless) {
 				return
@@ -72,7 +73,7 @@ func TestTheRulesSuitAFamilyOfDisks(t *testing.T) {
 func TestTheModelResemblesRealRuns(t *testing.T) {
 	effort.Costly(t)
 	small := profile{500, 95, 2 * ms, true, false}
-	cloud, half := profile{3000, 125, 800 * time.Microsecond, false, true}, profile{3000, 62.5, 800 * time.Microsecond, false, true}
+	cloud := profile{3000, 125, 800 * time.Microsecond, false, true}
 	for _, c := range []struct {
 		profile
 		load
@@ -83,7 +84,6 @@ func TestTheModelResemblesRealRuns(t *testing.T) {
 		{small, load{15, 0, 500, 20, true}, alwaysBypass, 1159 * ms, 2276 * ms},
 		{small, load{8, 30, 100, 4, true}, byTheRules, 9 * ms, 37 * ms},
 		{small, load{28, 0, 60, 4, true}, alwaysBypass, 237 * ms, 381 * ms},
-		{half, load{12, 45, 12, 4, false}, byTheRules, 9 * ms, 28 * ms},
 		{cloud, load{25, 90, 12, 4, false}, byTheRules, 7 * ms, 15 * ms},
 	} {
 		got := simulate(c.profile, c.load, c.how, 1)

@@ -228,7 +228,8 @@ func (w *world) gap(at time.Duration) time.Duration {
 
 // produce imitates Java's defaults: a linger of 5 ms, batches of four records, five requests in flight.
 func (w *world) produce(producers []producer) {
-	const linger, perBatch, inFlight = 5 * ms, 4, 5
+	const linger = 5 * ms
+	const perBatch, inFlight = 4, 5
 	for i := range producers {
 		p := &producers[i]
 		for len(p.inFlight) > 0 && p.inFlight[0].waitsFor == 0 {
@@ -371,7 +372,7 @@ func (w *world) writeSoon(l *partition) {
 	}
 }
 
-// withPermit writes at most so many bytes as background work, and returns their number.
+// withPermit writes some of the wanted bytes as background work. It calls taken before the write.
 func (w *world) withPermit(class iosched.Class, bytes func() int64, taken func(int64)) {
 	const growthWeight = 4 // it gets every fourth permit while write-back waits
 	w.await(func() bool {
@@ -395,7 +396,8 @@ func (w *world) writeBack() {
 	w.writers++
 	for left := l.unwritten; left >= iosched.Request || (l.writeAll && left > 0); left = min(left, l.unwritten) {
 		w.withPermit(iosched.WriteBack, func() int64 {
-			if left = min(left, l.unwritten); l.writeAll {
+			left = min(left, l.unwritten)
+			if l.writeAll {
 				return left
 			}
 			return left - left%iosched.Request

@@ -13,16 +13,18 @@ const (
 
 	// These are shares of the bandwidth. The journal writes each byte twice, so it is full a little
 	// below half. Up to nearShare, an error of the estimate could hide that it has room.
-	endShare, beginShare, nearShare = 0.43, 0.47, 0.55
+	endShare, beginShare = 0.43, 0.47
+	nearShare            = 0.55
 
 	noise, change     = 1.05, 1.25 // two rates count as equal within the first ratio, and as unrelated beyond the second
 	slower            = 2          // the longest commit of a span varies by less than this ratio
 	fewLogs, mostLogs = 128, 4096  // in a round; at a request each, 128 take 40 ms with 3,000 IOPS
 
 	// Trying the journal again costs a queue, so it soon becomes rare. So do failed attempts of the mode.
-	firstTrust, leastTrust, longest = 2 * span, 2 * time.Minute, 32 * time.Minute
-	doubt                           = 40 // makes 3 s of leastTrust, for a load that the journal may carry
-	firstPause, pauseGrowth         = span / 4, 8
+	firstTrust, leastTrust  = 2 * span, 2 * time.Minute
+	longest                 = 32 * time.Minute
+	doubt                   = 40 // makes 3 s of leastTrust, for a load that the journal may carry
+	firstPause, pauseGrowth = span / 4, 8
 )
 
 type state uint8
@@ -68,7 +70,8 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 	m.span.add(s)
 	m.lastSecond = m.lastSecond*max(1-s.Time.Seconds(), 0) + float64(s.Committed)
 	if m.state == bypassing {
-		if m.queued += s.Time; s.Largest < fullWrite { // only a growing queue counts here
+		m.queued += s.Time
+		if s.Largest < fullWrite { // only a growing queue counts here
 			m.queued = max(m.queued-2*s.Time, 0)
 		}
 		m.judgeRounds(e)
@@ -83,7 +86,7 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 	}
 	switch {
 	case m.state != pausing:
-		if isSpike := m.isSpike(e, d, s); (isSpike && m.state == watching) || m.isSaturated(e, d, s) {
+		if (m.noteExcess(e, d, s) && m.state == watching) || m.isSaturated(e, d, s) {
 			m.enter(bypassing)
 		}
 	case m.since >= m.pause+lastRounds*e.round.wait:
@@ -91,10 +94,13 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 	}
 }
 
-func (m *Mode) enter(next state) { m.state, m.since, m.evidence = next, 0, evidence{} }
+func (m *Mode) enter(next state) {
+	m.state, m.since = next, 0
+	m.evidence = evidence{}
+}
 
-// isSpike counts the excess, and reports whether rounds would commit it faster than the journal.
-func (m *Mode) isSpike(e *Estimate, d Disk, s Sample) bool {
+// noteExcess counts the excess, and reports whether rounds would commit it faster than the journal.
+func (m *Mode) noteExcess(e *Estimate, d Disk, s Sample) (isSpike bool) {
 	room := beginShare * e.bandwidth
 	if m.state == avoiding {
 		room = max(room, change*e.round.load)
@@ -104,8 +110,11 @@ func (m *Mode) isSpike(e *Estimate, d Disk, s Sample) bool {
 	if above < 0 { // a stall or a gap saves up room for the rush that follows it
 		m.excess = max(m.excess, -m.lastSecond*(SampleTime+max(s.Time, m.queue.Slowest)).Seconds())
 	}
-	// Producers with less in flight than this would wait longer for an fsync than for the journal.
-	return e.suitsRounds(d) && m.excess > 0 && float64(s.Largest) > room*time.Duration(fsyncWrites*d.Latency).Seconds()
+	inFlight := room * time.Duration(d.Latency).Seconds()
+	if m.pause > 0 { // rounds have just failed, as they do for producers that wait for each fsync
+		inFlight *= fsyncWrites
+	}
+	return e.suitsRounds(d) && m.excess > 0 && float64(s.Largest) > inFlight
 }
 
 // isSaturated reports whether commits have filled the disk, and then notes its bandwidth. A stall, a
@@ -152,7 +161,8 @@ func (m *Mode) judgeRounds(e *Estimate) {
 	usual := max(s.load(), e.round.load) // the last span of a spike has a lower load
 	e.noteSpan(s, true)
 	m.span = Sample{}
-	isBacklog, isNear, wasCarried := m.since == s.Time, usual < nearShare*e.bandwidth, usual < noise*e.carried.load
+	isBacklog := m.since == s.Time
+	isNear, wasCarried := usual < nearShare*e.bandwidth, usual < noise*e.carried.load
 	if !isBacklog && s.load() >= nearShare*e.bandwidth { // the rounds have paid
 		m.pause = 0
 	}

@@ -151,7 +151,8 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			return v.run(time.Minute, 25)
 		},
 		"a queue that does not grow, on a disk that may have few IOPS": func(v *volume) string {
-			v.latency, v.inFlight, v.round = 2*time.Millisecond, 0.4, 400*time.Millisecond
+			v.inFlight = 0.4
+			v.latency, v.round = 2*time.Millisecond, 400*time.Millisecond
 			v.Estimate.round.wait = v.round
 			return v.run(time.Minute, 40)
 		},
@@ -167,10 +168,6 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			}
 			return modes
 		},
-		"one producer that fills the journal": func(v *volume) string {
-			v.inFlight = 0.08
-			return v.run(time.Minute, 500)
-		},
 		"a short queue on a local disk": func(v *volume) string {
 			v.latency = 100 * time.Microsecond
 			return v.run(time.Second, 60) + v.run(time.Second, 10)
@@ -181,6 +178,18 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			if got := cause(v); strings.Contains(got, "B") {
 				t.Errorf("%s, with the bandwidth %v: on for %v s", name, v.Saturated, lengths(got, true))
 			}
+		}
+	}
+}
+
+// Its few bytes in flight look like the start of a spike, and only an attempt shows the difference.
+func TestOneProducerThatFillsTheJournalCostsOneAttempt(t *testing.T) {
+	for attempts, v := range []*volume{newVolume(), knownVolume(t)} {
+		v.run(time.Second, 1)
+		v.inFlight = 0.08
+		v.mostInRounds = v.inFlight / (fsyncWrites * v.latency).Seconds()
+		if on := lengths(v.run(time.Minute, 500), true); len(on) > attempts || (len(on) > 0 && on[0] > (leastTrust/doubt+span).Seconds()) {
+			t.Errorf("with the bandwidth %v: on for %v s", v.Saturated, on)
 		}
 	}
 }
