@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -89,6 +90,32 @@ func TestAZeroedJournalIsReported(t *testing.T) {
 		tool.Expect(0, "cluster accept-loss --yes -b "+b.Kafka)
 		tool.Until(0, "cluster health -b "+b.Kafka)
 		b.Stop()
+	})
+}
+
+// Release 0.10.0 has stored a high watermark that also covers the unsynced records of such a topic.
+func TestVerifyFollowsTheDurabilityOfAllBrokers(t *testing.T) {
+	needDisks(t)
+	t.Parallel()
+	old := binary.Release(t, "0.10.0")
+	onOwnMachine(t, func(t *testing.T) {
+		d := newDisk(t, "ext4", 512)
+		nodes := newNodes(t, []string{filepath.Join(d.at, "data")})
+		nodes[0].Command[0] = old
+		b := nodes[0].StartAndAwait()
+		tool := brokertest.Tool{T: t, Program: millrace}
+		tool.Expect(0, "config set brokers millrace.durability=os -b "+b.Kafka)
+		createTopic(t, nodes, nil)
+		tool.Succeed("only in the page cache\n", "produce", topic, "-p", "0", "-b", b.Kafka)
+		wait.For(t, "the stored high watermark", func() bool {
+			list, err := engine.Look(nil, filepath.Join(b.Dir, topic+"-0"), "")
+			return err == nil && list[0].HighWatermark > 0
+		})
+		d.command(0, []string{filepath.Join(b.Dir, "millrace-logs")}, "sync")
+		d.powerCut(random(t), b, false)
+		// The file system may have written the record along with the table.
+		d.command(0, []string{"--size=0", filepath.Join(b.Dir, topic+"-0", "00000000000000000000.log")}, "truncate")
+		tool.Expect(0, "log verify "+b.Dir)
 	})
 }
 

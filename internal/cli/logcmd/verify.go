@@ -175,10 +175,16 @@ func countHighWatermarks(files vfs.FS, list []engine.Folder) {
 			images[dir] = quorum.Look(files, dir)
 		}
 		t := images[dir].TopicByID(f.ID)
-		if t == nil || cmp.Or(t.Config["millrace.durability"], "fsync") != "fsync" {
+		if t == nil || t.Partition(f.Partition) == nil {
 			continue
 		}
-		if p := t.Partition(f.Partition); p != nil && len(p.Replicas) == 1 {
+		const durability = "millrace.durability"
+		replicas := t.Partition(f.Partition).Replicas
+		if len(replicas) != 1 {
+			continue
+		}
+		own, shared := images[dir].BrokerConfig(replicas[0])
+		if cmp.Or(t.Config[durability], own[durability], shared[durability], "fsync") == "fsync" {
 			f.FlushedTo = f.HighWatermark
 		}
 	}
