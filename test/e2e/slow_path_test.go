@@ -268,6 +268,32 @@ func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
 	}
 }
 
+// With these protocols the client library reports no failed heartbeat.
+func TestIdleMembersOfTheNewerProtocolsNoticeALostCoordinator(t *testing.T) {
+	t.Parallel()
+	c := startProxiedCluster(t, 3, 1, "PLAINTEXT", "offsets.topic.num.partitions=1")
+	c.flags = []string{"-b", strings.Join(c.At.Clients, ","), "--timeout", "6s"}
+	c.direct.Succeed("first\n", "produce", "t")
+	var endless, counting []*pipedCommand
+	for _, protocol := range []string{"consumer", "share"} {
+		endless = append(endless, c.startPiped("consume t --protocol "+protocol+" -g endless-"+protocol))
+		counting = append(counting, c.startPiped("consume t -n 2 --protocol "+protocol+" -g counting-"+protocol))
+	}
+	for _, member := range slices.Concat(endless, counting) {
+		member.read(1)
+	}
+	coordinator := int(kadm.NewClient(c.Client()).FindGroupCoordinators(t.Context(), "any")["any"].NodeID) - 1
+	c.Nodes[coordinator].Kill()
+	c.Nodes[(coordinator+1)%3].Kill()
+	for _, member := range counting {
+		member.wantEnd(t, 5, "has had no coordinator for 6s")
+	}
+	for _, member := range endless {
+		_ = member.Process.Signal(os.Interrupt) // fails if the member has ended, which wantEnd reports
+		member.wantEnd(t, 130, "waiting for it")
+	}
+}
+
 func TestProduceReplacesAConnectionThatHasStalled(t *testing.T) {
 	t.Parallel()
 	c := startProxiedCluster(t, 1, 1, "PLAINTEXT")

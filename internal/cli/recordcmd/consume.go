@@ -228,6 +228,7 @@ type reading struct {
 	watched bool      // a user at a terminal reads the output
 	told    string    // the last result of waitsFor that the user has seen
 	checked time.Time // time of the last checkTopics
+	pinged  time.Time // time of the last checkCoordinator
 
 	flushing   context.Context           // ends when the time for output and commits after a signal is over
 	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
@@ -419,6 +420,9 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 		return fetches, false, nil
 	}
 	if err := r.checkPulse(); err != nil {
+		return nil, false, err
+	}
+	if err := r.checkCoordinator(ctx); err != nil {
 		return nil, false, err
 	}
 	if waits := r.waitsFor(); r.watched && waits != r.told {

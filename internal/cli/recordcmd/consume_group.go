@@ -189,6 +189,25 @@ func (r *reading) handleGroupError(err error) error {
 	return r.awaitCoordinator(err, time.Now())
 }
 
+// checkCoordinator lets an idle member notice that its coordinator is lost. Only with the classic
+// protocol does the client report that. With the others it repeats its heartbeats in silence.
+func (r *reading) checkCoordinator(ctx context.Context) error {
+	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic || time.Since(r.pinged) < r.checkInterval() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout/2) // a longer wait would look like silent brokers
+	defer cancel()
+	err := groupinfo.PingCoordinator(ctx, r.cluster, r.flags.group)
+	r.pinged = time.Now()
+	if err == nil {
+		r.joined.Store(true)
+		r.lostAt.Store(nil)
+	} else if membership.CoordinatorLost(err) {
+		return r.awaitCoordinator(err, r.pinged)
+	}
+	return nil
+}
+
 // awaitCoordinator returns nil if the command may repeat a request that began at a time, and has
 // failed because the coordinator is lost. A command without an end waits while any broker responds.
 // The others wait for the timeout, and only for a coordinator that they have reached before.
