@@ -53,6 +53,7 @@ type Mode struct {
 type evidence struct {
 	span, queue Sample        // the current span, and the samples since queued was 0
 	queued      time.Duration // for which the journal has lately had a queue
+	growing     time.Duration // the same for a queue that full writes could not empty
 	excess      float64       // committed bytes beyond the room of the journal
 }
 
@@ -69,11 +70,12 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 	m.since += s.Time
 	m.span.add(s)
 	m.lastSecond = m.lastSecond*max(1-s.Time.Seconds(), 0) + float64(s.Committed)
+	if s.Largest >= fullWrite {
+		m.growing = min(m.growing+s.Time, 2*widenAfter)
+	} else {
+		m.growing = max(m.growing-s.Time, 0)
+	}
 	if m.state == bypassing {
-		m.queued += s.Time
-		if s.Largest < fullWrite { // only a growing queue counts here
-			m.queued = max(m.queued-2*s.Time, 0)
-		}
 		m.judgeRounds(e)
 		return
 	}
@@ -128,7 +130,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 		*q, m.queued = Sample{}, 0
 	}
 	// A queue that does not grow is better than rounds that have taken longer, or probably would.
-	grows := s.Largest >= fullWrite && 4*q.Journaled > q.Committed
+	grows := m.growing >= longQueue && 4*q.Journaled > q.Committed
 	isBearable := !grows && (d.Latency >= fewIOPS || (m.state == avoiding && slower*s.Slowest <= e.round.wait))
 	trust := min(max(2*m.trust, leastTrust), longest)
 	switch {
@@ -166,14 +168,14 @@ func (m *Mode) judgeRounds(e *Estimate) {
 	if !isBacklog && s.load() >= nearShare*e.bandwidth { // the rounds have paid
 		m.pause = 0
 	}
-	if 4*s.Journaled > s.Committed && m.queued > 0 && m.logs < mostLogs { // too few logs are busy
-		if m.queued >= widenAfter {
+	if 4*s.Journaled > s.Committed && m.growing > 0 && m.logs < mostLogs { // too few logs are busy
+		if m.growing >= widenAfter {
 			m.logs, m.narrower = 2*max(m.logs, fewLogs), s.Slowest
 			m.enter(bypassing)
 		}
 		return
 	}
-	m.queued = 0
+	m.growing = 0
 	spent, next := min(s.Time, widenAfter), learning // an idle time proves nothing
 	if wasCarried || (isNear && m.trust <= leastTrust) {
 		spent, next = doubt*spent, avoiding

@@ -156,6 +156,16 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			v.Estimate.round.wait = v.round
 			return v.run(time.Minute, 40)
 		},
+		"the same with stalls": func(v *volume) (modes string) {
+			v.inFlight = 0.4
+			v.latency, v.round = 2*time.Millisecond, 400*time.Millisecond
+			v.Estimate.round.wait = v.round
+			for range 20 {
+				modes += v.run(time.Second, 40)
+				v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{40 * time.Millisecond, 1 << 20, 1 << 20, 2 << 20, 0, 1 << 20, 40 * time.Millisecond})
+			}
+			return modes
+		},
 		"a sick disk": func(v *volume) string {
 			v.bandwidth = 5
 			return v.run(time.Minute, 4)
