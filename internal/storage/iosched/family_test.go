@@ -92,3 +92,17 @@ func TestTheModelResemblesRealRuns(t *testing.T) {
 		}
 	}
 }
+
+// Another program or a busy CPU can saturate a disk with few IOPS, on which rounds are far slower.
+func TestTheModeEndsAfterADisturbance(t *testing.T) {
+	effort.Costly(t)
+	for _, p := range []profile{{500, 95, 2 * ms, true, false}, {500, 100, 600 * time.Microsecond, true, true}, {1100, 125, 1800 * time.Microsecond, true, true}} {
+		for _, l := range []load{{28, 0, 60, 4, true}, {20, 0, 100, 4, true}, {15, 0, 500, 20, true}} {
+			for seed := range uint64(effort.Pick(1, 3)) {
+				if got := simulate(p, l, disturbed, seed); got.bypassed > time.Second {
+					t.Errorf("%v, %+v, seed %d: %v", p, l, seed, got)
+				}
+			}
+		}
+	}
+}

@@ -44,6 +44,7 @@ const (
 	byTheRules policy = iota
 	neverBypass
 	alwaysBypass
+	disturbed // by the rules, while the volume has a third of its limits for the first 3 s
 )
 
 // The measurement begins after the first spike.
@@ -93,6 +94,8 @@ type world struct {
 	running *task
 	disk    *iosched.Disk
 
+	isDisturbed bool
+
 	byRequests, byBytes, pauseFrom, pauseTo time.Duration
 	requests, journalEnd                    int // the number of requests, and its value after the journal's last one
 
@@ -112,7 +115,8 @@ const bucketsPerE = 20
 func simulate(p profile, l load, how policy, seed uint64) result {
 	w := &world{profile: p, load: l, r: rand.New(rand.NewPCG(seed, 1)), logs: make([]partition, l.partitions)}
 	w.disk = (&iosched.Disks{Serial: true, Clock: func() int64 { return int64(w.now) }}).Of(1)
-	if how != byTheRules {
+	w.isDisturbed = how == disturbed
+	if how == neverBypass || how == alwaysBypass {
 		iosched.ForceBypass(w.disk, how == alwaysBypass)
 	}
 	w.usage.Size = 2 << 20
@@ -193,6 +197,9 @@ func (w *world) submit(bytes int64, sequential bool) (end time.Duration) {
 		size, cost := float64(min(bytes, iosched.Request)), 1.0
 		if sequential && w.merges {
 			cost = size / iosched.Request
+		}
+		if w.isDisturbed && w.now < 3*time.Second {
+			size, cost = 3*size, 3*cost
 		}
 		sequential = true
 		w.requests++

@@ -76,7 +76,7 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 		m.growing = max(m.growing-s.Time, 0)
 	}
 	if m.state == bypassing {
-		m.judgeRounds(e)
+		m.judgeRounds(e, d)
 		return
 	}
 	if m.span.Time >= span {
@@ -155,7 +155,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 }
 
 // judgeRounds may end the mode. Rounds cause a queue at any load, so the queue tells nothing.
-func (m *Mode) judgeRounds(e *Estimate) {
+func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	s := m.span
 	if s.Time < max(span, 2*s.Slowest) {
 		return
@@ -177,7 +177,8 @@ func (m *Mode) judgeRounds(e *Estimate) {
 	}
 	m.growing = 0
 	spent, next := min(s.Time, widenAfter), learning // an idle time proves nothing
-	if wasCarried || (isNear && m.trust <= leastTrust) {
+	// With few IOPS, a wrong bandwidth would keep slow rounds going, which never correct it.
+	if wasCarried || ((isNear || d.Latency >= fewIOPS) && m.trust <= leastTrust) {
 		spent, next = doubt*spent, avoiding
 	}
 	switch {
