@@ -129,7 +129,7 @@ func (f *following) truncateUnverified(*peer.Header) error {
 func (f *following) restart(h *peer.Header) {
 	p := f.p
 	f.changeLog(h, func(h *peer.Header) error {
-		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() {
+		if h.BaseOffset < p.Log().LogEnd() && p.Log().LogStart() < p.Log().LogEnd() && !p.hasNoBatch() {
 			return nil // the log has changed since the follower subscribed
 		}
 		if _, atRisk := p.isPassedOver(p.currentState()); atRisk {

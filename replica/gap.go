@@ -90,6 +90,13 @@ func (f *following) committedLocked() int64 {
 	return min(f.leaderHighWatermark, end)
 }
 
+// hasNoBatch reports whether the log has no batch, also if a skipped gap has raised its end above its
+// start. A follower with such a log subscribes as an empty one.
+func (p *Partition) hasNoBatch() bool {
+	latest, err := p.Log().LatestEpoch()
+	return err == nil && latest < 0 && p.Log().Size() == 0
+}
+
 // Skip raises the end of the log to an offset, for a batch that engine.NeedsSkip. It blocks.
 func (w CopyWriter) Skip(offset int64) error {
 	p := w.Partition

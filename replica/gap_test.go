@@ -141,3 +141,42 @@ func TestNoFrameIsMadeThatAFollowerWouldReject(t *testing.T) {
 		}
 	}
 }
+
+// newCopyWithNewFollower returns a linked pair whose follower is outside the ISR. The log of the leader
+// starts at start, and has one record at offset.
+func newCopyWithNewFollower(t *testing.T, start, offset int64) *pair {
+	x := newLinkedPair(t, meta.Partition{})
+	x.apply(meta.FeatureLevelRecord{Name: meta.LevelFeature, Level: meta.GapLevel},
+		meta.PartitionChangeRecord{TopicID: pairTopic, Leader: meta.LeaderUnchanged, ISR: []int32{1}})
+	x.must(x.partition(1).resetTo(start))
+	x.putAt(batchAt(offset))
+	return x
+}
+
+// expectToCatchUp fails if the follower subscribes again and again, where settle would not return.
+func (x *pair) expectToCatchUp() {
+	x.t.Helper()
+	x.connect()
+	for range 20 {
+		x.work()
+		x.toLeader()
+		x.toFollower(x.fromLeader())
+	}
+	leader, follower := x.partition(1).Log(), x.partition(2).Log()
+	if follower.LogStart() != leader.LogStart() || follower.LogEnd() != leader.LogEnd() || follower.Size() != leader.Size() {
+		x.t.Fatalf("the follower has [%d,%d), want [%d,%d); %s",
+			follower.LogStart(), follower.LogEnd(), leader.LogStart(), leader.LogEnd(), &x.logged[2])
+	}
+}
+
+func TestAFollowerOfACopyContinuesAfterItHasOnlySkippedAGap(t *testing.T) {
+	x := newCopyWithNewFollower(t, 0, 1<<40)
+	x.must(engine.SkipTo(x.partition(2).Log(), 1<<40))
+	x.expectToCatchUp()
+}
+
+func TestANewFollowerCopiesALinkedLogThatStartsWithAGap(t *testing.T) {
+	for name, offset := range map[string]int64{"narrow": 305, "wide": 1 << 40} {
+		t.Run(name, func(t *testing.T) { newCopyWithNewFollower(t, 300, offset).expectToCatchUp() })
+	}
+}

@@ -139,6 +139,10 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 	}
 	// This comes after the last ErrWait, because the same subscription is then tried again.
 	f.brokerEpoch, f.handle = sub.sender.o.BrokerEpoch, sub.handle
+	limit := p.emptyFollowerLimitLocked(f.id, start)
+	if empty { // the first batch may follow a gap, and the follower must not be sent beyond its limit
+		first = min(first, limit)
+	}
 	switch verdict, to := p.placeInList(at, start); {
 	case verdict == isPrefix:
 	case verdict == mustReset:
@@ -146,8 +150,8 @@ func (sub *subscription) compareLocked(at *peer.Position, start, first int64, wa
 		response.Code = wire.OffsetMovedToTieredStorage
 		response.BaseOffset = to
 		return response, false, nil
-	case empty && at.LogEnd > p.emptyFollowerLimitLocked(f.id, start):
-		response.Kind, response.BaseOffset = peer.OutOfRange, p.emptyFollowerLimitLocked(f.id, start)
+	case empty && at.LogEnd > limit:
+		response.Kind, response.BaseOffset = peer.OutOfRange, limit
 		return response, false, nil
 	case at.LogEnd < first || (at.LogEnd == first && !empty) || (at.LogEnd > first && at.LogEnd < p.Log().LogEnd() && empty):
 		// The log no longer has any of its records, so they may be of another history. Or it has no
