@@ -39,26 +39,24 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 	}
 	lists, codes := make([][]txn.Listing, len(partitions)), make([]wire.Code, len(partitions))
 	finish := func() {
-		for i, list := range lists {
-			if codes[i] != wire.None && codes[i] != wire.NotCoordinator { // another broker lists those
-				resp.ErrorCode = codes[i]
+		total := 0
+		for i, code := range codes {
+			if code != wire.None && code != wire.NotCoordinator { // another broker lists those
+				resp.ErrorCode = code
 			}
-			for _, l := range list {
-				if !c.allowedSilently(meta.OpDescribe, meta.ACLTransactionalID, l.TransactionalID) {
-					continue
+			total += len(lists[i])
+		}
+		if resp.ErrorCode == wire.None {
+			resp.TransactionStates = slices.Grow(resp.TransactionStates, total)
+			mergeListings(lists, func(l *txn.Listing) {
+				if c.allowedSilently(meta.OpDescribe, meta.ACLTransactionalID, l.TransactionalID) {
+					s := resp.AddState()
+					s.TransactionalID = l.TransactionalID
+					s.ProducerID = l.ProducerID
+					s.TransactionState = l.State.String()
 				}
-				s := resp.AddState()
-				s.TransactionalID = l.TransactionalID
-				s.ProducerID = l.ProducerID
-				s.TransactionState = l.State.String()
-			}
+			})
 		}
-		if resp.ErrorCode != wire.None {
-			resp.TransactionStates = nil
-		}
-		slices.SortFunc(resp.TransactionStates, func(a, b wire.ListTransactionsResponseState) int {
-			return strings.Compare(a.TransactionalID, b.TransactionalID)
-		})
 		c.respond(func(dst []byte) []byte { return resp.Append(c.header.Version, dst) })
 	}
 	var left atomic.Int32
@@ -79,4 +77,23 @@ func (n *Node) listTransactions(c *call, req *wire.ListTransactionsRequest) {
 		}))
 	}
 	one()
+}
+
+// mergeListings visits the sorted lists of the shards in the order of all ids, and changes lists.
+// Unlike in a sort, the comparisons for each id depend only on the number of shards.
+func mergeListings(lists [][]txn.Listing, visit func(*txn.Listing)) {
+	byFirst := func(a, b []txn.Listing) int { return strings.Compare(a[0].TransactionalID, b[0].TransactionalID) }
+	lists = slices.DeleteFunc(lists, func(list []txn.Listing) bool { return len(list) == 0 })
+	slices.SortFunc(lists, byFirst)
+	for len(lists) > 0 {
+		visit(&lists[0][0])
+		rest := lists[0][1:]
+		if len(rest) == 0 {
+			lists = lists[1:]
+			continue
+		}
+		at, _ := slices.BinarySearchFunc(lists[1:], rest, byFirst)
+		copy(lists, lists[1:at+1])
+		lists[at] = rest
+	}
 }

@@ -15,9 +15,11 @@ type Set struct {
 	chunks [][]string // no chunk is empty; keys ascend within and across chunks
 }
 
-// find returns the chunk that holds the key or would hold it, and the position in that chunk. The
-// set must not be empty.
+// find returns the chunk that holds the key or would hold it, and the position in that chunk.
 func (s *Set) find(key string) (chunk, at int, found bool) {
+	if len(s.chunks) == 0 {
+		return 0, 0, false
+	}
 	chunk = max(0, sort.Search(len(s.chunks), func(i int) bool { return s.chunks[i][0] > key })-1)
 	at, found = slices.BinarySearch(s.chunks[chunk], key)
 	return chunk, at, found
@@ -42,9 +44,6 @@ func (s *Set) Add(key string) {
 
 // Delete removes a key if the set has it.
 func (s *Set) Delete(key string) {
-	if len(s.chunks) == 0 {
-		return
-	}
 	switch chunk, at, found := s.find(key); {
 	case !found:
 	case len(s.chunks[chunk]) == 1:
@@ -58,31 +57,26 @@ func (s *Set) Delete(key string) {
 // returns have used up the budget. It visits at least one key if there is one. visit may change the
 // set. The result is the from of the next step, or "" after the last key.
 func (s *Set) Walk(from string, budget int, visit func(key string) (cost int)) (next string) {
-	key, ok := s.seek(from, true)
-	for ok {
+	chunk, at, _ := s.find(from)
+	for first := true; ; first = false {
+		if chunk < len(s.chunks) && at == len(s.chunks[chunk]) {
+			chunk, at = chunk+1, 0
+		}
+		if chunk == len(s.chunks) {
+			return ""
+		}
+		key := s.chunks[chunk][at]
+		if budget <= 0 && !first {
+			return key
+		}
 		budget -= visit(key)
-		key, ok = s.seek(key, false)
-		if budget <= 0 {
-			break
+		// A search is needed only if visit has moved or deleted the key.
+		found := chunk < len(s.chunks) && at < len(s.chunks[chunk]) && s.chunks[chunk][at] == key
+		if !found {
+			chunk, at, found = s.find(key)
+		}
+		if found {
+			at++
 		}
 	}
-	return key
-}
-
-// seek returns the first key after from, or from itself if inclusive is set and the set has it.
-func (s *Set) seek(from string, inclusive bool) (key string, ok bool) {
-	if len(s.chunks) == 0 {
-		return "", false
-	}
-	chunk, at, found := s.find(from)
-	if found && !inclusive {
-		at++
-	}
-	switch {
-	case at < len(s.chunks[chunk]):
-		return s.chunks[chunk][at], true
-	case chunk+1 < len(s.chunks):
-		return s.chunks[chunk+1][0], true
-	}
-	return "", false
 }

@@ -46,3 +46,24 @@ func TestAWalkInStepsVisitsEachKeyOnceWhileKeysAreDeleted(t *testing.T) {
 		}
 	}
 }
+
+func TestAWalkVisitsOnlyTheAddedKeysThatAreAhead(t *testing.T) {
+	var s Set
+	var got, want []string
+	for i := 1000; i < 2000; i++ {
+		key := strconv.Itoa(i)
+		s.Add(key)
+		want = append(want, key, key+"+")
+	}
+	s.Walk("", len(want)+1, func(key string) int {
+		got = append(got, key)
+		s.Add(key[:4] + "+")
+		if len(got)%3 == 0 {
+			s.Add("0" + key)
+		}
+		return 1
+	})
+	if !slices.Equal(got, want) {
+		t.Errorf("visited %q", got)
+	}
+}
