@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"io"
 	"os"
 	"slices"
@@ -29,9 +30,10 @@ func table(rows [][]string, width int) string {
 	var columns []int
 	lines := make([][]string, len(rows))
 	for i, row := range rows {
+		lines[i] = make([]string, len(row))
 		for j, cell := range row {
 			cell = Printable(cell)
-			lines[i] = append(lines[i], cell)
+			lines[i][j] = cell
 			if j == len(columns) {
 				columns = append(columns, 0)
 			}
@@ -50,16 +52,16 @@ func table(rows [][]string, width int) string {
 		columns[widest]--
 	}
 	var b strings.Builder
+	var line []byte
 	for _, row := range lines {
 		for more := true; more; {
-			more = false
-			var line strings.Builder
+			more, line = false, line[:0]
 			for j, cell := range row {
 				head, rest := splitCell(cell, columns[j])
 				row[j], more = rest, more || rest != ""
-				line.WriteString(head + strings.Repeat(" ", columns[j]-utf8.RuneCountInString(head)+gap))
+				line = append(append(line, head...), strings.Repeat(" ", columns[j]-utf8.RuneCountInString(head)+gap)...)
 			}
-			b.WriteString(strings.TrimRight(line.String(), " ") + "\n")
+			b.Write(append(bytes.TrimRight(line, " "), '\n'))
 		}
 	}
 	return b.String()
@@ -67,10 +69,10 @@ func table(rows [][]string, width int) string {
 
 // splitCell splits a text that is longer than width, if possible after a blank or a separator.
 func splitCell(cell string, width int) (head, rest string) {
-	runes := []rune(cell)
-	if len(runes) <= width {
+	if utf8.RuneCountInString(cell) <= width {
 		return cell, ""
 	}
+	runes := []rune(cell)
 	for at := width; at > width/2; at-- {
 		if runes[at] == ' ' || strings.ContainsRune(" ,;:/.-_=", runes[at-1]) {
 			return strings.TrimRight(string(runes[:at]), " "), strings.TrimLeft(string(runes[at:]), " ")

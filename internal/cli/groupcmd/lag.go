@@ -182,7 +182,7 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
 	}
 	noTimes(q.timer.Add(ctx, groups))
-	d = lagDocument{Schema: "millrace.group.lag/v1", Groups: []lagRow{}}
+	d = lagDocument{Schema: "millrace.group.lag/v1", Groups: make([]lagRow, 0, len(groups))}
 	for _, g := range groups {
 		row := lagRow{Name: g.Name, State: g.State, Members: len(g.Members), Progress: g.Progress, Partitions: g.Partitions, Error: g.Error}
 		row.Lag, row.MaxLag = groupinfo.SumLag(g.Partitions)

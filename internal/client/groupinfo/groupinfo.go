@@ -154,7 +154,7 @@ func (d *Description) fail(err error) {
 	}
 }
 
-// Describe returns the named groups, or all groups, without their partitions.
+// Describe returns the named groups, or all groups as DescribeActive does, without their partitions.
 // missing is the error of brokers that did not return their groups. An error about one group is in
 // its description, unless it is the only group.
 func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups []Description, missing, err error) {
@@ -164,6 +164,7 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 	}
 	if len(names) == 0 {
 		NoteOffline(ctx, cl)
+		groups = DescribeActive(ctx, cl, listed)
 	} else {
 		found, unknown, err := Find(ctx, cl, listed, missing, names, false)
 		if err != nil {
@@ -172,9 +173,8 @@ func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups 
 		if len(unknown) > 0 {
 			return nil, nil, NoSuchGroup(unknown[0], listed)
 		}
-		listed = found
+		groups = DescribeListed(ctx, cl, found)
 	}
-	groups = DescribeListed(ctx, cl, listed)
 	if len(groups) == 1 && groups[0].Err != nil {
 		return nil, nil, fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
 	}
@@ -227,6 +227,22 @@ func DescribeListed(ctx context.Context, cl *client.Cluster, listed []Summary) (
 		}
 		d.Type, d.Partitions = g.Type, []PartitionLag{}
 		groups = append(groups, d)
+	}
+	return groups
+}
+
+// DescribeActive is DescribeListed without requests about empty groups, which would only confirm that
+// they have no members. Those groups lack their assignor, epochs and subtopologies.
+func DescribeActive(ctx context.Context, cl *client.Cluster, listed []Summary) []Description {
+	isEmpty := func(g Summary) bool { return g.State == "Empty" }
+	active := DescribeListed(ctx, cl, slices.DeleteFunc(slices.Clone(listed), isEmpty))
+	groups := make([]Description, len(listed))
+	for i, g := range listed {
+		if isEmpty(g) {
+			groups[i] = Description{Summary: g, Members: []Member{}, Partitions: []PartitionLag{}}
+		} else {
+			groups[i], active = active[0], active[1:]
+		}
 	}
 	return groups
 }

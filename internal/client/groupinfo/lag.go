@@ -55,8 +55,11 @@ func AddLags(ctx context.Context, cl *client.Cluster, groups []Description) erro
 	if len(groups) == 1 && groups[0].Err != nil {
 		return fmt.Errorf("group %q: %w", groups[0].Name, groups[0].Err)
 	}
-	topics := fetched.CommittedPartitions()
+	topics := kadm.TopicsSet{}
 	for _, g := range groups {
+		for topic := range fetched[g.Name].Fetched {
+			topics.Add(topic)
+		}
 		for _, m := range g.Members {
 			for _, t := range m.Assignment {
 				topics.Add(t.Topic)
@@ -83,7 +86,7 @@ func AddLags(ctx context.Context, cl *client.Cluster, groups []Description) erro
 // fetchPositions returns the offsets at which groups continue. For share groups it also returns the
 // lags, because only the broker knows which records behind the start offset are done.
 func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Description) (kadm.FetchOffsetsResponses, map[string]client.Partitions[int64]) {
-	positions, shareLags := kadm.FetchOffsetsResponses{}, map[string]client.Partitions[int64]{}
+	positions, shareLags := make(kadm.FetchOffsetsResponses, len(groups)), map[string]client.Partitions[int64]{}
 	var names, shared []string
 	for _, g := range groups {
 		if g.Type == Share {

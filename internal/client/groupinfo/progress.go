@@ -59,7 +59,7 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 	// for a silent node, so all of them share one limit of time.
 	ctx, cancel := context.WithTimeout(ctx, TimeFor(t.cl, len(groups)))
 	defer cancel()
-	reported := map[string][]observe.GroupTopic{}
+	reported := make(map[string][]observe.GroupTopic, len(groups))
 	err := t.cl.InBatches(ctx, append(withMembers, others...), client.NamesPerRequest, func(batch []string) error {
 		report, err := t.observer.Ask(ctx, observe.Query{Groups: true, Ages: true, GroupNames: batch})
 		if err == nil {

@@ -107,29 +107,21 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 func ListSome(
 	ctx context.Context, cl *client.Cluster, wanted func(state string) bool, take func(id string, open bool) bool,
 ) (all []Transaction, missing, err error) {
-	all = []Transaction{}
-	listed, missing := client.RetryUntilReady(ctx, cl, func() (kadm.ListedTransactions, error) { return cl.ListTransactions(ctx, nil, nil) })
+	listed, missing := client.RetryUntilReady(ctx, cl, func() ([]listing, error) { return listIDs(ctx, cl) })
 	if missing != nil && !client.IsPartial(missing) {
 		return nil, nil, missing
 	}
-	var ids []string
-	for _, t := range listed.Sorted() {
-		if wanted(t.State) && take(t.TxnID, isOpen(t.State)) {
-			ids = append(ids, t.TxnID)
-		}
-	}
-	described, err := Describe(ctx, cl, ids)
-	if err != nil {
+	listed = slices.DeleteFunc(listed, func(l listing) bool { return !wanted(l.state) || !take(l.id, isOpen(l.state)) })
+	if all, err = describeListed(ctx, cl, listed); err != nil {
 		return nil, nil, err
 	}
-	for _, t := range described {
-		// An id may have expired since the first request, or have changed its state.
-		if t.Err == nil && wanted(t.State) {
-			all = append(all, t)
-		} else if missing == nil && t.Err != nil && !errors.Is(t.Err, kerr.TransactionalIDNotFound) {
+	// An id may have expired since the first request, or have changed its state.
+	all = slices.DeleteFunc(all, func(t Transaction) bool {
+		if missing == nil && t.Err != nil && !errors.Is(t.Err, kerr.TransactionalIDNotFound) {
 			missing = partial(fmt.Errorf("transaction %q: %w", t.ID, t.Err))
 		}
-	}
+		return t.Err != nil || !wanted(t.State)
+	})
 	// No broker lists the transactions of a partition without a leader.
 	coordinators, _ := cl.Partitions(ctx, meta.TransactionsTopic) // the user need not see this topic
 	if at := slices.IndexFunc(coordinators, func(p client.PartitionState) bool { return p.Offline() }); at >= 0 && missing == nil {
@@ -174,23 +166,26 @@ func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transact
 	var all []Transaction
 	for _, id := range ids {
 		d, ok := response[id]
-		t := Transaction{ID: id, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch,
-			Partitions: client.PartitionsByTopic(d.Topics), Err: d.Err}
 		if !ok {
-			t.Err = cmp.Or(err, errors.New("the response of the broker does not contain it"))
+			d.TxnID, d.Err = id, cmp.Or(err, errors.New("the response of the broker does not contain it"))
 		}
-		if t.Err != nil {
-			t.Error = client.Classify(t.Err).Message
-			all = append(all, t)
-			continue
-		}
-		t.Coordinator, t.TimeoutMs = &d.Coordinator, &d.TimeoutMillis
-		if isOpen(t.State) && d.StartTimestamp >= 0 {
-			t.since(now, d.StartTimestamp)
-		}
-		all = append(all, t)
+		all = append(all, newTransaction(now, d))
 	}
 	return all, nil
+}
+
+func newTransaction(now time.Time, d kadm.DescribedTransaction) Transaction {
+	t := Transaction{ID: d.TxnID, State: d.State, ProducerID: d.ProducerID, ProducerEpoch: d.ProducerEpoch,
+		Partitions: client.PartitionsByTopic(d.Topics), Err: d.Err}
+	if t.Err != nil {
+		t.Error = client.Classify(t.Err).Message
+		return t
+	}
+	t.Coordinator, t.TimeoutMs = new(d.Coordinator), new(d.TimeoutMillis)
+	if isOpen(t.State) && d.StartTimestamp >= 0 {
+		t.since(now, d.StartTimestamp)
+	}
+	return t
 }
 
 // since sets the time in ms since 1970 at which the transaction began or was last seen.

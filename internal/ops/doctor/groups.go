@@ -27,16 +27,7 @@ func idleGroups(ctx context.Context, cl *client.Cluster, before map[string]int64
 	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout+groupinfo.TimeFor(cl, len(listed))))
 	defer cancel()
 	groupinfo.NoteOffline(ctx, cl)
-	var groups []groupinfo.Description
-	var others []groupinfo.Summary
-	for _, g := range listed {
-		if g.State == "Empty" { // a description would only confirm that it has no members
-			groups = append(groups, groupinfo.Description{Summary: g})
-		} else {
-			others = append(others, g)
-		}
-	}
-	groups = append(groups, groupinfo.DescribeListed(ctx, cl, others)...)
+	groups := groupinfo.DescribeActive(ctx, cl, listed)
 	if err := groupinfo.AddLags(ctx, cl, groups); err != nil {
 		return nil, nil, err
 	}
