@@ -30,14 +30,6 @@ import (
 // The old node has ten times the content of the young one, and may need ten times the CPU time.
 const growth = 10
 
-// perItem has the views that handle each group or id, and whose fixed costs are therefore negligible.
-// Ten times the items no longer fit the processor's caches, take longer to sort, and make each garbage
-// collection longer. So these views may need twice the time for each item. A quadratic one needs ten
-// times as much.
-var perItem = []string{"doctor", "group list", "group lag", "txn list", "group describe " + oldGroup,
-	"console-groups", "console-groups?sort=lag", "console-transactions",
-	"console-group?group=" + oldGroup, "console-reset?to=start&group=" + oldGroup}
-
 // noiseFloor is the CPU time below which a view passes in any case, because ticks and garbage
 // collections of the node take as much.
 const noiseFloor = 20 * time.Millisecond
@@ -73,12 +65,14 @@ func TestAuditOfAnOldNode(t *testing.T) {
 				young = startAged(t, max(old.segments/growth, 2), old.groups/growth, old.ids/growth)
 			}
 			less, more := young.cost(sub, view), old.cost(sub, view)
-			table = append(table, fmt.Sprintf("%-42s %9.1f %9.1f %7.1f", name, 1000*less.Seconds(), 1000*more.Seconds(), more.Seconds()/less.Seconds()))
-			allowed := growth * less
-			if slices.Contains(perItem, name) {
-				allowed *= 2
+			misses := func() bool { return *large && more > max(growth*less, noiseFloor) }
+			// A view that handles each group or id has few fixed costs, so it comes close to the limit, and
+			// other load on the machine can decide. Further rounds bring both figures closer to the true cost.
+			for i := 0; i < 3 && misses(); i++ {
+				less, more = min(less, young.cost(sub, view)), min(more, old.cost(sub, view))
 			}
-			if *large && more > max(allowed, noiseFloor) {
+			table = append(table, fmt.Sprintf("%-42s %9.1f %9.1f %7.1f", name, 1000*less.Seconds(), 1000*more.Seconds(), more.Seconds()/less.Seconds()))
+			if misses() {
 				sub.Errorf("it takes %v of CPU time, and %v at a tenth of the size", more, less)
 			}
 		})
