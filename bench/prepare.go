@@ -230,15 +230,16 @@ func prepareBatch(s Spec, shared *workload, builder *record.Builder, run uint64,
 }
 
 // indexOf returns the index of the batch that has a record of a producer in a partition, or -1 if
-// no key belongs to that partition. The producers and partitions that share a list take turns with
-// its batches.
+// no key belongs to that partition. The producers take turns with the batches of a list, as they do
+// with the due times, so the lines of a file are sent in their order.
 func (p *prepared) indexOf(producer, partition int32, number int64) int {
-	list, turn := p.lists[0], number/p.records*p.producers+int64(producer)
+	list, earlier := p.lists[0], number/p.records // the producer's earlier batches from the list
 	if p.order != nil {
 		list = p.lists[partition]
-	} else {
-		turn = turn*p.partitions + int64(partition)
+	} else { // a producer visits the partitions in turn, from the one with its own number on
+		earlier = earlier*p.partitions + (int64(partition)+p.partitions-int64(producer)%p.partitions)%p.partitions
 	}
+	turn := earlier*p.producers + int64(producer)
 	if list[0] == list[1] {
 		return -1
 	}

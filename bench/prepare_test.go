@@ -183,7 +183,7 @@ func TestPreparedBatchesHaveEveryLine(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("line %04d", i))
 	}
 	file := testfile.Temp(t, "lines", strings.Join(lines, "\n"))
-	r, logs := sendPrepared(t, Spec{Codec: "snappy", PayloadFile: file, Producers: 2, BatchRecords: 10, Rate: 100_000, Duration: 10 * time.Millisecond}, 5)
+	r, logs := sendPrepared(t, Spec{Codec: "snappy", PayloadFile: file, Producers: 3, BatchRecords: 10, Rate: 100_000, Duration: 10 * time.Millisecond}, 7)
 	var got []string
 	for _, log := range logs {
 		for _, b := range log {
