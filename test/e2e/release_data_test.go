@@ -92,20 +92,20 @@ func openDataOf(t *testing.T, release string) {
 			b.Command[0] = old
 			b.Set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 			b.StartAndAwait()
-			if release >= "0.7.0" {
+			if isAtLeast(release, "0.7.0") {
 				loseFirstRecord(t, b, dir)
 			}
 			want := fillEverything(t, b, dir)
 			settings, newGroups := securitySettings(t, b), ""
-			if release >= "0.3.0" {
+			if isAtLeast(release, "0.3.0") {
 				fillNewGroups(t, b)
 				newGroups = newGroupOffsets(t, b)
 			}
-			if release >= "0.4.0" {
+			if isAtLeast(release, "0.4.0") {
 				commands(t, "-b", b.Kafka).Must(0, "config set client-metrics/all metrics=* interval.ms=12345")
 			}
 			var source *broker
-			if release >= "0.6.0" {
+			if isAtLeast(release, "0.6.0") {
 				source = newBroker(t, "--port", "0", "--data-dir", t.TempDir())
 				source.StartAndAwait()
 				create(t, source, "linked", 1, nil)
@@ -134,18 +134,18 @@ func openDataOf(t *testing.T, release string) {
 			if got := securitySettings(t, b); got != settings {
 				t.Errorf("users, ACLs and quotas:\n%s\nwant\n%s", got, settings)
 			}
-			if release >= "0.3.0" {
+			if isAtLeast(release, "0.3.0") {
 				if got := newGroupOffsets(t, b); got != newGroups {
 					t.Errorf("the new groups are at %s, want %s", got, newGroups)
 				}
 			}
-			if release >= "0.4.0" {
+			if isAtLeast(release, "0.4.0") {
 				commands(t, "-b", b.Kafka).Must(0, "config get client-metrics/all", "12345")
 			}
 			if source != nil {
 				produceAndAwaitCopy(t, source, b, "after the upgrade")
 			}
-			if release >= "0.7.0" {
+			if isAtLeast(release, "0.7.0") {
 				commands(t, dir).Expect(0, "log stat", "lossy-0: accepted loss: 0")
 				wantOutput(t, commands(t, "-b", b.Kafka), "kept\n", "consume", "lossy", "-e")
 			}

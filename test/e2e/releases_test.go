@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"flag"
 	"os/exec"
 	"path/filepath"
@@ -20,4 +21,9 @@ func releaseBinary(t *testing.T, number string) string {
 		}
 	}
 	return binary.Release(t, number)
+}
+
+// isAtLeast compares the numbers of two releases. As texts, 0.10.0 would come before 0.2.0.
+func isAtLeast(release, other string) bool {
+	return cmp.Or(cmp.Compare(len(release), len(other)), cmp.Compare(release, other)) >= 0
 }

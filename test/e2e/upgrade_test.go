@@ -51,17 +51,17 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	for _, b := range c.Nodes {
 		b.Command[0] = old
 	}
-	if release >= "0.4.0" {
+	if isAtLeast(release, "0.4.0") {
 		c.Set("millrace.schemas.listener=127.0.0.1:0")
 	}
-	if release >= "0.5.0" { // earlier releases keep the cluster below the level of demotions
+	if isAtLeast(release, "0.5.0") { // earlier releases keep the cluster below the level of demotions
 		c.Set(brokertest.NoDemotion)
 	}
 	c.Start(0, 1, 2)
 	client := c.Client()
 	admin := kadm.NewClient(client)
 	oldReplicas, oldLeast := 1, "1"
-	if release >= "0.3.0" {
+	if isAtLeast(release, "0.3.0") {
 		oldReplicas, oldLeast = 3, "2"
 	}
 	two := "2"
@@ -90,7 +90,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	c.Set("leader.imbalance.check.interval.seconds=1")
 	// The leaders and the coordinators of a share group run different releases.
 	work := func(stage string) {}
-	if release >= "0.3.0" {
+	if isAtLeast(release, "0.3.0") {
 		createTopic(t, admin, 6, 3, nil, "jobs")
 		work = func(stage string) { c.AwaitInSync(admin, "jobs"); c.workOff("jobs", stage) }
 	}
@@ -119,7 +119,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	})
 	hasPreferredLeader := func(p kadm.PartitionDetail) bool { return p.Leader == p.Replicas[0] }
 	c.AwaitPartitions(admin, "t", "its preferred leaders", hasPreferredLeader)
-	if release >= "0.3.0" { // a new leader delivers the acquired records of a share group again
+	if isAtLeast(release, "0.3.0") { // a new leader delivers the acquired records of a share group again
 		c.AwaitPartitions(admin, "jobs", "its preferred leaders", hasPreferredLeader)
 	}
 
@@ -131,7 +131,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 	if release == "0.7.0" {
 		c.mustRefuseLateReplicas()
 	}
-	if release < "0.4.0" {
+	if !isAtLeast(release, "0.4.0") {
 		registryOf(c.Nodes[0]).Want(schemas.NoLeader, "POST /subjects/s/versions", brokertest.AvroBody("R"), "Upgrade the other nodes")
 	} else {
 		for _, b := range c.Nodes {
@@ -186,7 +186,7 @@ func upgradeNodeByNode(t *testing.T, release string) {
 		c.Nodes[stays].Stop()
 		six.checkRecords(stays, false)
 	}
-	if release >= "0.4.0" {
+	if isAtLeast(release, "0.4.0") {
 		restart(stays, old) // the old release can read all that the new one has written
 	}
 	if release == "0.7.0" {
