@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/node/reporter"
 	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -97,12 +98,18 @@ func TestTheViewAndTheReportShowTheLatencyAndTheOverloadOfADisk(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	disk := n.disks.Data[0].Disk()
+	for range 1000 {
+		disk.Committed(1, 1, true)
+	}
 	iosched.ForceBypass(disk, true)
-	disk.Committed(1, 1000, true)
-	if d := n.View().Node().Directories[0]; d.WriteLatency == 0 || d.Overloaded < time.Second {
+	wait.For(t, "the first tick of the disk's clock", func() bool {
+		disk.Committed(1, int64(time.Second), true)
+		return iosched.OverloadOf(disk).Total > 0
+	})
+	if d := n.View().Node().Directories[0]; d.WriteLatency == 0 || d.Overloaded == 0 {
 		t.Errorf("the view has a latency of %v, and an overload of %v", d.WriteLatency, d.Overloaded)
 	}
-	if d := reporter.NewLoad(&metric.Counts{}, n.disks.All).Disks[0]; d.WriteLatency == 0 || d.Overloaded < time.Second {
+	if d := reporter.NewLoad(&metric.Counts{}, n.disks.All).Disks[0]; d.WriteLatency == 0 || d.Overloaded == 0 {
 		t.Errorf("the report has %+v", d)
 	}
 }

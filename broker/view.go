@@ -129,7 +129,7 @@ type DirectoryStats struct {
 	Bandwidth float64
 	// WriteLatency is the typical duration of a small write without a queue; 0: unknown.
 	WriteLatency time.Duration
-	// Overloaded counts the seconds in the bypass mode, or with producers held back.
+	// Overloaded is the time in the bypass mode, with a long queue, or with producers held back.
 	Overloaded time.Duration
 	// Lateness covers the partitions with millrace.fsync.replicas=all-but-one.
 	Lateness replica.Lateness
@@ -201,7 +201,7 @@ func (v View) Node() NodeStats {
 		d.Limited = disk.Limited
 		d.Bypassing = disk.BusyFrom > 0
 		d.Bandwidth = iosched.BandwidthOf(dir.Disk())
-		d.WriteLatency = time.Duration(disk.Latency)
+		d.WriteLatency = iosched.TypicalLatencyOf(dir.Disk())
 		d.Overloaded = iosched.OverloadOf(dir.Disk()).Total
 		if late := lateness[dir]; late != nil {
 			d.Lateness = *late

@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.directory }} of {{ $labels.instance }} is overloaded for {{ $value | humanizePercentage }} of the time."
-          description: Producers need over half of its bandwidth and wait longer. Give the volume more bandwidth or IOPS, or add a log directory on a second one.
+          description: Producers need more than it can take, and wait longer. Give the volume more bandwidth or IOPS, or add a log directory on a second one.
 
       - alert: MillraceCertificateExpiring
         expr: min by (job, instance) (millrace_tls_certificate_expiry_seconds) < 14 * 86400

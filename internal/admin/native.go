@@ -66,9 +66,9 @@ func native(out *sink, n *broker.NodeStats, all *broker.PartitionStats) {
 			"bypass the journal; else 0. The latency is higher than below half of the bandwidth.", truth(d.Bypassing), "directory", d.Path)
 		out.gauge("millrace_disk_bandwidth_bytes_per_second", "Bandwidth of the disk, as learned when producers last saturated it; "+
 			"0 before that. A load above about half of it starts the bypass mode at once.", d.Bandwidth, "directory", d.Path)
-		out.gauge("millrace_disk_write_latency_seconds", "Typical duration of a small write without a queue; 0 before the first commit.",
+		out.gauge("millrace_disk_write_latency_seconds", "Typical duration of a small write without a queue; 0 before five such writes.",
 			d.WriteLatency.Seconds(), "directory", d.Path)
-		out.counter("millrace_disk_overloaded_seconds_total", "Seconds in which the disk was in the bypass mode, or its full journal held producers back.",
+		out.counter("millrace_disk_overloaded_seconds_total", "Seconds in which the disk was in the bypass mode, had a queue of 50 ms, or held producers back.",
 			d.Overloaded.Seconds(), "directory", d.Path)
 		out.gauge("millrace_disk_late_seconds", "Age of the oldest record that the disk has not flushed, in partitions that use "+
 			"millrace.fsync.replicas=all-but-one. Beyond one second producers wait.", d.Lateness.Now.Seconds(), "directory", d.Path)

@@ -111,7 +111,7 @@ func addOverloadedDisks(r *Result, nodes []observe.Node) {
 				r.add(Finding{
 					Severity: Weak,
 					Text: fmt.Sprintf("%s of broker %d was overloaded for %s of the last 10 minutes, which raises the produce latency: "+
-						"it was in the bypass mode, or held producers back", d.Directory, n.ID, text.Duration(d.Overloaded)),
+						"it was in the bypass mode, had a long queue, or held producers back", d.Directory, n.ID, text.Duration(d.Overloaded)),
 					Remedy:       observe.SaturatedRemedy,
 					Headline:     fmt.Sprintf("broker %d has an overloaded disk", n.ID),
 					remedyInNote: true,

@@ -27,7 +27,7 @@ type DiskCounts struct {
 	Syncs   uint64 `json:"syncs"`
 	Syncing bool   `json:"syncing,omitempty"`
 	// WriteLatency is the typical duration of a small write without a queue. Overloaded is the part of
-	// the last ten minutes in which the disk was in the bypass mode, or has held producers back.
+	// the last ten minutes in which the disk was in the bypass mode, throttled, or holding producers back.
 	// Releases up to 0.10.0 leave both out.
 	WriteLatency time.Duration `json:"write_latency_ns,omitempty"`
 	Overloaded   time.Duration `json:"overloaded_ns,omitempty"`

@@ -23,7 +23,7 @@ func NewLoad(flushes *metric.Counts, dirs engine.Dirs) *observe.Load {
 	for _, dir := range dirs {
 		d := observe.DiskCounts{Directory: dir.Path(), Busy: time.Duration(dir.Disk().BusyNs())}
 		d.Syncs, d.Syncing = dir.Syncs()
-		d.WriteLatency = time.Duration(iosched.StateOf(dir.Disk()).Latency)
+		d.WriteLatency = iosched.TypicalLatencyOf(dir.Disk())
 		d.Overloaded = iosched.OverloadOf(dir.Disk()).Lately
 		work, _ := dir.Disk().Stats()
 		for _, class := range work {

@@ -61,7 +61,7 @@ func TestTheRulesSuitAFamilyOfDisks(t *testing.T) {
 			}
 			report := t.Errorf
 			reason := exception(p, l, share, best)
-			if reason != "" {
+			if reason != "" && got.p99 <= 3*max(never.p99, always.p99) { // no exception covers more
 				report = t.Logf
 			}
 			report("%v, %+v: %v; never: %v; always: %v; exception: %q", p, l, got, never, always, reason)

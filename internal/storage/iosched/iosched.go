@@ -260,6 +260,7 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	if d.delayed {
 		d.window = max(d.window/2, 1)
 	}
+	lastCommit := d.observed.committedAt
 	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request && StateOf(d).BusyFrom == 0 // fsyncs have no permits
 	d.observed.noteCommit(bytes, took, journaled, alone, now)
 	d.leastWindow = min(bytes/Request/4, maxWindow) // beside direct commits, the other work gets a share
@@ -268,8 +269,8 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	}
 	d.countLocked(Commit, bytes, now-took, now)
 	d.observed.bypass.noteCommit(&d.observed.estimate, StateOf(d), bytes, took, journaled, now)
-	if StateOf(d).BusyFrom > 0 {
-		d.overloads.note(now)
+	if StateOf(d).BusyFrom > 0 || (journaled && d.observed.usual > d.observed.latency+throttledQueue) {
+		d.overloads.note(min(now-took, max(lastCommit, now-int64(overloadTick))), now)
 	}
 }
 

@@ -113,7 +113,7 @@ func (j *Journal[L, E]) AwaitRoom(retry func()) bool {
 		return false
 	}
 	j.waits.Add(1)
-	iosched.NoteBackpressure(j.o.Disk)
+	iosched.NoteBackpressure(j.o.Disk, true)
 	j.stalled = append(j.stalled, retry)
 	if len(j.free) > 0 {
 		j.resume()
@@ -141,6 +141,7 @@ func (j *Journal[L, E]) resume() {
 	stalled := j.stalled
 	j.stalled = nil
 	if len(stalled) > 0 {
+		iosched.NoteBackpressure(j.o.Disk, false)
 		j.o.Background(func() {
 			for _, retry := range stalled {
 				retry()

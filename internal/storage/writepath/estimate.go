@@ -84,13 +84,16 @@ func (e *Estimate) suitsRounds(d Disk) bool {
 	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || (e.round.wait > 0 && e.round.wait < shortQueue/2))
 }
 
-// Latency returns the typical duration in ns of a small write without a queue, or 0.
-func (e *Estimate) Latency() int64 {
+// Median returns the typical duration in ns of a small write without a queue, or 0.
+func (e *Estimate) Median() int64 {
 	if e.median == 0 && e.filled >= leastWindow {
 		return e.windowMedian()
 	}
-	return cmp.Or(e.median, e.fastestWrite, e.fastestFsync) // an fsync may have had nothing to write
+	return e.median
 }
+
+// Latency returns Median, or else a lower bound. An fsync comes last, as it may have written nothing.
+func (e *Estimate) Latency() int64 { return cmp.Or(e.Median(), e.fastestWrite, e.fastestFsync) }
 
 // NoteCommit counts a commit that has taken so many ns. alone means that it was one request with no
 // other work beside it. Only such writes are typical, or a long overload would count as the latency.
