@@ -221,6 +221,10 @@ func (t *Thread) run() {
 	for timeout := 0; ; { // pokes from before the last close may be left, and later ones then do not signal
 		n, _ := unix.EpollWait(t.epoll, events[:], timeout) // the only error is EINTR
 		woken := t.now()
+		if n == 0 && timeout > 0 { // not a round, so that the watchdog still sees that events are rare
+			timeout = yielder.Yield(woken)
+			continue
+		}
 		t.rounds.Add(1)
 		t.mu.Lock()
 		t.awake = true
@@ -239,7 +243,8 @@ func (t *Thread) run() {
 		t.mu.Lock()
 		t.runLaterLocked(true)
 		t.awake = false
-		if load.add(woken, t.now(), cpuTime) && !t.o.AnyLoad {
+		ended := t.now()
+		if load.add(woken, ended, cpuTime) && !t.o.AnyLoad {
 			t.closeLocked()
 		}
 		if !t.open && (t.writes == nil || !t.writes.Running()) {
@@ -247,12 +252,12 @@ func (t *Thread) run() {
 			t.mu.Unlock()
 			return
 		}
-		timeout = -1
-		if len(t.poked) > 0 {
+		poked := len(t.poked) > 0
+		t.mu.Unlock()
+		timeout = yielder.Yield(ended)
+		if poked {
 			timeout = 0
 		}
-		t.mu.Unlock()
-		yielder.Yield(woken)
 	}
 }
 
