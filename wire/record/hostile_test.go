@@ -189,6 +189,18 @@ func TestLZ4BlockWhoseLastTokenHasAMatch(t *testing.T) {
 	}
 }
 
+// JSON shrinks to about a third, so a gzip batch below cheapRaw must not need a worker for its size.
+func TestAGzipBatchOfJSONIsCheckedQuickly(t *testing.T) {
+	b := eventBatches(t, Gzip, 120)[0]
+	raw, err := b.RawSize(Limits{})
+	if err != nil || raw > cheapRaw || len(b.Records()) <= 16<<10 {
+		t.Fatalf("the batch has %d bytes, and %d without compression: %v", len(b), raw, err)
+	}
+	if err := b.Check(&CheckOptions{Quick: true}); err != nil {
+		t.Error(err)
+	}
+}
+
 // Cheap uses the real content of the batch, in both forms of snappy.
 func TestCheap(t *testing.T) {
 	fits, over := records(1000), records(2000) // 45 KiB, 90 KiB

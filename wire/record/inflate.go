@@ -159,9 +159,10 @@ func (d *inflater) nextGzip() []byte {
 	return d.read(d.gzip)
 }
 
-// smallGzip is the largest gzip stream that an event loop decompresses, in bytes. That is the batch size
-// of most producers.
-const smallGzip = 16 << 10
+// smallGzip is the largest gzip stream that an event loop decompresses, in bytes. It has room
+// for cheapRaw bytes of JSON, which shrinks to a third. The output alone does not limit the time,
+// because a block without any output still has its Huffman tables.
+const smallGzip = 24 << 10
 
 // gzipLooksSmall reports whether a gzip stream is worth a try on an event loop. Its last four bytes
 // claim the size of the output, but only the decompression proves that.
