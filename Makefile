@@ -94,7 +94,7 @@ STAGEBENCH = $(GO) run ./bench/internal/stagebench -millrace $(BIN) -commit '$(C
 
 # The steps are kept by commit, so a second call continues an interrupted run. Writing the pages makes the tree dirty, so the stages
 # come last, and a later call for the same steps needs COMMIT=. They also run after a failed step, if the pages are of this commit.
-bench-kafka: build ## measure BENCHMARKS.md beside Apache Kafka, the sizing and the tuning, and write those pages; 50 minutes, resumable; needs root; STEPS="everyday java": only these, for bench-page; PAIRS=N: so many pairs of runs; RATE: records/s of three-replicas (100); SMALL=1 DIR=folder: only try it there
+bench-kafka: build ## measure BENCHMARKS.md beside Apache Kafka, the sizing and the tuning, and write those pages; 75 minutes, resumable; needs root; STEPS="everyday java": only these, for bench-page; PAIRS=N: so many pairs of runs; RATE: records/s of three-replicas (1000); SMALL=1 DIR=folder: only try it there
 	@test/compat/setup.sh kafka
 	@$(KAFKABENCH) -steps '$(STEPS)' $(if $(RATE),-replicas-rate $(RATE)) -dir $(or $(DIR),dist/bench-kafka/$(COMMIT)$(if $(RATE),-rate$(RATE))$(if $(PAIRS),-$(PAIRS))$(if $(SMALL),-small)); \
 	  status=$$?; $(if $(STEPS)$(SMALL),,if grep -q '"commit": "$(COMMIT)"' bench/results/summary.json; then $(STAGEBENCH) || status=1; fi;) exit $$status

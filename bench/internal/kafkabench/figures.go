@@ -112,6 +112,7 @@ func gigabytes(l *bench.Load) float64 { return float64(l.Bytes) / 1e9 }
 var (
 	median       = latency("median", func(d *bench.Distribution) float64 { return d.P50 })
 	p99          = latency("p99", func(d *bench.Distribution) float64 { return d.P99 })
+	p999         = latency("p99.9", func(d *bench.Distribution) float64 { return d.P999 })
 	rate         = metric("throughput", "throughput").withID("throughput")
 	catchUp      = metric("caught_up", "time to catch up")
 	cpuPerGB     = cpuPer("CPU per GB", "s", brokerCPU, gigabytes).withID("cpu")

@@ -260,9 +260,9 @@ func (s *session) measureStep(ctx context.Context, st step) (t summary.Table, er
 	return t, err
 }
 
-// stepLimit ends a step that hangs, so that the later ones still run. It is about twice the time of
+// stepLimit ends a step that hangs, so that the later ones still run. It is half as long again as
 // the longest step, and does not apply if the user has chosen the number of pairs.
-const stepLimit = 12 * time.Minute
+const stepLimit = 25 * time.Minute
 
 var errStepLimit = fmt.Errorf("the step has taken over %v", stepLimit)
 

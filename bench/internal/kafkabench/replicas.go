@@ -17,27 +17,19 @@ import (
 
 // defaultReplicasRate is the number of records a second. It is low, so that three JVMs can leave
 // idle time on two cores.
-const defaultReplicasRate = 100
+const defaultReplicasRate = 1000
 
-// replicasLoad is the workload that page.txt describes, without its rate.
-var replicasLoad = bench.Spec{BatchRecords: 1, Producers: 3, Partitions: 3, ReplicationFactor: 3,
-	Warmup: time.Second, Duration: 10 * time.Second}
+// replicasLoad is the workload that page.txt describes, without its rate and its length.
+var replicasLoad = bench.Spec{BatchRecords: 1, Idempotent: true, Producers: 3, Partitions: 3, ReplicationFactor: 3, Warmup: time.Second}
 
-// The JIT compiler counts calls, so Kafka warms up at a higher rate than that of the measurement.
-// The warm-up is shorter if Kafka has already served the peak.
+// Kafka's warm-up is shorter if it has already served the peak.
 const (
-	replicasWarmUpRate      = 600 // records a second
 	replicasWarmUp          = 100 * time.Second
 	replicasWarmUpAfterPeak = 25 * time.Second
 	peakWarmUpRuns          = 8
 )
 
-// replicasPairs gives no interval, because on two cores Kafka is starved and the table has no ratio.
-const replicasPairs = 2
-
-// replicasFigures has the maximum, because a run has too few records for p99.9.
-var replicasFigures = []figure{median, p99,
-	latency("maximum", func(d *bench.Distribution) float64 { return d.Max }),
+var replicasFigures = []figure{median, p99, p999,
 	cpuPer("CPU time", "cores", brokerCPU, func(l *bench.Load) float64 { return l.Elapsed.Seconds() }),
 	{Row: summary.Row{ID: summary.IdleID, Label: "idle", Unit: "cores", Higher: true}, of: idleCores},
 }
@@ -90,21 +82,23 @@ func (s *session) threeReplicas(ctx context.Context) (t summary.Table, err error
 		variants = append(variants, variant{label: value})
 	}
 	variants[1].idSuffix = "-" + variants[1].label
-	t, err = s.measure(ctx, variants, replicasPairs, replicasFigures, func(contender int) (*bench.Result, error) {
+	t, err = s.measure(ctx, variants, fewPairs, replicasFigures, func(contender int) (*bench.Result, error) {
 		return s.runBesideDisks(ctx, min(contender, millrace), loads[contender])
 	})
 	for i, note := range t.Notes { // all variants share Kafka's runs, and the note names the first
 		t.Notes[i] = strings.Replace(note, fmt.Sprintf("the runs %q", variants[0].label), "these runs", 1)
 	}
-	t.Notes = append(t.Notes, fmt.Sprintf("The load was %.0f records a second.", loads[other].spec.Rate))
+	t.Notes = append(t.Notes, fmt.Sprintf("The load was %s records a second.", trial.Digits(loads[other].spec.Rate)))
 	return t, err
 }
 
 // createReplicasTopics returns the load of each contender. The topics end with the volumes.
 func (s *session) createReplicasTopics(ctx context.Context) (loads []load, err error) {
 	for contender := range 1 + len(summary.FsyncReplicas) {
-		l := load{secure: true, spec: s.scaled(replicasLoad)}
-		l.spec.Rate = float64(s.replicasRate)
+		spec := replicasLoad
+		spec.Rate = float64(s.replicasRate)
+		spec.Duration = tailRun(spec)
+		l := load{secure: true, spec: s.scaled(spec)}
 		l.spec.TopicConfigs = map[string]string{"min.insync.replicas": "2"}
 		if contender >= millrace {
 			l.spec.TopicConfigs["millrace.fsync.replicas"] = summary.FsyncReplicas[contender-millrace]
@@ -123,7 +117,6 @@ func (s *session) warmReplicas(ctx context.Context, loads []load) error {
 		c := s.brokers[min(contender, millrace)]
 		l.spec.Duration = trial.ReplicatedWarmup
 		if c.isKafka() && !s.small {
-			l.spec.Rate = replicasWarmUpRate
 			l.spec.Duration = replicasWarmUp
 			if c.warm {
 				l.spec.Duration = replicasWarmUpAfterPeak

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log"
 	"os"
 	"slices"
@@ -35,7 +36,7 @@ func (s *session) sizingSteps() (steps []step) {
 		steps = append(steps, step{summary.SizingTable, l.name, 0, func(ctx context.Context) (summary.Table, error) { return s.measureCores(ctx, l) }})
 	}
 	// The name of this step makes the run check early that it can create volumes.
-	return append(steps, step{summary.SizingTable, "volume", 0, s.measureSizedCluster})
+	return append(steps, step{summary.SizingTable, "volume", 0, s.measureReplicaIOPS})
 }
 
 // measureCores runs a load at each of its rates on a new cluster.
@@ -79,59 +80,65 @@ func (s *session) measureCores(ctx context.Context, sized sizedLoad) (t summary.
 	return t, nil
 }
 
-// The sized cluster has an odd number of runs, so that each figure has a median.
-const (
-	sizedRuns      = 3
-	sizedRunLength = 10 * time.Second
-)
+// busyReplicas is the number of partitions from which the IOPS of one are derived.
+const busyReplicas = 3000
 
-// measureSizedCluster measures the latency of three nodes with TLS on the volumes that the formulas
-// of the manual give for their load. Kafka is left out, because three JVMs on two cores do not keep
-// up with that load.
-func (s *session) measureSizedCluster(ctx context.Context) (t summary.Table, err error) {
-	const nodes = 3
-	s.stopAll() // the brokers of earlier steps would disturb the runs
-	c := &cluster{name: s.names()[millrace], binary: s.binary, parent: os.TempDir(), secure: true, settings: overloadSettings}
-	for range nodes {
-		v, err := s.newVolume("narrow", "-volume-gib=2")
-		if err != nil {
-			return t, err
-		}
-		defer closeVolume(v)
-		c.disks = append(c.disks, v.Path())
-	}
-	defer c.stop()
-	if err := c.start(ctx, nodes); err != nil {
+// measureReplicaIOPS measures the requests that a busy replica costs, as the difference between a
+// broker with many and one with few. The records arrive in bursts, so that both brokers need
+// about as many writes for their journals, and neither reaches the limit of its volume.
+func (s *session) measureReplicaIOPS(ctx context.Context) (t summary.Table, err error) {
+	s.stopAll()                // the brokers of earlier steps would disturb the runs
+	rates := []float64{40, 20} // MB/s; the journal reaches its full size sooner at the higher one
+	fewReplicas, manyReplicas := 12, pick(s, busyReplicas, 20)
+	few, err := s.measureWrites(ctx, fewReplicas, rates, 10*time.Second)
+	if err != nil {
 		return t, err
 	}
-	l := load{secure: true, spec: s.scaled(bench.Spec{Rate: summary.SizedRate * 1e6 / valueBytes, BatchRecords: 16, Producers: 3, Partitions: 6,
-		Groups: 2, Warmup: trial.ReplicatedWarmup, Duration: sizedRunLength, TopicConfigs: map[string]string{"min.insync.replicas": "2"}})}
-	if l.spec.Topic, _, err = createTopic(ctx, l, c); err != nil { // it ends with the cluster
+	many, err := s.measureWrites(ctx, manyReplicas, rates, 40*time.Second)
+	if err != nil {
 		return t, err
 	}
-	var runs []*bench.Result
-	for range sizedRuns {
-		r, err := c.run(ctx, l, bench.Setup{Append: true})
-		if err != nil {
-			return t, err
-		}
-		log.Printf("  median %.2f ms, p99 %.2f ms, %.2f cores, %.2f idle", median.of(r), p99.of(r), brokerCores(r), idleCores(r))
-		runs = append(runs, r)
+	for i, rate := range rates {
+		t.ReplicaIOPS = append(t.ReplicaIOPS, summary.IOPSPoint{Rate: rate, IOPS: (many[i] - few[i]) / float64(manyReplicas-fewReplicas)})
 	}
-	t.Effects = map[string]summary.Effect{summary.SizedCluster: {
-		Median: medianOfRuns(runs, median.of), P99: medianOfRuns(runs, p99.of), Cores: medianOfRuns(runs, brokerCores), Behind: fellBehind(runs),
-	}}
 	return t, nil
+}
+
+// measureWrites returns the write requests a second of a new broker on a volume, for each rate in
+// MB/s. A run at the first rate warms it up.
+func (s *session) measureWrites(ctx context.Context, partitions int, rates []float64, length time.Duration) (iops []float64, err error) {
+	v, err := s.newVolume(pageProfile, "-volume-gib=6")
+	if err != nil {
+		return nil, err
+	}
+	defer closeVolume(v)
+	c := &cluster{name: s.names()[millrace], binary: s.binary, parent: v.Path()}
+	defer c.stop()
+	if err := c.start(ctx, 1); err != nil {
+		return nil, err
+	}
+	l := load{spec: bench.Spec{BatchRecords: 16, Arrivals: "bursty:160", Producers: 2, InFlight: 10, Partitions: partitions, Consume: "after"}}
+	if l.spec.Topic, _, err = createTopic(ctx, l, c); err != nil { // it ends with the broker
+		return nil, err
+	}
+	if err := c.writeToEachPartition(ctx, l.spec); err != nil {
+		return nil, err
+	}
+	for _, rate := range slices.Concat(rates[:1], rates) {
+		l.spec.Rate = rate * 1e6 / valueBytes
+		l.spec.Duration = length
+		before, errBefore := v.Writes()
+		began := time.Now()
+		_, errRun := c.run(ctx, load{spec: s.scaled(l.spec)}, bench.Setup{Append: true, Unread: true})
+		after, errAfter := v.Writes()
+		if err := errors.Join(errBefore, errRun, errAfter); err != nil {
+			return nil, err
+		}
+		iops = append(iops, float64(after-before)/time.Since(began).Seconds())
+		log.Printf("  %d partitions at %g MB/s: %.0f writes/s", partitions, rate, iops[len(iops)-1])
+	}
+	return iops[1:], nil
 }
 
 // brokerCores returns the cores that all brokers have used together.
 func brokerCores(r *bench.Result) float64 { return r.BrokerCPU().Seconds() / r.Load.Elapsed.Seconds() }
-
-func medianOfRuns(runs []*bench.Result, of func(*bench.Result) float64) float64 {
-	var values []float64
-	for _, r := range runs {
-		values = append(values, of(r))
-	}
-	slices.Sort(values)
-	return values[len(values)/2]
-}

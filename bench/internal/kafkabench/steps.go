@@ -35,15 +35,23 @@ func (st step) needsRoot() bool {
 func (st step) needsVolume() bool { return st.table == "volume" || st.name == "volume" }
 
 // everyday is the load of producers that nobody has tuned: batches of 16 KiB, far below the peak.
-var everyday = bench.Spec{Rate: 50_000, BatchRecords: 16, Producers: 4, Partitions: 4}
+var everyday = bench.Spec{Rate: 50_000, BatchRecords: 16, Idempotent: true, Producers: 4, Partitions: 4}
 
 // roomyRate replaces the rate of the everyday load where its latency is compared with Kafka's. At the
 // full rate Kafka leaves too little idle time on two cores.
 const roomyRate = 25_000
 
+// tailBatches is the number of batches in a run with a p99.9, which then rests on a hundred of them.
+const tailBatches = 100_000
+
+// tailRun returns the time in which a workload sends tailBatches.
+func tailRun(spec bench.Spec) time.Duration {
+	return time.Duration(tailBatches * float64(spec.BatchRecords) / spec.Rate * float64(time.Second))
+}
+
 // fullSpeed returns a burst in batches of so many records.
 func fullSpeed(records int, length time.Duration) bench.Spec {
-	return bench.Spec{BatchRecords: records, Producers: 4, Partitions: 4, Consume: "after", Duration: length}
+	return bench.Spec{BatchRecords: records, Idempotent: true, Producers: 4, Partitions: 4, Consume: "after", Duration: length}
 }
 
 // backlog returns a workload whose consumers begin so many bytes behind.
@@ -56,11 +64,12 @@ func backlog(bytes int64) bench.Spec {
 // so the table replicas favours Millrace. The step three-replicas has a long one.
 var onRequest = []string{"java", "loads-tls", "loads-single", "transactions", "durability", "peak", "groups", "slow", "replicas",
 	"bursts-single", "bursts-900k", "bursts-lone", "perftest-disk", "footprint-connections", "footprint-partitions",
-	"volume-keys", "volume-peak", "volume-peak-keys", "volume-wide", neighboursTable, "sick-controller"}
+	"volume-keys", "volume-peak", "volume-peak-keys", "volume-wide", neighboursTable, "sick-controller",
+	"everyday-100", "sustained-volume"}
 
 // optionalSteps has the tables and steps for which the whole run has no time either, but which the
 // documents show if they were measured with the same commit.
-var optionalSteps = []string{"everyday-100", "restart", summary.SickTable}
+var optionalSteps = []string{"restart", "vanish", summary.SickTable}
 
 // buildSteps has the tables and steps that compare two builds by default.
 var buildSteps = []string{"everyday", "bursts-single", "bursts-16k", "bursts-900k", "loads", "java", "transactions-100",
@@ -86,17 +95,21 @@ func (s *session) steps() []step {
 		s.sickSteps(), s.sizingSteps())
 }
 
-// latencies returns the percentiles of a load, followed by other figures. A run has too few
-// requests for p99.9.
+// latencies returns the percentiles of a load, followed by other figures. Only a tailRun has
+// enough batches for the p99.9.
 func latencies(more ...figure) []figure { return append([]figure{median, p99}, more...) }
 
 func (s *session) singleBrokerSteps() []step {
 	narrow, slower := everyday, everyday
 	flushed, shared := everyday, everyday
+	wide := everyday
+	narrowFigures := latencies(cpuPerGB, machinePerGB)
 	if s.old == "" {
+		wide.Rate = roomyRate
 		narrow.Rate = roomyRate
+		narrow.Duration = tailRun(narrow)
+		narrowFigures = latencies(p999, cpuPerGB, machinePerGB)
 	}
-	wide := narrow
 	wide.Partitions = pick(s, 100, 8)
 	everydayRate := fmt.Sprint(narrow.Rate*valueBytes/1e6, " MB/s")
 	shared.Rate, shared.Groups = 10_000, 4
@@ -107,8 +120,7 @@ func (s *session) singleBrokerSteps() []step {
 	java := bench.Spec{Rate: 20_000, Partitions: 12}
 	single := bench.Spec{Rate: 5000, Producers: 4, Partitions: 4}
 	steps := []step{
-		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, pairs: morePairs, withOS: true},
-			latencies(cpuPerGB, machinePerGB)...),
+		s.load("everyday", "4", load{label: everydayRate + ", 4 partitions", spec: narrow, withOS: true}, narrowFigures...),
 		s.load("everyday", "100", load{label: everydayRate + ", 100 partitions", spec: wide}, latencies(cpuPerGB)...),
 		s.burst("single", load{label: "single records", spec: fullSpeed(1, burstRun), everyDurability: true}),
 		s.burst("16k", load{label: "16 KiB", spec: fullSpeed(16, burstRun), pairs: morePairs, everyDurability: true}),
@@ -148,7 +160,7 @@ func (s *session) compressedSteps(codec string) []step {
 	peak := steady
 	peak.Rate, peak.Duration = 0, burstRun
 	return []step{
-		s.load("compressed", codec, load{label: codec + " at 50 MB/s", spec: steady}, cpuPerGB),
+		s.load("compressed", codec, load{label: codec + " at 50 MB/s", spec: steady, withOS: codec == "zstd"}, cpuPerGB),
 		s.load("compressed", codec+"-peak", load{label: codec + " at the peak", spec: peak}, rate),
 	}
 }

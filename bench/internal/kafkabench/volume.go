@@ -65,6 +65,8 @@ var volumeCases = []volumeCase{
 	{name: "peak", label: "peak of full batches", partitions: 12, warmUp: 8 * time.Second, length: 5 * time.Second},
 	{name: "peak-keys", label: "peak", partitions: 100, keys: true, warmUp: 8 * time.Second, length: 5 * time.Second},
 	{name: "wide", label: "2,000 partitions", rate: 10, partitions: 2000, keys: true, warmUp: 8 * time.Second, length: latencyRun},
+	// Millrace's journal grows during the warm-up, and the run then meets the write-back of both brokers.
+	{name: "many", label: "3,000 partitions", rate: 40, partitions: 3000, warmUp: 25 * time.Second, length: 15 * time.Second},
 }
 
 // volumeSteps begins with Kafka's own tool, whose runs also warm up Kafka for the cases.

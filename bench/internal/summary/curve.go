@@ -20,7 +20,7 @@ const curveChart = "docs/bench-load.svg"
 const chartWidth = 760
 
 // kneeRate is half of the bandwidth of the curve's volume in MB/s.
-const kneeRate = narrowMiB << 20 / 2 / 1_000_000
+const kneeRate = 50 << 20 / 2 / 1_000_000
 
 // CurvePoint has the rows "median" and "p99" at one rate, with and without OSSuffix.
 type CurvePoint struct {

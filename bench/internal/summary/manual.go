@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/millrace/millrace/bench/trial"
 )
 
 // productionPage is the page of the manual with the sizing.
@@ -35,7 +33,7 @@ const (
 	sizingStart  = "| load, with one group |"
 	groupStart   = "Each further consumer group"
 	exampleStart = "| CPU |"
-	latencyStart = "Expect a latency"
+	iopsStart    = "Each busy replica is synced"
 )
 
 // addManual adds root's productionPage to the files, with new figures.
@@ -46,7 +44,7 @@ func (s *Summary) addManual(files map[string]string, root string) error {
 	}
 	page := string(text)
 	parts := map[string]string{restartStart: s.restart(), memoryStart: s.memory(), sizingStart: s.sizing(),
-		groupStart: s.furtherGroup(), exampleStart: s.exampleCores(), latencyStart: s.sizedLatency()}
+		groupStart: s.furtherGroup(), exampleStart: s.exampleCores(), iopsStart: s.replicaIOPS()}
 	for start, part := range parts {
 		before, rest, _ := strings.Cut(page, start)
 		_, after, found := strings.Cut(rest, "\n\n")
@@ -121,25 +119,16 @@ func (s *Summary) exampleCores() string {
 		exampleStart, fixed, variable, rate, group, rate/nodes, cores, max(2, math.Ceil(cores)))
 }
 
-// Limits of the profile narrow of package volume.
-const (
-	narrowMiB  = 50
-	narrowIOPS = 1200
-)
-
-// sizedLatency returns the paragraph about the latency of a cluster that the formulas have sized.
-func (s *Summary) sizedLatency() string {
-	text := latencyStart + " of at least one fsync of the slowest replica, which `millrace doctor` measures, plus the round trips of the network."
-	e, ok := s.table(SizingTable).Effects[SizedCluster]
-	if !ok {
-		return wrap(text, "")
+// replicaIOPS returns the paragraph about the IOPS of a busy replica.
+func (s *Summary) replicaIOPS() string {
+	text := iopsStart + " at a checkpoint, which comes at least every 25 s, and sooner at a higher throughput, because the journal " +
+		"fills. So the second term grows with *W*. It matters only with thousands of replicas."
+	var points []string
+	for _, p := range s.table(SizingTable).ReplicaIOPS {
+		points = append(points, fmt.Sprintf("%.2f IOPS at %g MB/s", p.IOPS, p.Rate))
 	}
-	result := fmt.Sprintf("had **a median of %s and a p99 of %s** from produce to consume", format(e.Median, "ms"), format(e.P99, "ms"))
-	if e.Behind {
-		result = "did not keep up"
+	if points != nil {
+		text += " With 3,000 on one broker, each added " + strings.Join(points, " and ") + "."
 	}
-	return wrap(fmt.Sprintf("%s Three nodes with three replicas, TLS and two groups %s at %d MB/s in batches of 16 KiB. "+
-		"Each had a modelled volume with %d MiB/s and %s IOPS, which the formulas give for a *C* of %g MB/s, and no rebuild was running. "+
-		"The figures are medians of three runs of 10 s with demotions off. They include waits for a CPU, because nodes, volumes and "+
-		"clients shared two cores.", text, result, SizedRate, narrowMiB, trial.Digits(narrowIOPS), narrowMiB-2.5*SizedRate), "")
+	return wrap(text, "")
 }

@@ -9,12 +9,11 @@ import (
 // SizingTable is the name of the table with the figures that only docs/production.md shows.
 const SizingTable = "sizing"
 
-// SizedCluster names the Effect in SizingTable with the latency of three nodes. Their producers
-// send SizedRate MB/s.
-const (
-	SizedCluster = "three-replicas"
-	SizedRate    = 10
-)
+// IOPSPoint has the write requests a second that each busy replica adds at a throughput.
+type IOPSPoint struct {
+	Rate float64 `json:"mb_per_second"`
+	IOPS float64 `json:"iops"`
+}
 
 // Sizing has the CPU time of Millrace for one kind of load at several rates.
 type Sizing struct {

@@ -35,10 +35,10 @@ func productionText(t *testing.T, s *Summary) string {
 }
 
 func TestTheSizingFollowsItsMeasurements(t *testing.T) {
-	measured := func(cores float64, latency Effect) *Summary {
+	measured := func(cores float64) *Summary {
 		replicated := Sizing{Label: "three replicas", Batches: true, Points: []SizingPoint{{Rate: 10_000, Cores: 0.6}, {Rate: 20_000, Cores: cores}}}
 		return &Summary{Tables: map[string]*Table{
-			SizingTable: {Sizings: []Sizing{replicated}, Effects: map[string]Effect{SizedCluster: latency}},
+			SizingTable: {Sizings: []Sizing{replicated}, ReplicaIOPS: []IOPSPoint{{40, 0.414}, {20, 0.2}}},
 			"readers":   {Rows: []Row{{ID: fourGroupsCPUID, Pairs: [][2]float64{{90, 40}}}}},
 		}}
 	}
@@ -46,12 +46,12 @@ func TestTheSizingFollowsItsMeasurements(t *testing.T) {
 		summary *Summary
 		want    []string
 	}{
-		"measured": {measured(1.2, Effect{Median: 3, P99: 12}), []string{
+		"measured": {measured(1.2), []string{
 			"| three replicas | 0.00 | 0.20 per 10 MB/s | 0.20 at 10 MB/s, 0.40 at 20 MB/s |", "*group* = 0.10 cores per 10 MB/s",
-			"| CPU | 2 × (0.00 + 0.20 × 60/10 + 0.10 × 20/10) = 2.8 | 3 cores |", "a median of 3.00 ms and a p99 of 12.0 ms", "a *C* of 25 MB/s"}},
-		"cheap and behind": {measured(0.63, Effect{Median: 900, P99: 990, Behind: true}), []string{
-			"(0.19 + 0.01 × 60/10 + 0.10 × 20/10) = 0.9 | 2 cores |", "two groups did not keep up at 10 MB/s"}},
-		"not measured": {new(Summary), []string{"| CPU | not measured yet | - |", "round trips of the network. Real volumes"}},
+			"| CPU | 2 × (0.00 + 0.20 × 60/10 + 0.10 × 20/10) = 2.8 | 3 cores |", "each added 0.41 IOPS at 40 MB/s and 0.20 IOPS at 20 MB/s."}},
+		"cheap": {measured(0.63), []string{
+			"(0.19 + 0.01 × 60/10 + 0.10 × 20/10) = 0.9 | 2 cores |"}},
+		"not measured": {new(Summary), []string{"| CPU | not measured yet | - |", "thousands of replicas. A smaller volume"}},
 	} {
 		page := productionText(t, c.summary)
 		for _, want := range c.want {

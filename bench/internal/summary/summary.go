@@ -53,6 +53,8 @@ type Table struct {
 	Curve   []CurvePoint      `json:"curve,omitempty"`
 	Sizings []Sizing          `json:"sizings,omitempty"`
 	Effects map[string]Effect `json:"effects,omitempty"` // by the name of the TuningCommand
+
+	ReplicaIOPS []IOPSPoint `json:"replica_iops,omitempty"`
 }
 
 // Add appends the content of another table.
@@ -63,6 +65,7 @@ func (t *Table) Add(part Table) {
 	t.History = append(t.History, part.History...)
 	t.Curve = append(t.Curve, part.Curve...)
 	t.Sizings = append(t.Sizings, part.Sizings...)
+	t.ReplicaIOPS = append(t.ReplicaIOPS, part.ReplicaIOPS...)
 	t.Sick = merged(t.Sick, part.Sick)
 	t.Effects = merged(t.Effects, part.Effects)
 }

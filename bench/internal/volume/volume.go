@@ -73,6 +73,7 @@ read -r _ || true`
 // Volume is a mounted file system on a modelled disk.
 type Volume struct {
 	dir             string
+	device          string // directory of the loop device in /sys
 	server, mounter *exec.Cmd
 	unmount         io.Closer // the input of mounter
 }
@@ -141,7 +142,7 @@ func (v *Volume) mount(p profile) error {
 	if err := v.mounter.Start(); err != nil {
 		return err
 	}
-	if _, err := fmt.Fscanln(output, new(string)); err != nil {
+	if _, err := fmt.Fscanln(output, &v.device); err != nil {
 		return errors.Join(err, v.Close())
 	}
 	return nil
@@ -149,6 +150,17 @@ func (v *Volume) mount(p profile) error {
 
 // Path returns the directory at which the volume is mounted.
 func (v *Volume) Path() string { return filepath.Join(v.dir, "disk") }
+
+// Writes returns the number of write requests that the disk has completed.
+func (v *Volume) Writes() (requests int64, err error) {
+	stat, err := os.ReadFile(filepath.Join(v.device, "stat"))
+	if err != nil {
+		return 0, err
+	}
+	var ofReads int64 // the first four counters
+	_, err = fmt.Sscan(string(stat), &ofReads, &ofReads, &ofReads, &ofReads, &requests)
+	return requests, err
+}
 
 // Pid returns the id of the process that serves the blocks.
 func (v *Volume) Pid() int { return v.server.Process.Pid }
