@@ -29,7 +29,7 @@ import (
 // have a stamp with preparedProducer, their number among all prepared records, and no due time. So
 // they show when they are in the wrong batch. Due times reach the consumers through a dueLog.
 //
-// The value does not change after the producers have connected.
+// The struct is read-only after the producers have connected.
 type prepared struct {
 	batches []preparedBatch
 	// lists has the batches for each partition, as a range of batches. Without keys all partitions

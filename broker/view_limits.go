@@ -42,9 +42,9 @@ func (v View) Limits() []ReportLimit {
 	}
 }
 
-// successor returns the broker that would lead a partition if its leader failed, or NoLeader. A
-// partition with a replica on a fenced broker has had its failure, so a rolling restart is not judged
-// as if two brokers were down.
+// successor returns the broker that would lead a partition if its leader failed, or NoLeader. It
+// also returns NoLeader while a replica is on a fenced broker. Otherwise the estimate during a
+// rolling restart would assume that two brokers are down.
 func successor(im *meta.Image, topic string, partition int32) int32 {
 	t := im.TopicByName(topic)
 	if t == nil || t.Partition(partition) == nil {

@@ -40,7 +40,7 @@ func (l *Log) adoptReturnedFiles() error {
 		for _, r := range missing {
 			l.files.forgetDamage(r.From, r.To, damagelist.Missing)
 		}
-		if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil { // the marks call the returned files durable
+		if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil { // the table marks the records of the returned files as durable
 			return l.files.dir.fail(err)
 		}
 		return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/internal/vfs"
 )
 
-// The table calls records durable, but their files may be only in the page cache, because an operator
-// has restored or moved them. So a start syncs each volume with files of the log directory.
+// Records that the table of logs marks as durable may be only in the page cache if an operator has
+// restored or moved their files. So a start syncs each volume with files of the log directory.
 //
 // Such a sync also waits for the files of other programs, so a start leaves out a volume that is
 // provably unchanged since a clean stop. The proof is the change time of the inodes, which no program
@@ -24,7 +24,8 @@ type volumeSync struct {
 	err       error
 }
 
-// noteStopTime is the last step of a clean stop. After an error the next start syncs the volumes.
+// noteStopTime stores the change time of the log directory in the table, as the last step of a
+// clean stop. It ignores errors, because without that time the next start just syncs the volumes.
 func (d *Dir) noteStopTime() {
 	h := d.table.Header()
 	// An operator may have put back files that a log lacks, and this stop has not synced those.
@@ -36,7 +37,7 @@ func (d *Dir) noteStopTime() {
 	_ = d.fs.SetModTime(d.o.Path, info.ModTime()) // this sets the change time, which then covers all files
 	if info, err := d.fs.Stat(d.o.Path); err == nil {
 		h.StoppedAt = vfs.ChangeTime(info)
-		_ = d.table.WriteHeader(h) // the other header has the clean stop, too
+		_ = d.table.WriteHeader(h) // if this write is torn, the other copy of the header still records the clean stop
 	}
 }
 
@@ -67,7 +68,8 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
 		s.stoppedAt = h.StoppedAt
 	}
-	// To check a partition directory takes about as long as to write a dirty page.
+	// Checking a partition directory takes about as long as writing a dirty page, so with more
+	// directories than dirty pages it is faster to sync the volume.
 	isLarge := len(entries) > syncEach && int64(len(entries)) > vfs.DirtyPages()
 	if s.stoppedAt < 0 || isLarge {
 		s.synced[d.device] = true

@@ -40,10 +40,11 @@ type Folder struct {
 	// Durable is the offset below which every record was on the disk. If such records are missing,
 	// they are lost. 0: unknown.
 	Durable int64
-	// FlushedTo is the end of the log's records in the journal, if Look has got the result of
-	// WithJournal, and otherwise 0. These records were durable, too.
+	// FlushedTo is the end of the log's records in the journal, which were durable, too. It is 0
+	// unless Look was given the file system that WithJournal returns.
 	FlushedTo int64
-	// HighWatermark is the stored one. For a log without other replicas it covers only durable records.
+	// HighWatermark is the high watermark in the table of logs. A broker limits it to durable
+	// records if the log has no other replicas.
 	HighWatermark int64
 	// EndedBelow means that all transactions which begin below it have ended below Durable. 0:
 	// unknown.

@@ -60,8 +60,8 @@ type oldSegments struct {
 // mappingsPerSegment counts the log file and its two indexes.
 const mappingsPerSegment = 3
 
-// takeExcessLocked removes the oldest segments from the list, until the others hold at most half as
-// many mappings as are free. So old segments yield to partitions, and never use up the mappings.
+// takeExcessLocked removes the oldest segments from the list and returns them, until the others
+// hold at most half as many mappings as are free. This leaves mappings for active segments.
 func (o *oldSegments) takeExcessLocked() []*segment.Segment {
 	used, most := o.mappings()
 	held := int64(len(o.list)) * mappingsPerSegment

@@ -39,8 +39,8 @@ type producerFiles struct {
 	snapshotPruner, sidecarPruner pruner
 }
 
-// pruner finds the files that do not lie at the base offset of a segment. It remembers how far it
-// has found none, so that the work of a roll does not grow with the log.
+// pruner finds the producer files whose offset is not the base offset of a segment. It remembers
+// how far it has checked the list, so that the work of a roll does not grow with the log.
 type pruner struct {
 	checkedTo int64 // the files below this offset lay at base offsets
 	// segment is the index of the segment with checkedTo. It changes when earlier ones are removed.

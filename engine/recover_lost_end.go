@@ -104,9 +104,9 @@ func (l *Log) keepEndOfRedo() {
 	_ = l.slot.write(l.files.dir.table) // the next sync of the table meets a failed disk, too
 }
 
-// reportDurableLoss reports it if a log opens below an offset up to which it is known to have been
-// durable. No crash leaves that state, but a journal that has lost writes does. The caller holds
-// slot.mu, and removes the evidence afterwards.
+// reportDurableLoss reports a loss if a log opens with an end below records that are known to have
+// been durable. A crash alone cannot cause that, but a journal that has lost writes can. The caller
+// holds slot.mu, and afterwards lowers the stored high watermark, which is the evidence.
 func (l *Log) reportDurableLoss(end int64) error {
 	pf, r := &l.files, &l.slot.record
 	durableTo := max(l.redo.end(), pf.durableHighWatermark(r))
@@ -126,9 +126,10 @@ func (l *Log) reportDurableLoss(end int64) error {
 	return pf.recordLoss(Loss{end, durableTo})
 }
 
-// limitsHighWatermark reports whether the high watermark in the slot covers only durable records. It
-// then proves what was durable, even if the topic has had another durability than at the next start.
-// The replicas of other logs may commit records before this one has flushed them.
+// limitsHighWatermark reports whether the stored high watermark is limited to durable records. It
+// then proves what was durable, even if the durability of the topic changes before the next start.
+// A replicated partition has no such limit, because its other replicas may commit records before
+// this one has flushed them.
 func (pf *partitionFiles) limitsHighWatermark() bool {
 	return pf.config.Load().Alone || pf.topic == metadataTopic
 }

@@ -69,9 +69,9 @@ func (v *view) size() (bytes int64) {
 }
 
 // segmentList holds the segments of an open log, each with its transaction index. A change makes a
-// new slice or appends behind the end of all views, so these stay as they are. Log.mu guards the
-// list. Segments are added and removed only under Log.work, so its holder may read the view without
-// Log.mu.
+// new slice or appends beyond the length of all earlier views, so a view never changes. Log.mu
+// guards the list. Segments are added and removed only under Log.work, so its holder may read the
+// view without Log.mu.
 type segmentList struct {
 	view
 	txns      []txnIndex         // one for each segment

@@ -5,8 +5,9 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// NeedsSkip reports whether a batch lies so far behind the end of a log that no segment can begin at
-// that end and hold the batch. The copy of a compacted log then calls SkipTo with its base offset.
+// NeedsSkip reports whether a batch lies so far beyond the end of a log that no segment can begin
+// at that end and hold the batch. A caller that copies a compacted log must then call SkipTo with
+// the base offset of the batch before it appends the batch.
 func NeedsSkip(logEnd int64, b record.Batch) bool {
 	return b.BaseOffset() > logEnd && b.LastOffset()-logEnd > maxRelative
 }

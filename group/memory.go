@@ -50,7 +50,7 @@ func (s *Shard) admitsGroup(groupID string, bytes int) bool {
 	return false
 }
 
-// admitsMember is admitsGroup for a new member of an existing group.
+// admitsMember reports whether an existing group has room for a new member, and notes a refusal.
 func (s *Shard) admitsMember(groupID string, bytes int) bool {
 	fits := s.members.FitsAddition(bytes)
 	if !fits {
@@ -59,7 +59,8 @@ func (s *Shard) admitsMember(groupID string, bytes int) bool {
 	return fits
 }
 
-// admitsGrowth is admitsGroup for the subscriptions and assignments of existing members.
+// admitsGrowth reports whether the subscriptions or assignments of existing members may grow, and
+// notes a refusal.
 func (s *Shard) admitsGrowth(groupID string, bytes int) bool {
 	fits := s.members.FitsGrowth(bytes)
 	if !fits {

@@ -29,7 +29,7 @@ type candidate struct {
 	// that it cannot be opened, or knows that it has lost its end.
 	eligible, short          bool
 	suspect, intact, pending bool // Comparison lists the replica
-	unrestarted              bool // likewise
+	unrestarted              bool // Comparison.Unrestarted lists the replica
 	full, demoted            bool
 }
 
@@ -63,7 +63,8 @@ func (l candidates) sureCopies() int {
 }
 
 // isConfirmed reports whether the logs have all committed records even if one disk has lost some unnoticed.
-// That happens only to a stopped broker, so a witness that has not restarted confirms itself.
+// A disk loses records unnoticed only while its broker is stopped, so the log of a witness that has
+// not restarted is sufficient alone.
 func (l candidates) isConfirmed() bool {
 	return l.sureCopies() >= 2 || l.witnesses().any(func(r *candidate) bool { return r.unrestarted && !r.isDamaged() })
 }

@@ -122,9 +122,9 @@ func RaiseLevel(im *Image, s *Sessions) []Record {
 	return raiseTo(im, level)
 }
 
-// RaiseLevel is the function RaiseLevel for a controller whose rules depend on the level. A topic
-// that counts as fsynced only from the new level on has switched at an unknown time, so the raise
-// is recorded as its switch.
+// RaiseLevel returns the records of the package's function RaiseLevel, followed by those for topics
+// that count as fsynced only from the new level on. It is not known when such a topic got its flush
+// settings, so the raise of the level is recorded as its switch to fsync.
 func (s *Sessions) RaiseLevel(im *Image, rules *Rules) []Record {
 	rs := RaiseLevel(im, s)
 	return append(rs, followSettings(im, rs, rules)...)

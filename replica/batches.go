@@ -49,7 +49,8 @@ func firstBatch(log *engine.Log, at *peer.Position) (start, first int64, err err
 }
 
 // wholeBatches returns how many bytes of a slice are whole batches, perhaps none, and their first
-// offset and end. Only the first batch may end too far behind from for one frame.
+// offset and end. It stops before a batch that ends more than maxFrameOffsets after the offset
+// from, unless that is the first batch.
 func wholeBatches(s vfs.Slice, from int64) (length int, base, end int64, err error) {
 	var rest []byte
 	for len(rest) == 0 && length < s.Length {

@@ -11,16 +11,16 @@ import (
 )
 
 // Compaction can leave a gap of any size, but a Data frame and a segment span less than 2^31 offsets.
-// The leader sends a wider gap as a Gap frame, and the follower begins a segment behind it. So does a
-// gap at the end of the leader's log, which no batch follows.
+// The leader sends a wider gap as a Gap frame, and the follower begins a new segment after it. A
+// gap at the end of the leader's log is sent in the same way, because no batch follows it.
 
 // maxFrameOffsets is the largest Detail of a Data frame.
 const maxFrameOffsets = math.MaxInt32
 
 var errGapLevel = fmt.Errorf("a gap of 2^31 offsets or more follows, which needs cluster level %d; finish the upgrade of all nodes", meta.GapLevel)
 
-// fitFrame completes the header of a frame for batches from base up to next. If these do not fit, it
-// makes it that of the Gap before them.
+// fitFrame completes the header of a Data frame for the batches from base up to next. If the gap
+// before base is too wide for that frame, h becomes the header of a Gap frame that ends at base.
 func (sub *subscription) fitFrame(h *peer.Header, length int, base, next int64) error {
 	switch {
 	case length > peer.MaxData:

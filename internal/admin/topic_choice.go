@@ -27,8 +27,8 @@ type topicHistory struct {
 
 func volumeOf(c *broker.Counts) int64 { return c.BytesIn + c.BytesOut + c.Produces }
 
-// choose reorders the topics of a scrape, and splits them into at most so many that are shown, and
-// the others.
+// choose reorders the topics of a scrape, and splits them into those that are shown and the
+// others. most limits the number of shown topics.
 func (c *topicChoice) choose(all []broker.TopicStats, most int) (shown, others []broker.TopicStats) {
 	if c.topics == nil {
 		c.topics = map[string]*topicHistory{}

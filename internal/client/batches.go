@@ -13,13 +13,13 @@ import (
 // than 65,536 names, or its response more than 64 MiB.
 const NamesPerRequest = 1000
 
-// bytesPerRequest limits the names of a batch. It is below the number of commas that a query for a
-// report may have.
+// bytesPerRequest limits the total length of the names in a batch. A broker refuses a query for a
+// report that has too many commas, so the limit is low enough even for names that consist of them.
 const bytesPerRequest = 48_000
 
-// InBatches calls ask for successive parts of names, and returns the first error. A failed batch does
-// not end the others, because it may concern one coordinator only. But all failed batches together get
-// one time-out, so the remaining names are not asked for after that, nor after ctx has ended.
+// InBatches calls ask for successive parts of names, and returns the first error. It continues
+// after a failed batch, because the failure may concern one coordinator only. It stops when ctx
+// ends, or when the failed batches together have taken cl.Timeout.
 func (cl *Cluster) InBatches(ctx context.Context, names []string, size int, ask func(batch []string) error) (first error) {
 	var lost time.Duration
 	for len(names) > 0 && (first == nil || lost < cl.Timeout) {
@@ -34,7 +34,7 @@ func (cl *Cluster) InBatches(ctx context.Context, names []string, size int, ask 
 		began := time.Now()
 		if err := ask(names[:n:n]); err != nil {
 			first = cmp.Or(first, err)
-			// A final refusal is a response, and has not waited for anything.
+			// A non-retriable Kafka error comes at once, so it does not count against the timeout.
 			if kafka, ok := errors.AsType[*kerr.Error](err); !ok || kafka.Retriable {
 				lost += time.Since(began)
 			}

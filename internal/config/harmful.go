@@ -8,8 +8,9 @@ import (
 )
 
 // Some values are within the range of their setting, but lock all clients out or stall all groups.
-// Kafka refuses them at run time. A file may have them, and so may the metadata of an earlier release.
-// So only a change that brings one into force is refused, and an old one prevents no other change.
+// Kafka refuses them at run time. The configuration file or the metadata of an earlier release may
+// already have such a value. So a change is refused only if it introduces one, and an existing
+// value does not block other changes.
 
 // CheckHarm returns an error if the configuration after a change has a harmful value that the one
 // before it lacks.

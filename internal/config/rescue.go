@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Rescue is the setting that lets an administrator in whom a stored setting or quota keeps out. It
-// suspends only the settings that decide who can connect. All others stay in force, because a node
-// without its stored retention, for example, would delete records.
+// Rescue is the setting for an administrator who is locked out by a dynamic setting or a quota. It
+// suspends the quotas and the dynamic settings that decide who can connect. All others stay in
+// force, because a node without its dynamic retention, for example, would delete records.
 const Rescue = "millrace.rescue"
 
 // decidesAccess reports whether a broker setting can keep a client from connecting or authenticating.

@@ -68,8 +68,8 @@ type Event struct {
 type LastMember struct {
 	Topics       []string      // some of the subscribed topics
 	PollInterval time.Duration // the rebalance timeout, which clients set to max.poll.interval.ms
-	// SilentSession is the session timeout of a member that ends by its expiry also when it is closed in
-	// good order, as static members and Kafka Streams do. It is 0 for any other.
+	// SilentSession is the session timeout of a member that sends no leave request when it is
+	// closed, such as a static member or Kafka Streams. It is 0 for other members.
 	SilentSession time.Duration
 }
 

@@ -119,9 +119,9 @@ func (l *List) Add(e Event) {
 	l.logLocked(x)
 }
 
-// class returns the key of the events that share the limit of a kind. Each cause of LimitReached is a
-// class of its own, because the application that fills one limit is refused under ever new names, and
-// must not hide the refusals at another.
+// class returns the key under which an event counts towards mostPerWindow. Each cause of
+// LimitReached has its own key. Otherwise an application that keeps creating groups, for example,
+// would use up the window and hide the refusals at other limits.
 func (e *Event) class() identity {
 	if e.Kind == LimitReached {
 		return identity{kind: e.Kind, cause: e.Cause}

@@ -35,7 +35,7 @@ func checkConsumers(s *Snapshot) Result {
 	}
 	find(observe.FallingBehind, "is falling behind", "are falling behind")
 	find(observe.Stalled, "is not reading", "are not reading")
-	if s.GroupsMissing { // this is no gap of the verdict, because no finding about a group would change it
+	if s.GroupsMissing { // findings about groups are only warnings, so the verdict is still complete
 		r.add(Finding{
 			Severity: Weak,
 			Text:     "some groups were not checked, because a coordinator is loading or has too many offsets",

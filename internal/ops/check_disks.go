@@ -96,8 +96,9 @@ func checkDisks(s *Snapshot) Result {
 	return r
 }
 
-// oftenOverloaded is a tenth of the time that a node reports, as in the alert
-// MillraceDiskOverloaded. A single spike or the growth of a new journal stays below it.
+// oftenOverloaded is the overloaded time within the last ten minutes from which a disk gets a
+// warning, as in the alert MillraceDiskOverloaded. A single spike or the growth of a new journal
+// stays below it.
 const oftenOverloaded = time.Minute
 
 // addOverloadedDisks finds the disks whose producers often need more than the journal can take.

@@ -98,13 +98,13 @@ func askForReport(ctx context.Context, cl *client.Cluster, names ...string) (*ob
 }
 
 // namesOfGroupsWithMembers returns the names for a query, or nil if they are unknown or too many.
-// Releases up to 0.10.0 report all groups that a query does not exclude by name, which fails if very
-// many are abandoned.
+// Releases up to 0.10.0 ignore Query.WithMembers. Without names they report all groups, which fails
+// if very many are abandoned.
 func namesOfGroupsWithMembers(ctx context.Context, cl *client.Cluster) []string {
 	ctx, cancel := context.WithTimeout(ctx, min(cl.Timeout, 2*time.Second))
 	defer cancel()
 	listed, err := groupinfo.List(ctx, cl, groupinfo.StatesWithMembers...)
-	// No report has a group with the empty name, which keeps the list from being empty.
+	// An empty list would select all groups, so the empty name is added, which matches none.
 	names := append(groupinfo.Names(listed), "")
 	if _, tooLong := observe.DecodeQuery(observe.Request(&observe.Query{GroupNames: names})); err != nil || tooLong != nil {
 		return nil

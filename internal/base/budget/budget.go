@@ -2,9 +2,9 @@
 // active, or it is a standby copy whose bytes do not count for the limit.
 //
 // New entries are refused at the limit. Existing entries have a reserve of a quarter above it, so
-// that their clients continue when others have filled the memory. Only bytes that were charged above
-// the limit use up the reserve. The bytes that a standby copy brings along do not, so the reserve is
-// whole after a failover, however far that has raised the usage.
+// that their clients continue when others have filled the memory. Only bytes that were charged
+// above the limit use up the reserve. The bytes of a standby copy that becomes active do not, so a
+// failover leaves the reserve available even if it raises the usage far above the limit.
 package budget
 
 import "sync/atomic"

@@ -333,7 +333,7 @@ func takeEffect(
 	shows := func(after []client.Setting, a alteration) bool {
 		s, err := findSetting(r, after, a.name)
 		if a.op == kmsg.IncrementalAlterConfigOpDelete {
-			return err != nil || s.Source != r.OwnSource() || r.Kind == kmsg.ConfigResourceTypeBrokerLogger // its source stays
+			return err != nil || s.Source != r.OwnSource() || r.Kind == kmsg.ConfigResourceTypeBrokerLogger // a reset logger keeps its source
 		}
 		old, _ := findSetting(r, before, a.name)
 		var was *string

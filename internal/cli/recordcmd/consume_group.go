@@ -189,8 +189,8 @@ func (r *reading) handleGroupError(err error) error {
 	return r.awaitCoordinator(err, time.Now())
 }
 
-// checkCoordinator lets an idle member notice that its coordinator is lost. Only with the classic
-// protocol does the client report that. With the others it repeats its heartbeats in silence.
+// checkCoordinator lets an idle member notice that its coordinator is unreachable. franz-go reports
+// that only for the classic protocol. With the others it retries its heartbeats without an error.
 func (r *reading) checkCoordinator(ctx context.Context) error {
 	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic || time.Since(r.pinged) < r.checkInterval() {
 		return nil
@@ -208,9 +208,10 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 	return nil
 }
 
-// awaitCoordinator returns nil if the command may repeat a request that began at a time, and has
-// failed because the coordinator is lost. A command without an end waits while any broker responds.
-// The others wait for the timeout, and only for a coordinator that they have reached before.
+// awaitCoordinator returns nil if err means that the coordinator is unreachable and the command
+// should keep waiting for it. began is the start of the failed request. A command without -e or -n
+// waits while any broker responds. With either flag it waits for the timeout, and only for a
+// coordinator that it has reached before.
 func (r *reading) awaitCoordinator(err error, began time.Time) error {
 	hasEnd := r.flags.exit || r.flags.count > 0
 	if !membership.CoordinatorLost(err) || (hasEnd && !r.joined.Load()) {

@@ -55,7 +55,7 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, g *Description, wanted f
 }
 
 // joinTimes returns the times at which members have joined, by their IDs, as far as the brokers
-// remember them. Kafka tells none.
+// remember them. Kafka does not report these times.
 func joinTimes(ctx context.Context, cl *client.Cluster, g *Description) map[string]time.Time {
 	observer := cl.Observer()
 	defer observer.Close()
@@ -80,8 +80,8 @@ func joinTimes(ctx context.Context, cl *client.Cluster, g *Description) map[stri
 	return joined
 }
 
-// countCommitsAfter counts the assigned partitions in which a group has committed a record that is
-// newer than a timestamp, and those in which it has committed only others.
+// countCommitsAfter counts the assigned partitions in which a group has committed records. newer
+// counts those in which such a record is newer than timestamp, and others counts the rest.
 func countCommitsAfter(ctx context.Context, cl *client.Cluster, g *Description, timestamp int64) (newer, others int) {
 	var topics kadm.TopicsSet
 	for _, p := range g.Partitions {

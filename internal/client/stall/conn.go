@@ -18,8 +18,8 @@ const checkInterval = 250 * time.Millisecond
 // TLS connection is unusable after a write has timed out. The connection already has a deadline,
 // which limits the TLS handshake.
 //
-// The DNS lookup is no silence of the broker, so it gets the whole timeout. Each lookup takes 5 s
-// while the first name server is down.
+// The DNS lookup does not count as silence of the broker, and may take the whole timeout, because
+// each lookup takes 5 s while the first name server is down.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

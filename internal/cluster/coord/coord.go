@@ -102,8 +102,8 @@ type runner struct {
 	// loading has the partitions that this broker leads and replays. Half of the processors remain
 	// for the other shards.
 	loading loadOrder
-	// copying has one element while no partition of another leader is replayed. One is replayed at a
-	// time, because no client waits for it.
+	// copying is a semaphore for replaying the partitions that other brokers lead. They are
+	// replayed one at a time, because no client waits for them.
 	copying chan struct{}
 	// stepping has one element while no shard runs steps. So administration uses at most one core
 	// for each coordinator.

@@ -253,7 +253,7 @@ func (c *Controller) onNodeDied(id int32) {
 	isDue := b != nil && !b.Fenced && c.quorum.Leader() == c.id
 	c.sessions.Lock()
 	c.sessions.Forget(id)
-	isDue = isDue && !c.sessions.AwaitsFirstHeartbeat(im, c.o.Now()) // the next refusal follows soon
+	isDue = isDue && !c.sessions.AwaitsFirstHeartbeat(im, c.o.Now()) // the next refused connection calls this again
 	c.sessions.Unlock()
 	if isDue {
 		c.fence("its process has ended", b)

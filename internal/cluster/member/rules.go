@@ -60,9 +60,9 @@ func (c *Controller) topicsUnder(im *meta.Image) func(*meta.Topic) meta.TopicRul
 	}
 }
 
-// fsyncedByAllBrokers returns a func that reports whether each broker fsyncs a topic. Brokers may
-// differ in log.flush.*, so the values of this node prove nothing. A broker that returns from a
-// power cut is judged by the file of its previous start, which the image still has.
+// fsyncedByAllBrokers returns a func that reports whether every broker fsyncs a topic. Brokers may
+// differ in log.flush.*, so the settings of this node are not enough. For a broker that returns
+// from a power cut, the image still has the static settings of its previous start, and those apply.
 func (c *Controller) fsyncedByAllBrokers(im *meta.Image) func(*meta.Topic) bool {
 	brokers := sync.OnceValue(func() (list []func(map[string]string) config.TopicConfig) {
 		im.EachBroker(func(b *meta.Broker) bool {

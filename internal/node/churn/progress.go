@@ -12,20 +12,23 @@ import (
 // until a group loses its last member.
 type progress struct {
 	isStuck bool // the last judged run has moved no offset, although records wait
-	// offsets is a sum over the committed offsets after that run, or at the first sample. It is 0 before.
+	// offsets is 1 plus the sum of the committed offsets after the last judged run, or at the first
+	// sample. It is 0 until the first sample.
 	offsets int64
 	ended   *run // the run that the next sample judges, or nil
 }
 
 type run struct {
 	topics []string // some of the subscribed topics; nil if they are unknown
-	// isLong means that the member has stayed long enough to exceed its poll interval. Only then do records
-	// wait in partitions without a commit, because a job that starts at the end ignores the old ones.
+	// isLong means that the member has stayed long enough to exceed its poll interval. Records in a
+	// partition without a committed offset count as unread only then, because a job that starts at
+	// the log end skips them on purpose.
 	isLong bool
 }
 
-// Sample takes the lags of the groups, and judges the runs that have ended since the last call. setAges
-// sets the ages of the oldest unread records, which tell them from transaction markers. It may block.
+// Sample takes the lags of the groups, and judges the runs that have ended since the last call.
+// setAges sets the age of the oldest unread record, which is 0 if the lag consists only of
+// transaction markers. Sample may block.
 func (w *Watch) Sample(groups []observe.Group, im *meta.Image, setAges func([]observe.Group)) {
 	var unmoved []observe.Group
 	for _, g := range groups {

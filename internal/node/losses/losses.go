@@ -25,7 +25,8 @@ type Options struct {
 	Table  *replica.Table
 	Image  func() *meta.Image
 	Log    *slog.Logger
-	// Go runs a func on a goroutine that ends before the logs close. It returns false after that.
+	// Go runs a func on a goroutine that ends before the logs close. During a shutdown it returns
+	// false and does not run the func.
 	Go func(func(context.Context)) bool
 }
 

@@ -14,8 +14,8 @@ import (
 )
 
 // idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
-// group is missing or incomplete. before is an earlier result, or nil. It saves the ages of the
-// groups whose lag is the same.
+// group is missing or incomplete. before is an earlier result, or nil. The ages of a group are not
+// requested again if its lag has not changed since.
 func idleGroups(ctx context.Context, cl *client.Cluster, before map[string]int64) (idle map[string]int64, unread, err error) {
 	began := time.Now()
 	listing, cancel := context.WithTimeout(ctx, 2*cl.Timeout)

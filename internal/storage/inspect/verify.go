@@ -265,7 +265,8 @@ type verifier struct {
 	// incomplete means that some of the log is unknown, so files that depend on all of it are not
 	// compared.
 	incomplete bool
-	// isTruncated means that the next start ends the log at an earlier finding, which a crash has left.
+	// isTruncated means that an earlier finding is an incomplete write of a crash, at which the
+	// next start will truncate the log.
 	isTruncated bool
 
 	replay    engine.Replay

@@ -83,7 +83,7 @@ func (d Dir) isTruncated(name string) (bool, error) {
 	return info.Size() < max(first.fileSize, writeHeaderSize), err
 }
 
-// hasMarker reports whether a journal file has a marker that counts.
+// hasMarker reports whether a journal file has a marker. It is false unless Marked is set.
 func (d Dir) hasMarker(name string) bool {
 	_, err := d.FS.Stat(d.path(MarkerPrefix + strings.TrimPrefix(name, Prefix)))
 	return d.Marked && err == nil

@@ -141,7 +141,8 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 		runs = append(runs, Run{Name: name, First: first.sequence})
 	}
 	// The newest file comes first, because it tells which writes a recovery needs. Older files that
-	// have only others are not read, but a damaged first write may make the newest file look old.
+	// have only settled writes are skipped. A file whose first write is damaged is always read,
+	// because it may be the newest one and only look old.
 	slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(b.First, a.First) })
 	newer := uint64(math.MaxUint64)
 	for i := range runs {
@@ -176,7 +177,8 @@ func (d Dir) Read(names []string) (r Contents, err error) {
 		}
 		missing := before != 0 && x.First != before+1 && x.First/runStep == before/runStep
 		r.Damaged = r.Damaged || (missing && x.First > settled)
-		// Files are removed oldest first, but only after all markers.
+		// A file is missing if this one continues a write that is needed and not found. That is no
+		// damage once the markers are gone, because the files are then being removed, oldest first.
 		r.Damaged = r.Damaged || (x.First%runStep != 0 && isLost(x.First-1) && d.hasMarker(x.Name))
 		before = x.Last
 		for j := range x.Entries {

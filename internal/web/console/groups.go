@@ -60,7 +60,7 @@ func (c *call) groups() (any, error) {
 		c.completeIdleGroups(l.Rows)
 	}
 	if by != "lag" && by != "age" {
-		gaps.IdleGroups = 0 // only an order by lag lacks them
+		gaps.IdleGroups = 0 // the rows are complete now; only a sort by lag or age has missed these groups
 	}
 	l.Problem = cmp.Or(problemOf(missing, c.console.hint), gapsOf(&gaps))
 	return l, nil
