@@ -35,11 +35,12 @@ func (c *Config) ReplicateByDefault() {
 // lowered. The arguments count the nodes that the settings of the quorum name, the nodes with only the
 // controller role, and the registered brokers.
 //
-// A topic keeps its replication factor, so named brokers count even if they have not started yet. If
-// only controllers are named, nothing tells how many brokers will come. The topic then waits for one
-// broker for each controller, because the first broker would otherwise hold its only copy for good.
+// A topic keeps its replication factor, so named brokers count even if they have not started yet. A
+// minority of controllers only breaks ties among those brokers. If half of the named nodes or more
+// are controllers, nothing tells how many brokers will come. The topic then waits for one broker for
+// each named node, because the first broker would otherwise hold its only copy for good.
 func MostInternalReplicas(named, controllers, brokers int) int {
-	if controllers < named {
+	if 2*controllers < named {
 		named -= controllers
 	}
 	return max(named, brokers, 1)
