@@ -1,6 +1,7 @@
 package churn
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -128,6 +129,7 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 		topic      string // the topic of the committed offset; the member reads t
 		moves, lag int64
 		onlyMarker bool
+		age        time.Duration // of the unread record; 0: an hour
 		expires    bool
 		silent     time.Duration
 		isLong     bool // the member stays for longer than its poll interval
@@ -139,6 +141,7 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 		"records wait":                   {topic: "t", lag: 9, warns: true},
 		"a job commits":                  {topic: "t", lag: 9, moves: 1},
 		"a job finds nothing":            {topic: "t"},
+		"a record comes after each job":  {topic: "t", lag: 1, age: time.Second},
 		"a job finds only a marker":      {topic: "t", lag: 1, onlyMarker: true},
 		"a job has given up a topic":     {topic: "former", lag: 9},
 		"a static job expires":           {topic: "t", lag: 9, moves: 1, expires: true, silent: 45 * time.Second},
@@ -155,7 +158,7 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 			g := observe.Group{Name: "g", Topics: []observe.GroupTopic{{Topic: test.topic, Partitions: []observe.Committed{at}}}}
 			s.Sample([]observe.Group{g}, im, func(groups []observe.Group) {
 				if p := groups[0].Topics[0].Partitions; len(p) > 0 && p[0].Lag > 0 && !test.onlyMarker {
-					p[0].Age = time.Hour
+					p[0].Age = cmp.Or(test.age, time.Hour)
 				}
 			})
 		}

@@ -2,6 +2,7 @@ package churn
 
 import (
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
@@ -40,16 +41,21 @@ func (w *Watch) Sample(groups []observe.Group, im *meta.Image, setAges func([]ob
 		return
 	}
 	setAges(unmoved)
-	hasRecord := func(t observe.GroupTopic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p observe.Committed) bool { return p.Age > 0 })
-	}
+	now := w.time()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, g := range unmoved {
 		if h := w.groups[g.Name]; h != nil {
-			h.isStuck = slices.ContainsFunc(g.Topics, hasRecord)
+			h.isStuck = hasUnreadRecord(g, now-h.joinedAt) // a later record may have come after the run
 		}
 	}
+}
+
+// hasUnreadRecord reports whether a group has an unread record that is older than age.
+func hasUnreadRecord(g observe.Group, age time.Duration) bool {
+	return slices.ContainsFunc(g.Topics, func(t observe.GroupTopic) bool {
+		return slices.ContainsFunc(t.Partitions, func(p observe.Committed) bool { return p.Age > age })
+	})
 }
 
 // takeUnmovedRun returns the run that has ended since the last sample, unless it has moved an offset.
