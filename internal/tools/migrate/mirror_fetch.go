@@ -241,7 +241,8 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 		return err
 	}
 	p.noteEnd(m, r.HighWatermark)
-	p.log.NoteHighWatermark(min(p.end, p.log.LogEnd()))
+	// A broker that starts on the copy takes the records below the stored high watermark for durable.
+	p.log.NoteHighWatermark(min(p.end, p.log.FlushedTo()))
 	return nil
 }
 

@@ -48,6 +48,22 @@ func mirror(ctx context.Context, t *testing.T, address, dir string, noted func()
 	return notes, err
 }
 
+// After a power cut, a broker on the copy would report the records between the two offsets as lost.
+func TestTheHighWatermarkOfAMirrorCoversOnlyFlushedRecords(t *testing.T) {
+	l := newLossy(t, map[string]*string{})
+	l.run(func() {
+		l.write("a")
+		m, err := OpenMirror(l.ctx, MirrorOptions{Source: connect(t, l.address), Timeout: time.Minute, Dir: l.copied,
+			Log: slog.New(slog.DiscardHandler), Note: func(string) {}})
+		must(t, err)
+		must(t, m.Run(l.ctx, true))
+		if log := m.copies["t-0"].log; log.LogEnd() != 1 || log.HighWatermark() > log.FlushedTo() {
+			t.Errorf("the log ends at %d and is flushed to %d, but its high watermark is %d", log.LogEnd(), log.FlushedTo(), log.HighWatermark())
+		}
+		must(t, m.Close())
+	})
+}
+
 func newProducerID(ctx context.Context, t *testing.T, address string) int64 {
 	t.Helper()
 	id, _, err := connect(t, address).ProducerID(ctx)
