@@ -268,8 +268,9 @@ func (m marks) tell(f *Folder) {
 		}
 		// Retention writes the slot before it renames files, but a power cut may lose that write.
 		f.StartIsExact = (m.stopped && r.Clean) || (r.Boot != 0 && r.Boot == m.boot)
-		f.Unclean = !r.Clean || !f.StartIsExact // it may also lose the note that the log was opened
-		f.LostCache = !f.StartIsExact
+		f.Unclean = !r.Clean || !f.StartIsExact    // it may also lose the note that the log was opened
+		isAsClosed := r.Clean && f.Bytes == r.Size // a start then trusts its files
+		f.LostCache = !f.StartIsExact && !isAsClosed
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]

@@ -108,6 +108,24 @@ func TestAPowerCutLeavesNoDamage(t *testing.T) {
 	}
 }
 
+// A start does not rebuild the index of a log that was not used since it was closed.
+func TestACrashDoesNotExplainTheIndexOfAClosedLog(t *testing.T) {
+	const index = "/logs/t-0/00000000000000000000.index"
+	x := newRunningLog(t, 1, 1<<20)
+	x.append(10)
+	x.must(x.dir.Close(true))
+	_, err := engine.OpenDir(engine.DirOptions{FS: x.disk, Path: "/logs", Go: x.later, BootID: "before", Rand: x.r.Uint64})
+	x.must(err)
+	disk := x.disk.CrashClone(x.r, 100)
+	b, err := readSmall(disk, index)
+	x.must(err)
+	b[6] ^= 0x21
+	x.must(write(disk, index, b))
+	if damages, remains := x.findings(disk, "after"); len(damages) != 1 || damages[0].Class != BadIndex {
+		t.Errorf("damages %+v, remains of the crash %+v", damages, remains)
+	}
+}
+
 func TestDamageAfterACrashIsStillDamage(t *testing.T) {
 	const first = "/logs/t-0/00000000000000000000.log"
 	change := func(x *runningLog, disk *vfs.Mem, path string, how func(b []byte)) {
