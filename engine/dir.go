@@ -38,9 +38,11 @@ type Dir struct {
 	meta   metaProperties
 	joined atomic.Pointer[string] // cluster ID since Join; nil: the one in meta
 	table  *logtable.Table
-	budget *segment.Budget
-	how    previousStop
-	boot   uint32 // identifies the run of the operating system
+	budget *segment.Budget // for the space that segments allocate ahead
+	// budgetBytes is the size of that budget, and of a second one for the journal.
+	budgetBytes int64
+	how         previousStop
+	boot        uint32 // identifies the run of the operating system
 	// exactCase is the same as fs if the file system ignores case, and otherwise nil.
 	exactCase *vfs.ExactCase
 	// tailLost means that unsynced records of the previous process may be lost.

@@ -151,7 +151,8 @@ func (d *Dir) start() error {
 	if d.o.ReserveBytes > 0 {
 		d.checkSpace() // the start may need the space of the ballast
 	}
-	d.budget = segment.NewBudget(free / 100 * int64(d.o.BudgetPercent))
+	d.budgetBytes = free / 100 * int64(d.o.BudgetPercent)
+	d.budget = segment.NewBudget(d.budgetBytes)
 	if err := d.startJournal(entries); err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ type DirOptions struct {
 	// AllProducers is the same for all logs together. 0: 500,000 (about 80 MB). At four times that
 	// number new producers are refused.
 	AllProducers int64
-	// BudgetPercent limits the space allocated ahead, in percent of the free space. 0: 5.
+	// BudgetPercent limits the space that segments allocate ahead, in percent of the free space. The
+	// journal may take as much again. 0: 5.
 	BudgetPercent int
 	// JournalBytes is the size of each file of the journal. 0: they grow from 1 to 32 MiB.
 	JournalBytes int64

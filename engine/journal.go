@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/storage/iosched"
 	"github.com/millrace/millrace/internal/storage/journal"
+	"github.com/millrace/millrace/segment"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -27,11 +28,13 @@ import (
 
 // newJournal connects a journal to the directory.
 func (d *Dir) newJournal() *journal.Journal[*Log, taken] {
+	// Thousands of segments can use up their budget, and then need the largest journal.
+	budget := segment.NewBudget(d.budgetBytes)
 	return journal.New(journal.Options[*Log, taken]{
 		Dir:        d.journalFiles,
 		FileBytes:  d.o.JournalBytes,
-		Reserve:    d.budget.Reserve,
-		Release:    d.budget.Release,
+		Reserve:    budget.Reserve,
+		Release:    budget.Release,
 		Disk:       d.disk,
 		Log:        d.o.Log,
 		Clock:      d.o.Clock,
