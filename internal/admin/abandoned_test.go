@@ -48,6 +48,27 @@ func TestAbandonedGroupsDoNotDisplaceWorkingOnes(t *testing.T) {
 	}
 }
 
+// An alert for a consumer that has died needs the lag of its group.
+func TestPartitionsWithoutSeriesDoNotDisplaceAStoppedGroup(t *testing.T) {
+	t.Parallel()
+	s := show(t, Options{Series: 2 * (seriesOfGroupTopic + timeSeriesOfGroupTopic)}, noInitialDelay)
+	s.create("t", 8)
+	s.produce("t", 3)
+	for partition := range int32(8) {
+		commit(s, "stopped", "t", partition, 0)
+		commit(s, "member", "t", partition, 0)
+	}
+	s.restartConsumer("member", "t")
+	wait.ForNoError(t, "the series of both groups", func() error {
+		m := s.scrape("/metrics")
+		_, hasLag := m[`kafka_consumergroup_lag_sum{consumergroup="stopped",topic="t"}`]
+		if agesLeftOut := m["millrace_groups_times_left_out"]; !hasLag || agesLeftOut != 0 {
+			return fmt.Errorf("the lag is shown: %t; ages are left out: %v", hasLag, agesLeftOut)
+		}
+		return nil
+	})
+}
+
 func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
 	t.Parallel()
 	s := show(t, Options{Series: 2 * (seriesOfTopic + seriesOfPartition)})

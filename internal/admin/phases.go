@@ -78,11 +78,13 @@ const (
 	timeSeriesOfGroupPartition = 1
 )
 
-// timeSeries returns the number of series for the ages and rates of a group. Partitions also count
-// without series of their own, because each age is a read of a log.
-func timeSeries(g *observe.Group) (n int) {
+// timeSeries returns the number of series for the ages and rates of a group.
+func timeSeries(g *observe.Group, partitions bool) (n int) {
 	for _, t := range g.Topics {
-		n += timeSeriesOfGroupTopic + len(t.Partitions)*timeSeriesOfGroupPartition
+		n += timeSeriesOfGroupTopic
+		if partitions {
+			n += len(t.Partitions) * timeSeriesOfGroupPartition
+		}
 	}
 	return n
 }

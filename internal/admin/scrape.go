@@ -176,7 +176,7 @@ func shareSeries(groups []broker.GroupStats, timed []observe.Group, partitions b
 			}
 		}
 		for _, i := range fitting {
-			if cost := timeSeries(&timed[i]); cost <= room {
+			if cost := timeSeries(&timed[i], partitions); cost <= room {
 				room -= cost
 				withTimes = append(withTimes, timed[i])
 			}
