@@ -363,4 +363,9 @@ func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	commands.Must(1, "group lag g --max-lag 0 --topic other", "no committed offset in other/0")
 	commit(produce("t", ignored.Timestamp.Add(time.Second)).Offset)
 	commands.Must(1, "group lag g --max-lag 0 --topic other", "no committed offset in other/0")
+
+	// After a restart the broker does not know when the members have joined.
+	k.Restart(1)
+	commands.Until(0, "group lag g --max-lag 5 --topic t", note)
+	commands.Must(1, "group lag g --max-lag 0 --topic other", "no committed offset in other/0")
 }

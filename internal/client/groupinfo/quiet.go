@@ -18,11 +18,10 @@ import (
 // offset. librdkafka commits only where it has read, so a healthy member that starts at the end
 // never commits in a partition with only old records. A member that hangs does not commit either.
 //
-// The partitions are quiet if nothing has arrived in them since their members began. The evidence is
-// that the group has committed a newer record elsewhere, because a group that starts at the end reads
-// only later records. Another member may have committed it, so the partitions must also be older than
-// the joins of their own members. If those are unknown, the group must have committed a newer record
-// wherever it has read. After an error no partition is quiet.
+// A partition is quiet if nothing has arrived in it since its member began. The evidence is that the
+// member has committed a newer record elsewhere, because a member that starts at the end reads only
+// later records. The commit of another member counts only if the partition is also older than the
+// join of its own, which Kafka does not report. After an error no partition is quiet.
 func MarkQuiet(ctx context.Context, cl *client.Cluster, g *Description, wanted func(PartitionLag) bool) {
 	var candidates, quiet []*PartitionLag
 	var topics kadm.TopicsSet
@@ -37,20 +36,19 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, g *Description, wanted f
 	}
 	newest, _ := cl.ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
 	joined := joinTimes(ctx, cl, g)
-	latest, knowsJoins := int64(0), true
+	var latest int64
 	for _, p := range candidates {
 		record, ok := newest.Lookup(p.Topic, p.Partition)
 		began, isKnown := joined[p.MemberID]
 		if ok && record.Err == nil && record.Timestamp >= 0 && (!isKnown || record.Timestamp < began.UnixMilli()) {
 			quiet = append(quiet, p)
 			latest = max(latest, record.Timestamp)
-			knowsJoins = knowsJoins && isKnown
 		}
 	}
-	if newer, others := countCommitsAfter(ctx, cl, g, latest); newer > 0 && (knowsJoins || others == 0) {
-		for _, p := range quiet {
-			p.Quiet = true
-		}
+	committers := membersWithCommitsAfter(ctx, cl, g, latest)
+	for _, p := range quiet {
+		_, isKnown := joined[p.MemberID]
+		p.Quiet = committers[p.MemberID] || (isKnown && len(committers) > 0)
 	}
 }
 
@@ -80,9 +78,9 @@ func joinTimes(ctx context.Context, cl *client.Cluster, g *Description) map[stri
 	return joined
 }
 
-// countCommitsAfter counts the assigned partitions in which a group has committed records. newer
-// counts those in which such a record is newer than timestamp, and others counts the rest.
-func countCommitsAfter(ctx context.Context, cl *client.Cluster, g *Description, timestamp int64) (newer, others int) {
+// membersWithCommitsAfter returns the IDs of the members that have a partition with a committed
+// record that is newer than timestamp.
+func membersWithCommitsAfter(ctx context.Context, cl *client.Cluster, g *Description, timestamp int64) map[string]bool {
 	var topics kadm.TopicsSet
 	for _, p := range g.Partitions {
 		if p.Member != "" && p.Committed != nil && p.Start != nil && *p.Committed > *p.Start {
@@ -90,19 +88,17 @@ func countCommitsAfter(ctx context.Context, cl *client.Cluster, g *Description, 
 		}
 	}
 	if topics == nil { // the client would ask for all topics
-		return 0, 0
+		return nil
 	}
 	firsts, _ := cl.ListOffsetsAfterMilli(ctx, timestamp+1, topics.Topics()...) // a failed partition is missing or has an error
+	members := map[string]bool{}
 	for _, p := range g.Partitions {
-		switch first, ok := firsts.Lookup(p.Topic, p.Partition); {
-		case !topics.Lookup(p.Topic, p.Partition):
-		case ok && first.Err == nil && first.Timestamp >= 0 && first.Offset < *p.Committed:
-			newer++
-		default:
-			others++
+		first, ok := firsts.Lookup(p.Topic, p.Partition)
+		if ok && topics.Lookup(p.Topic, p.Partition) && first.Err == nil && first.Timestamp >= 0 && first.Offset < *p.Committed {
+			members[p.MemberID] = true
 		}
 	}
-	return newer, others
+	return members
 }
 
 // QuietNote returns a line with the quiet partitions of a group, or "".
