@@ -203,7 +203,7 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 		r.joined.Store(true)
 		r.lostAt.Store(nil)
 	} else if membership.CoordinatorLost(err) {
-		return r.awaitCoordinator(err, r.pinged)
+		return r.keepWaiting(err, r.pinged)
 	}
 	return nil
 }
@@ -213,14 +213,20 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 // waits while any broker responds. With either flag it waits for the timeout, and only for a
 // coordinator that it has reached before.
 func (r *reading) awaitCoordinator(err error, began time.Time) error {
-	hasEnd := r.flags.exit || r.flags.count > 0
-	if !membership.CoordinatorLost(err) || (hasEnd && !r.joined.Load()) {
+	if !membership.CoordinatorLost(err) || (r.hasEnd() && !r.joined.Load()) {
 		return err
 	}
+	return r.keepWaiting(err, began)
+}
+
+func (r *reading) hasEnd() bool { return r.flags.exit || r.flags.count > 0 }
+
+// keepWaiting notes that the coordinator is unreachable, and returns an error when the wait is over.
+func (r *reading) keepWaiting(err error, began time.Time) error {
 	if r.lostAt.CompareAndSwap(nil, &began) {
 		cli.Tell("note: the coordinator of the group cannot be reached; waiting for it (%s)", cli.Printable(cli.Explain(err).Message))
 	}
-	if lostAt := r.lostAt.Load(); !hasEnd || lostAt == nil || time.Since(*lostAt) < r.timeout {
+	if lostAt := r.lostAt.Load(); !r.hasEnd() || lostAt == nil || time.Since(*lostAt) < r.timeout {
 		return r.checkPulse()
 	}
 	return cli.NewFailure(cli.ExitTimeout, "timeout", fmt.Sprintf("group %q has had no coordinator for %s: %v", r.flags.group, r.timeout, err),
