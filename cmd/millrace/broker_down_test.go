@@ -37,5 +37,6 @@ func TestCommandsWhileABrokerIsDown(t *testing.T) {
 	commands.Must(1, "cluster move audit --to 3", "broker 3 does not run, so it cannot get a replica of audit/0")
 	commands.Must(1, "group lag shop", "partitions of __consumer_offsets have a leader")
 	commands.Must(0, "group list", "groups may be missing")
+	commands.Must(1, "group delete --match shop --if-exists --yes", "groups may be missing")
 	commands.Must(1, "group lag --max-lag 5", "no broker lists the groups of __consumer_offsets/0")
 }

@@ -24,9 +24,18 @@ func offlineGroupPartitions(ctx context.Context, cl *client.Cluster) (offline in
 
 // NoteOffline tells the user if the list of all groups may be incomplete.
 func NoteOffline(ctx context.Context, cl *client.Cluster) {
-	if n := offlineGroupPartitions(ctx, cl); n > 0 && cl.Note != nil {
-		cl.Note("groups may be missing, because __consumer_offsets has " + text.Counted(n, "partition") + " without a leader")
+	if why := WhyIncomplete(ctx, cl); why != "" && cl.Note != nil {
+		cl.Note(why)
 	}
+}
+
+// WhyIncomplete returns the reason for which the list of all groups may be incomplete, or "".
+func WhyIncomplete(ctx context.Context, cl *client.Cluster) string {
+	n := offlineGroupPartitions(ctx, cl)
+	if n == 0 {
+		return ""
+	}
+	return "groups may be missing, because __consumer_offsets has " + text.Counted(n, "partition") + " without a leader"
 }
 
 // lacksCoordinator reports whether the partition of a group is offline, so that the group may exist

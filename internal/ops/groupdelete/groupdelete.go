@@ -123,7 +123,9 @@ func (q *Query) choose(ctx context.Context, cl *client.Cluster) ([]groupinfo.Sum
 		return nil, missing
 	}
 	if q.Pattern != nil {
-		groupinfo.NoteOffline(ctx, cl)
+		if why := groupinfo.WhyIncomplete(ctx, cl); why != "" {
+			return nil, problem.New(problem.Failed, "incomplete", why, "millrace cluster health shows the brokers that are down")
+		}
 		q.Pattern.Longest() // so that a match of the whole name is found if there is one
 		return slices.DeleteFunc(listed, func(g groupinfo.Summary) bool {
 			at := q.Pattern.FindStringIndex(g.Name)
