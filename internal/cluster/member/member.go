@@ -21,8 +21,8 @@
 //
 // The nodes talk over their controller listeners (listener.go): Raft messages, heartbeats every 100
 // ms, requests that only the controller can decide (requests.go), client requests that belong to
-// the controller (forward.go), and streams of replicated records (replication.go). Every voter
-// gets every heartbeat, so a new controller knows at once which brokers live. Brokers may use another
+// the controller (forward.go), and streams of replicated records (replication.go). The other
+// voters get heartbeats too, so a new controller knows at once which brokers live. Brokers may use another
 // listener among themselves (inter_broker.go). A node whose controller listener cannot be reached opens
 // the connections for the other nodes (offers.go).
 //
