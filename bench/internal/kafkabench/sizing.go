@@ -107,7 +107,7 @@ func (s *session) measureReplicaIOPS(ctx context.Context) (t summary.Table, err 
 // measureWrites returns the write requests a second of a new broker on a volume, for each rate in
 // MB/s. A run at the first rate warms it up.
 func (s *session) measureWrites(ctx context.Context, partitions int, rates []float64, length time.Duration) (iops []float64, err error) {
-	v, err := s.newVolume(pageProfile, "-volume-gib=6")
+	v, err := s.newVolume(pageProfile, "-volume-gib=12") // on a smaller one, the journal would stay below its full size
 	if err != nil {
 		return nil, err
 	}

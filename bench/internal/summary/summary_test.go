@@ -214,7 +214,7 @@ func TestASubsectionNeedsItsTable(t *testing.T) {
 	s.Tables["everyday"].History = []string{"It was measured again."}
 	delete(s.Tables, "sustained")
 	page, err := s.page()
-	if err != nil || !strings.Contains(page, "Millrace.\n\n## Kafka's own perf test") || !strings.Contains(page, "### Many readers") {
+	if err != nil || !strings.Contains(page, "(docs/page-cache.md).\n\n## Kafka's own perf test") || !strings.Contains(page, "### Many readers") {
 		t.Errorf("%v:\n%s", err, page)
 	}
 	for _, absent := range []string{"The sustained peak", notMeasured, "measured again"} {
