@@ -36,7 +36,7 @@ func (cl *Cluster) describeBrokers(ctx context.Context) (id string, all []Broker
 	request.IncludeFencedBrokers = true
 	raw, err := cl.MetadataSource().Request(ctx, request)
 	if err != nil && !IsUnsupported(err) { // the metadata below lacks the fenced brokers
-		raw, err = cl.askAnyBroker(ctx, request)
+		raw, err = cl.AskAnyBroker(ctx, request)
 	}
 	if response, _ := raw.(*kmsg.DescribeClusterResponse); err == nil && response.ErrorCode == 0 && len(response.Brokers) > 0 {
 		for _, b := range response.Brokers {

@@ -74,7 +74,7 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 	request := kmsg.NewPtrDescribeACLsRequest()
 	request.ResourceType, request.ResourcePatternType = kind, kmsg.ACLResourcePatternTypeAny
 	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	raw, err := cl.askAnyBroker(ctx, request)
+	raw, err := cl.AskAnyBroker(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func (cl *Cluster) NamesForACLs(ctx context.Context, kind kmsg.ACLResourceType) 
 	return representatives(response.Resources), nil
 }
 
-// askAnyBroker tries one broker after the other, so that a silent one does not use up the time-out.
-func (cl *Cluster) askAnyBroker(ctx context.Context, request kmsg.Request) (response kmsg.Response, err error) {
+// AskAnyBroker tries one broker after the other, so that a silent one does not use up the time-out.
+func (cl *Cluster) AskAnyBroker(ctx context.Context, request kmsg.Request) (response kmsg.Response, err error) {
 	var brokers []kmsg.Requestor
 	if cl.source != nil {
 		brokers = append(brokers, cl.source)
@@ -144,7 +144,7 @@ func (cl *Cluster) countDenied(ctx context.Context, names []string) (denied int,
 			request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 		}
 		// A request through the client would put these names into its cache of topics.
-		response, err := cl.askAnyBroker(ctx, request)
+		response, err := cl.AskAnyBroker(ctx, request)
 		if err != nil {
 			return denied, err
 		}

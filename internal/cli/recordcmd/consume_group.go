@@ -60,11 +60,11 @@ func checkProtocol(ctx context.Context, cl *client.Cluster, protocol string) err
 	}
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "1"
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := cl.AskAnyBroker(ctx, request)
 	if err != nil {
 		return err
 	}
-	for _, f := range response.FinalizedFeatures {
+	for _, f := range response.(*kmsg.ApiVersionsResponse).FinalizedFeatures {
 		if f.Name == feature && f.MaxVersionLevel > 0 {
 			return nil
 		}
