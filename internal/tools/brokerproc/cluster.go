@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/internal/base/tcpport"
@@ -103,15 +104,38 @@ func Options(settings ...string) (flags []string) {
 	return flags
 }
 
-// FreeAddresses returns a free address on each of the hosts. The addresses differ.
+// recent has the last addresses that FreeAddresses has returned. Their servers may not have started
+// yet, so the kernel can offer them again.
+var recent struct {
+	sync.Mutex
+	addresses [1024]string
+	next      int
+}
+
+// claim reports whether an address is not among the recent ones, and then adds it.
+func claim(address string) bool {
+	recent.Lock()
+	defer recent.Unlock()
+	if slices.Contains(recent.addresses[:], address) {
+		return false
+	}
+	recent.addresses[recent.next] = address
+	recent.next = (recent.next + 1) % len(recent.addresses)
+	return true
+}
+
+// FreeAddresses returns a free address on each of the hosts. The addresses differ from each other,
+// and from those of recent calls.
 func FreeAddresses(hosts ...string) (addresses []string, err error) {
-	for _, host := range hosts {
-		l, err := tcpport.Listen(host + ":0")
+	for len(addresses) < len(hosts) {
+		l, err := tcpport.Listen(hosts[len(addresses)] + ":0")
 		if err != nil {
 			return nil, err
 		}
 		defer l.Close() // keeps the port until all are found
-		addresses = append(addresses, l.Addr().String())
+		if address := l.Addr().String(); claim(address) {
+			addresses = append(addresses, address)
+		}
 	}
 	return addresses, nil
 }
