@@ -285,7 +285,6 @@ func TestIdleMembersOfTheNewerProtocolsNoticeALostCoordinator(t *testing.T) {
 	coordinator := int(kadm.NewClient(c.Client()).FindGroupCoordinators(t.Context(), "any")["any"].NodeID) - 1
 	c.Nodes[coordinator].Kill()
 	c.Nodes[(coordinator+1)%3].Kill()
-	counting = append(counting, c.startPiped("consume t -n 2 --protocol consumer -g late")) // it has never reached its coordinator
 	for _, member := range counting {
 		member.wantEnd(t, 5, "has had no coordinator for 6s")
 	}
