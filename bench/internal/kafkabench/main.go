@@ -260,8 +260,8 @@ func (s *session) measureStep(ctx context.Context, st step) (t summary.Table, er
 	return t, err
 }
 
-// stepLimit ends a step that hangs, so that the later ones still run. It is half as long again as
-// the longest step, and does not apply if the user has chosen the number of pairs.
+// stepLimit ends a step that hangs, so that the later ones still run. The longest step takes 16
+// minutes. The limit does not apply if the user has chosen the number of pairs.
 const stepLimit = 25 * time.Minute
 
 var errStepLimit = fmt.Errorf("the step has taken over %v", stepLimit)
