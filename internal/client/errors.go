@@ -139,6 +139,8 @@ func DialReason(err *net.OpError) string {
 	switch {
 	case errors.As(err, &dns) && errors.Is(err, context.DeadlineExceeded): // a new attempt after the deadline fails in its look-up
 		return "no response from " + dns.Name
+	case errors.As(err, &dns) && dns.IsTimeout:
+		return dns.Name + ": the name server does not respond"
 	case errors.As(err, &dns):
 		return dns.Name + ": unknown host"
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -16,10 +16,7 @@ const checkInterval = 250 * time.Millisecond
 
 // Dial opens a TCP connection whose deadlines limit silence. TLS belongs on top of it, because a
 // TLS connection is unusable after a write has timed out. The connection already has a deadline,
-// which limits the TLS handshake.
-//
-// The DNS lookup does not count as silence of the broker, and may take the whole timeout, because
-// each lookup takes 5 s while the first name server is down.
+// which limits the TLS handshake. The DNS lookup does not count as silence of the broker.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -41,8 +38,12 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 	for stalled := false; ; {
 		select {
 		case <-tick.C:
-			if took := time.Duration(lookup.Load()); !stalled && m.isStalled(address, began.Add(took), m.silence, took == 0) {
-				stalled = true
+			if took := time.Duration(lookup.Load()); took == 0 {
+				stalled = stalled || m.isLookupStalled(address, began)
+			} else {
+				stalled = stalled || m.isStalled(address, began.Add(took), m.silence, false)
+			}
+			if stalled {
 				cancel()
 			}
 		case err := <-result:

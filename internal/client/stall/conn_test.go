@@ -57,6 +57,7 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 	named := kgo.BrokerMetadata{Host: "broker.test.", Port: int32(listener.Addr().(*net.TCPAddr).Port)}
 	m := NewMonitor(time.Minute, true)
 	m.silence = lookup / 4
+	m.noteLookup("127.0.0.1:0", time.Microsecond)
 	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
 	began := time.Now()
 	conn, err := m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port))
@@ -75,6 +76,18 @@ func TestALookupEndsWithTheTimeout(t *testing.T) {
 	useSlowNameServer(t, time.Hour)
 	_, err := NewMonitor(100*time.Millisecond, true).Dial(t.Context(), "tcp", "broker.test.:9092")
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error(err)
+	}
+}
+
+func TestANameThatHangsLeavesTimeForOtherBrokers(t *testing.T) {
+	useSlowNameServer(t, time.Hour)
+	m := NewMonitor(time.Hour, true)
+	m.silence = 100 * time.Millisecond
+	m.noteLookup("other.test:9092", time.Millisecond)
+	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "other.test", Port: 9092}, 2*time.Millisecond, nil, nil)
+	_, err := m.Dial(t.Context(), "tcp", "broker.test.:9092")
+	if _, isFromResolver := errors.AsType[*net.DNSError](err); isFromResolver || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error(err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -40,6 +41,7 @@ type Monitor struct {
 	brokers        map[string]*broker // by address
 	addresses      map[int32]string   // by broker id
 	slowestConnect time.Duration      // includes TLS and the login, but no DNS lookup; 0 before the first connection
+	slowestLookup  time.Duration      // 0 until a name was resolved
 	cluster        membership
 }
 
@@ -224,6 +226,19 @@ func (m *Monitor) noteLookup(address string, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.brokerLocked(address).lookup = took
+	if _, err := netip.ParseAddrPort(address); err != nil {
+		m.slowestLookup = max(m.slowestLookup, took)
+	}
+}
+
+// isLookupStalled reports whether to give up a DNS lookup. The first one may take the whole timeout,
+// because each lookup takes 5 s while the first name server is down. Once another name is resolved,
+// a name that hangs must leave the client the time to try another broker.
+func (m *Monitor) isLookupStalled(address string, began time.Time) bool {
+	m.mu.Lock()
+	slowest := m.slowestLookup
+	m.mu.Unlock()
+	return m.isStalled(address, began.Add(2*slowest), m.silence, slowest == 0)
 }
 
 func (m *Monitor) noteTransfer(address string) {
