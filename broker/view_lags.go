@@ -12,8 +12,8 @@ import (
 const (
 	// reportedOffsets limits the topics and partitions of all groups in the report of a node.
 	reportedOffsets = 500_000
-	// idleOffsets is the part of reportedOffsets for groups that are not active, unless a query names
-	// them. It keeps the cost of reports and samples independent of the number of abandoned groups.
+	// idleOffsets is the part of reportedOffsets for groups that are not active, if a query has
+	// SkipIdle. It keeps the cost of reports and samples independent of the number of abandoned groups.
 	idleOffsets = 20_000
 	// omittedPerOffset is the number of groups that can be ranked in the time for sampling one offset.
 	omittedPerOffset = 20
@@ -28,7 +28,7 @@ func (gl *groupLags) sample(ctx context.Context, sampled func([]observe.Group)) 
 	if len(gl.groups.Running()) == 0 {
 		return observe.SampleEvery
 	}
-	list, groups := gl.collectRates(ctx, reportedGroups(&observe.Query{}), 0)
+	list, groups := gl.collectRates(ctx, reportedGroups(&observe.Query{SkipIdle: true}), 0)
 	sampled(groups)
 	offsets := list.Omitted / omittedPerOffset
 	for _, g := range groups {
@@ -89,7 +89,7 @@ func (gl *groupLags) observed(list *GroupList) []observe.Group {
 func reportedGroups(asked *observe.Query) *groupQuery {
 	q := everyGroup(asked.GroupNames, true, reportedOffsets)
 	q.withMembers = asked.WithMembers
-	if len(asked.GroupNames) == 0 {
+	if asked.SkipIdle {
 		q.choice.MostIdle = idleOffsets
 	}
 	return q

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/internal/client/txninfo"
+	releases "github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -58,6 +59,24 @@ func TestHealthFindsAStalledGroupBesideManyAbandonedOffsets(t *testing.T) {
 	commands.Until(0, "cluster health", "group stalled-0 is not reading")
 	commands.Until(0, "top -o json", `"stalled-0"`, "idle groups are left out")
 	commands.Until(0, "group lag abandoned-1 -o json", `"age_ms": 3`)
+}
+
+// For more than 100 groups, that release asks for a report of all groups, and knows no idle ones.
+func TestAnEarlierReleaseGetsTheAgesOfIdleGroups(t *testing.T) {
+	effort.Costly(t)
+	t.Parallel()
+	const groups = 300
+	server := startServer(t, t.TempDir(), append(smallCoordinators, "millrace.durability=os")...)
+	tool(t, "-b", server.Kafka).Must(0, "topic create wide -p 100")
+	brokertest.Produce(t, server.Client(kgo.RecordPartitioner(kgo.ManualPartitioner())), &kgo.Record{Topic: "wide", Timestamp: time.Now().Add(-time.Hour)})
+	abandon(t, server, "idle-", groups, "wide", 100)
+	old := brokertest.Tool{T: t, Program: releases.Release(t, "0.10.0")}.With("-b", server.Kafka)
+	wait.ForNoError(t, "the ages of all groups", func() error {
+		if ages := strings.Count(old.Must(0, "group lag -o json"), `"age_ms": 3`); ages < groups || ages%groups != 0 {
+			return fmt.Errorf("%d ages for %d groups", ages, groups)
+		}
+		return nil
+	})
 }
 
 func TestCommandsWithManyAbandonedGroups(t *testing.T) {

@@ -63,7 +63,7 @@ The key q ends the view. Without a terminal, or with -o json, the command prints
 		defer cl.Close()
 		observer := cl.Observer()
 		defer observer.Close()
-		q := observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Slow: true, Telemetry: true, Since: slowFor}
+		q := observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, SkipIdle: true, Ages: true, Slow: true, Telemetry: true, Since: slowFor}
 		before, err := observer.Ask(c.Context(), q)
 		if err != nil {
 			return err

@@ -55,8 +55,8 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 	}
 	now := time.Now()
 	t.lags.Update(own, now, now, 0)
-	// The groups are named, because a report of all groups leaves out idle ones. Each report may wait
-	// for a silent node, so all of them share one limit of time.
+	// The groups are asked for in batches, because a report of all groups can be too large. Each report
+	// may wait for a silent node, so all of them share one limit of time.
 	ctx, cancel := context.WithTimeout(ctx, TimeFor(t.cl, len(groups)))
 	defer cancel()
 	reported := make(map[string][]observe.GroupTopic, len(groups))
@@ -78,8 +78,8 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 	return err
 }
 
-// TimeFor returns the time for a series of requests about so many groups. It grows with their number,
-// because the time-out of the user is meant for one request.
+// TimeFor returns the time for a series of requests about the given number of groups. It grows with
+// their number, because the time-out of the user is meant for one request.
 func TimeFor(cl *client.Cluster, groups int) time.Duration {
 	const groupsPerTimeout = 20_000
 	return cl.Timeout * time.Duration(1+groups/groupsPerTimeout)

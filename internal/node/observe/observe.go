@@ -49,7 +49,10 @@ type Query struct {
 	Since time.Duration `json:"since_ns,omitempty"`
 	// WithMembers leaves out the groups without members. Releases up to 0.10.0 ignore it.
 	WithMembers bool `json:"with_members,omitempty"`
-	// GroupNames limits the groups. Empty: all groups, except for Report.IdleGroups.
+	// SkipIdle lets a node with many offsets leave out idle groups; see Report.IdleGroups. Commands of
+	// releases up to 0.10.0 do not send it, because they rely on a report of all groups.
+	SkipIdle bool `json:"skip_idle,omitempty"`
+	// GroupNames limits the groups. Empty: all groups.
 	GroupNames []string `json:"group_names,omitempty"`
 	Ages       bool     `json:"ages,omitempty"`    // find the age of the oldest unread records
 	History    bool     `json:"history,omitempty"` // add the history of each lag

@@ -25,7 +25,7 @@ type groupRow struct {
 }
 
 func (c *call) groups() (any, error) {
-	report := c.observe(observe.Query{Groups: true, Ages: true})
+	report := c.observe(observe.Query{Groups: true, SkipIdle: true, Ages: true})
 	listed, missing := groupinfo.List(c.ctx, c.cluster)
 	if missing != nil && !client.IsPartial(missing) {
 		return nil, missing

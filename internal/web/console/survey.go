@@ -86,7 +86,7 @@ const (
 // traffic returns a report with the lags of groups, and the current rates. Rates.Nodes is nil
 // while they are unknown. The caller must change neither.
 func (c *call) traffic() (*observe.Report, observe.Rates) {
-	report := c.observe(observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, Ages: true, Buckets: true})
+	report := c.observe(observe.Query{Nodes: true, Topics: true, Clients: true, Groups: true, SkipIdle: true, Ages: true, Buckets: true})
 	s := c.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
