@@ -124,7 +124,7 @@ func (w *Watch) changeMembersLocked(h *history, now time.Duration, e *events.Eve
 	h.isEmptied = last != nil && (e.Kind == events.Left || last.SilentSession > 0) && !observe.MissedPoll(e)
 	h.emptiedAt = now
 	if h.isEmptied {
-		h.ended = &run{topics: last.Topics, isLong: now-h.joinedAt >= last.PollInterval}
+		h.ended = &run{topics: last.Topics, mayHaveFailed: e.Kind == events.SessionExpired || now-h.joinedAt >= last.PollInterval}
 		if e.Kind == events.SessionExpired {
 			h.emptiedAt -= last.SilentSession
 		}

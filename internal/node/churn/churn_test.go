@@ -146,10 +146,11 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 		"a job has given up a topic":     {topic: "former", lag: 9},
 		"a static job expires":           {topic: "t", lag: 9, moves: 1, expires: true, silent: 45 * time.Second},
 		"a stuck static member expires":  {topic: "t", lag: 9, expires: true, silent: 45 * time.Second, warns: true},
+		"a static member never commits":  {expires: true, silent: 45 * time.Second, warns: true},
 		"a member crashes after commits": {topic: "t", moves: 1, expires: true, warns: true},
 	} {
 		s := newStage(0)
-		s.last = events.LastMember{Topics: []string{"t"}, PollInterval: time.Minute, SilentSession: test.silent}
+		s.last = events.LastMember{Topics: []string{"t"}, PollInterval: 5 * time.Minute, SilentSession: test.silent}
 		if test.isLong {
 			s.last.PollInterval = 10 * time.Second
 		}

@@ -21,10 +21,10 @@ type progress struct {
 
 type run struct {
 	topics []string // some of the subscribed topics; nil if they are unknown
-	// isLong means that the member has stayed long enough to exceed its poll interval. Records in a
-	// partition without a committed offset count as unread only then, because a job that starts at
-	// the log end skips them on purpose.
-	isLong bool
+	// mayHaveFailed means that the member's session has expired, or that it has stayed long enough to
+	// exceed its poll interval. Records in a partition without a committed offset count as unread only
+	// then, because a job that starts at the log end skips them on purpose.
+	mayHaveFailed bool
 }
 
 // Sample takes the lags of the groups, and judges the runs that have ended since the last call.
@@ -94,7 +94,7 @@ func (r *run) nextOffsets(g observe.Group, im *meta.Image) observe.Group {
 	}
 	for _, name := range r.topics {
 		t, starts := im.TopicByName(name), observe.GroupTopic{Topic: name}
-		for i := int32(0); r.isLong && t != nil && t.Partition(i) != nil; i++ {
+		for i := int32(0); r.mayHaveFailed && t != nil && t.Partition(i) != nil; i++ {
 			if !committed[observe.Record{Topic: name, Partition: i}] {
 				starts.Partitions = append(starts.Partitions, observe.Committed{Partition: i, Lag: 1})
 			}
