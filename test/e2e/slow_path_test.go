@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
@@ -283,8 +284,17 @@ func TestIdleMembersOfTheNewerProtocolsNoticeALostCoordinator(t *testing.T) {
 		member.read(1)
 	}
 	coordinator := int(kadm.NewClient(c.Client()).FindGroupCoordinators(t.Context(), "any")["any"].NodeID) - 1
+	onSurvivor := kmsg.CreateTopicsRequestTopic{Topic: "available", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32((coordinator+2)%3 + 1)}}}}
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = append(request.Topics, onSurvivor)
+	if _, err := request.RequestWith(t.Context(), c.Client()); err != nil {
+		t.Fatal(err)
+	}
+	c.direct.Until(0, "topic describe available")
 	c.Nodes[coordinator].Kill()
 	c.Nodes[(coordinator+1)%3].Kill()
+	counting = append(counting, c.startPiped("consume available -n 2 --protocol consumer -g late")) // it never reaches its coordinator
 	for _, member := range counting {
 		member.wantEnd(t, 5, "has had no coordinator for 6s")
 	}
