@@ -35,9 +35,9 @@ func (s *Shard) Release() {
 // Bytes returns the memory of the shard's groups with their members, and that of its offsets.
 func (s *Shard) Bytes() (members, offsets int) { return s.members.Bytes(), s.offsets.Bytes() }
 
-// admitsGroup reports whether there is room for a new group whose members take so many bytes, and
-// notes a refusal. The offsets need room, too. Otherwise each new group would first join, and then
-// commit into the reserve of the existing groups.
+// admitsGroup reports whether there is room for a new group whose members need the given number of
+// bytes, and notes a refusal. The offsets need room, too. Otherwise each new group would first join,
+// and then commit into the reserve of the existing groups.
 func (s *Shard) admitsGroup(groupID string, bytes int) bool {
 	switch {
 	case !s.members.FitsNew(groupBytes(groupID) + bytes):

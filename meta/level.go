@@ -122,9 +122,9 @@ func RaiseLevel(im *Image, s *Sessions) []Record {
 	return raiseTo(im, level)
 }
 
-// RaiseLevel returns the records of the package's function RaiseLevel, followed by those for topics
-// that count as fsynced only from the new level on. It is not known when such a topic got its flush
-// settings, so the raise of the level is recorded as its switch to fsync.
+// RaiseLevel returns the records that raise the cluster's level, and a switch to fsync for each topic
+// whose flush settings count only from the new level on. The switch is dated to the raise, because it
+// is not known when such a topic got its settings.
 func (s *Sessions) RaiseLevel(im *Image, rules *Rules) []Record {
 	rs := RaiseLevel(im, s)
 	return append(rs, followSettings(im, rs, rules)...)

@@ -52,7 +52,7 @@ func (t *TopicConfig) settleTiering(set map[string]string, hasBucket bool) error
 	}
 	settle := func(unit string, total int64, local, lag *int64) {
 		found := settleLimits(unit, total, local, lag, t.CopyDisabled)
-		// Defaults of the broker that contradict each other are no mistake of the topic.
+		// A topic is not refused for a conflict that comes only from the broker's defaults.
 		if t.CopyDisabled || set["retention."+unit]+set["local.retention."+unit]+set["remote.copy.lag."+unit] != "" {
 			mistakes = append(mistakes, found...)
 		}

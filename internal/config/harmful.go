@@ -26,20 +26,20 @@ func CheckHarm(before, after *Config) error {
 
 // harmfulValues returns a message for each harmful value in force. Each begins with Kafka's words.
 func (st *state) harmfulValues() (reasons []string) {
-	const notUnlimited = "0 does not mean unlimited. Use at least 1, or delete the setting."
+	const locksOut = "that would refuse all connections. Use at least 1, or delete the setting."
 	for _, name := range listenerLimits {
 		if st.int64(name) == 0 {
-			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, notUnlimited))
+			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, locksOut))
 		}
 	}
 	own := st.dynamic[0].set
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		if s, base := brokerSetting(name); base != name && slices.Contains(listenerLimits, base) && s.shown(own[name]) == "0" {
-			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, notUnlimited))
+			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, locksOut))
 		}
 	}
 	if overrides, _, _ := st.get(setting(perAddress)); st.int64("max.connections.per.ip") == 0 && splitList(overrides) == nil {
-		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set: "+notUnlimited)
+		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set: "+locksOut)
 	}
 	for _, kind := range groupKinds {
 		s := lookupGroup(kind + ".assignment.interval.ms")

@@ -400,7 +400,7 @@ var Broker = []Setting{
 	{Name: "millrace.drain.timeout.ms", Type: Long, Default: "60000", Min: 0, Max: maxLong, Doc: "How long a broker that stops waits for running requests."},
 	{Name: "millrace.durability", Type: String, Default: "fsync", OneOf: []string{"fsync", "replicated", "os"}, Update: ClusterWide,
 		Topic: "millrace.durability", Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. replicated: " +
-			"after they have it in memory, and a flush begins within 50 ms. os: after they have it in memory, and the operating system flushes it."},
+			"after they have it in memory, and a flush begins within 30 ms. os: after they have it in memory, and the operating system flushes it."},
 	{Name: "millrace.first.users.file", Type: String, Null: true,
 		Doc: "File with the first SCRAM users of the cluster, one alice:password in each line. It has no effect once the cluster has had a user."},
 	{Name: "millrace.fsync.replicas", Type: String, Default: "all", OneOf: []string{"all", "all-but-one"}, Update: ClusterWide,

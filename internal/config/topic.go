@@ -15,7 +15,7 @@ type Durability uint8
 
 const (
 	Fsync      Durability = iota // every in-sync replica has called fdatasync
-	Replicated                   // the record is in the page cache of each in-sync replica; a flush begins within 50 ms
+	Replicated                   // the record is in the page cache of each in-sync replica; a flush begins within 30 ms
 	OS                           // the record is in the same page caches, but only the operating system flushes it
 )
 

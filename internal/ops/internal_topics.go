@@ -112,7 +112,7 @@ func (b *BlockedTopics) Remedy() string {
 	if b.open == 0 {
 		return "add a node, or remove a cordon"
 	}
-	return "add a node, or restart the remaining nodes with " + strings.Join(b.settings, " ")
+	return "add a node, or restart the brokers that stay with " + strings.Join(b.settings, " ")
 }
 
 // OfInternalTopics is the name of the check for internal topics that cannot be created.

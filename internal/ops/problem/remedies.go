@@ -18,7 +18,7 @@ var remedies = map[client.Kind]string{
 	client.NoReports:   "upgrade the cluster; millrace cluster info and millrace group lag work with every broker",
 	client.NoCoordinator: "check that all partitions of __consumer_offsets have a leader, with millrace topic describe; " +
 		"if the topic does not exist, offsets.topic.replication.factor may be larger than the number of brokers; " +
-		"millrace cluster health shows whether groups have reached their limit",
+		"millrace cluster health shows whether the number or memory of groups is at its limit",
 	client.UnlistedTxns:     "start its brokers",
 	client.UndecidedTxns:    "start its brokers; their coordinator then ends the transactions",
 	client.UnknownTopic:     "millrace topic list shows all topics",
