@@ -261,7 +261,8 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 		d.window = max(d.window/2, 1)
 	}
 	lastCommit := d.observed.committedAt
-	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request && StateOf(d).BusyFrom == 0 // fsyncs have no permits
+	// In the bypass mode, fsyncs run without permits, so inFlight does not count them.
+	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request && StateOf(d).BusyFrom == 0
 	d.observed.noteCommit(bytes, took, journaled, alone, now)
 	d.leastWindow = min(bytes/Request/4, maxWindow) // beside direct commits, the other work gets a share
 	if journaled {

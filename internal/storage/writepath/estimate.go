@@ -12,8 +12,8 @@ const (
 	mostSpread     = 5         // a disk seldom takes so many times as long as for its quickest 3 % of writes
 	latencyAge     = 60e9      // ns after which the latency is replaced, because a volume may have moved
 	fsyncWrites    = 3         // an fsync waits for so many writes in a row: the records, and ext4's journal
-	transferTime   = 2         // ns for a byte on a SATA link, which do not make a disk a network volume
-	leastBandwidth = 20e6      // bytes a second; a disk with a queue below that is sick, not full
+	transferTime   = 2         // ns per byte on a SATA link; subtracted so that large writes add no latency
+	leastBandwidth = 20e6      // bytes a second; a queue at a lower throughput is a fault, not saturation
 	fullWrite      = 768 << 10 // bytes; a write of the journal has at most 1 MiB, and leaves the rest waiting
 )
 

@@ -23,7 +23,7 @@ const (
 	// Trying the journal again costs a queue, so it soon becomes rare. So do failed attempts of the mode.
 	firstTrust, leastTrust  = 2 * span, 2 * time.Minute
 	longest                 = 32 * time.Minute
-	doubt                   = 40 // makes 3 s of leastTrust, for a load that the journal may carry
+	doubt                   = 40 // trust expires so many times faster if the journal may carry the load
 	firstPause, pauseGrowth = span / 4, 8
 )
 
@@ -32,7 +32,7 @@ type state uint8
 const (
 	learning  state = iota // the bandwidth is only a lower bound, so only a queue starts the mode
 	watching               // the disk was saturated at its bandwidth, so an excess starts the mode, too
-	avoiding               // the rounds have not paid, so only a higher load or saturation start the mode
+	avoiding               // the rounds were no better, so only a higher load or saturation start the mode
 	bypassing              // busy logs sync their own files
 	pausing                // the mode has ended, and may not begin yet
 )
@@ -46,6 +46,7 @@ type Mode struct {
 	logs             float64       // a busy log has 1/logs of the load
 	narrower         time.Duration // the longest commit before logs was raised
 	lastSecond       float64       // the committed bytes of about that time
+	journalLoad      float64       // bytes a second that the journal committed in the queue before the mode
 	evidence
 }
 
@@ -151,6 +152,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 		return false
 	}
 	m.trust, m.trustLeft = trust, trust
+	m.journalLoad = min(q.load(), q.rate()/2) // the journal can outrun its write-back for a while
 	return true
 }
 
@@ -165,10 +167,12 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	m.span = Sample{}
 	isBacklog := m.since == s.Time
 	isNear, wasCarried := usual < nearShare*e.bandwidth, usual < noise*e.carried.load
-	if !isBacklog && s.load() >= nearShare*e.bandwidth { // the rounds have paid
+	// With few IOPS, rounds can commit less than the journal did although they write each byte once.
+	isWorse := d.Latency >= fewIOPS && !isBacklog && noise*usual < m.journalLoad
+	if !isBacklog && !isWorse && s.load() >= nearShare*e.bandwidth { // the journal could not commit as much
 		m.pause = 0
 	}
-	if 4*s.Journaled > s.Committed && m.growing > 0 && m.logs < mostLogs { // too few logs are busy
+	if !isWorse && 4*s.Journaled > s.Committed && m.growing > 0 && m.logs < mostLogs { // too few logs are busy
 		if m.growing >= widenAfter {
 			m.logs, m.narrower = 2*max(m.logs, fewLogs), s.Slowest
 			m.enter(bypassing)
@@ -182,7 +186,7 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 		spent, next = doubt*spent, avoiding
 	}
 	switch {
-	case s.load() < endShare*e.bandwidth || (isNear && m.narrower > 0 && s.Slowest > slower*m.narrower):
+	case isWorse || s.load() < endShare*e.bandwidth || (isNear && m.narrower > 0 && s.Slowest > slower*m.narrower):
 		m.pause = min(pauseGrowth*m.pause+firstPause, longest)
 		m.logs, m.narrower = 0, 0
 		next = watching

@@ -369,3 +369,24 @@ func TestTheModeMustPay(t *testing.T) {
 		t.Errorf("the journal no longer carries the load, and the mode is on for only %v s", lengths(got, true))
 	}
 }
+
+// Both paths are saturated. The journal commits 10 MB/s, and writes each byte twice.
+func TestWithFewIOPSRoundsMustCommitMoreThanTheJournal(t *testing.T) {
+	const step, length = 100 * time.Millisecond, 10 * time.Minute
+	for bytesInRounds, wanted := range map[int64]bool{900_000: false, 1_200_000: true} {
+		var m Mode
+		var e Estimate
+		var inMode time.Duration
+		for range length / step {
+			s := Sample{Time: step, Committed: 1e6, Journaled: 1e6, Moved: 2e6, Largest: 1e6, Slowest: step}
+			if m.BusyFrom() > 0 {
+				s = Sample{Time: step, Committed: bytesInRounds, Moved: bytesInRounds, Largest: 40_000, Slowest: time.Second}
+				inMode += step
+			}
+			m.Next(&e, Disk{Latency: 4e6, Limited: true, Congested: true}, s)
+		}
+		if (wanted && inMode < length*9/10) || (!wanted && inMode > length/10) {
+			t.Errorf("with %d MB/s in rounds, the mode was on for %v of %v", bytesInRounds/1e5, inMode, length)
+		}
+	}
+}
