@@ -66,7 +66,7 @@ func (h *controllerHalf) alterConfigs(c *call, changes []meta.ResourceChange, va
 	h.propose(c, func(im *meta.Image, _ int64) (rs []meta.Record, err error) {
 		// Permissions come first: the check of a value may tell about settings that the client may not see.
 		may, denied := c.configurable(changes)
-		rs, results = meta.AlterConfigs(im, may, self, h.settingsRules(c, im, self))
+		rs, results = meta.AlterConfigs(im, may, self, h.settingsRules(c, im, brokerNamed(changes)))
 		results = withDenied(results, denied)
 		if validateOnly {
 			rs = nil

@@ -139,7 +139,7 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 			refusal = listeners.Plan()
 		}
 		if refusal == nil {
-			refusal = checkHarm(k.config, im, k.id, set, oneBroker)
+			refusal = checkHarm(config.CheckHarm, k.config, im, k.id, set, oneBroker)
 		}
 		if refusal == nil {
 			refusal = k.checkEffects(change, was, set, after)
@@ -162,34 +162,35 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 	return refusal
 }
 
-// checkHarm applies config.CheckHarm to the resulting settings of one broker. If set has the defaults
-// of all brokers, it applies it to each of them, because their own settings differ.
-func checkHarm(c *config.Config, im *meta.Image, id int32, set map[string]string, oneBroker bool) (err error) {
+// checkHarm applies a check to the resulting settings of one broker. If set has the defaults of all
+// brokers, it applies it to each of them, because their own settings differ.
+func checkHarm(check func(before, after *config.Config) error, c *config.Config, im *meta.Image, id int32, set map[string]string, oneBroker bool) (err error) {
 	if oneBroker {
 		own, all := im.BrokerConfig(id)
-		return config.CheckHarm(config.WithDynamic(c, own, all), config.WithDynamic(c, set, all))
+		return check(config.WithDynamic(c, own, all), config.WithDynamic(c, set, all))
 	}
 	im.EachBroker(func(b *meta.Broker) bool {
 		own, all := im.BrokerConfig(b.ID)
-		err = config.CheckHarm(config.WithDynamic(c, own, all), config.WithDynamic(c, own, set))
+		err = check(config.WithDynamic(c, own, all), config.WithDynamic(c, own, set))
 		return err == nil
 	})
 	return err
 }
 
 // settingsRules returns the rules for a change of the settings of broker id, or of other resources.
-// A client of the controller listener has passed no broker, so the controller looks for harm itself.
+// A change may not have passed the broker that it is for, so the controller also looks for harm, as far
+// as it can without that broker's file.
 func (h *controllerHalf) settingsRules(c *call, im *meta.Image, id int32) *meta.Rules {
 	rules := h.member.Controller.Rules()
 	if c.refusals != nil {
-		return c.refusals.addTo(rules)
+		rules = c.refusals.addTo(rules)
 	}
 	checkValues := rules.CheckBroker
 	rules.CheckBroker = func(set map[string]string, oneBroker bool) error {
 		if err := checkValues(set, oneBroker); err != nil {
 			return err
 		}
-		return checkHarm(h.config, im, id, set, oneBroker)
+		return checkHarm(config.CheckZeroLimits, h.config, im, id, set, oneBroker)
 	}
 	return rules
 }

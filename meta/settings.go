@@ -18,7 +18,8 @@ const (
 // setting.
 //
 // If a topic switches to fsync, the image remembers the offset of that change (see durable.go).
-// The settings flush.* and log.flush.* can do that, too, and so can a higher level.
+// A topic also switches through flush.* or log.flush.*, or when the cluster reaches
+// FlushSettingsLevel.
 func followSettings(im *Image, settings []Record, rules *Rules) (rs []Record) {
 	if !slices.ContainsFunc(settings, changesMinISROrDurability) {
 		return nil

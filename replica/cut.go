@@ -217,7 +217,8 @@ func (f *following) changeLog(h *peer.Header, change func(h *peer.Header) error,
 	header := *h
 	p.mu.Lock()
 	if isCurrent := f.isCurrentLocked(&header, from...); !isCurrent || p.mu.cutting {
-		if isCurrent && f.state == streaming { // it is skipping a gap, and gets the frame again afterwards
+		// The follower is skipping a gap. It subscribes again afterwards, and the leader repeats the frame.
+		if isCurrent && f.state == streaming {
 			f.state = waiting
 		}
 		p.mu.Unlock()

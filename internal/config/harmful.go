@@ -13,10 +13,18 @@ import (
 // value does not block other changes.
 
 // CheckHarm returns an error if the configuration after a change has a harmful value that the one
-// before it lacks.
-func CheckHarm(before, after *Config) error {
-	old := before.state.Load().harmfulValues()
-	for _, why := range after.state.Load().harmfulValues() {
+// before it lacks. Both must be those of the broker itself.
+func CheckHarm(before, after *Config) error { return firstNew((*state).harmfulValues, before, after) }
+
+// CheckZeroLimits is the part of CheckHarm whose result does not depend on the broker's file, so
+// another node may apply it.
+func CheckZeroLimits(before, after *Config) error {
+	return firstNew((*state).zeroLimits, before, after)
+}
+
+func firstNew(reasons func(*state) []string, before, after *Config) error {
+	old := reasons(before.state.Load())
+	for _, why := range reasons(after.state.Load()) {
 		if !slices.Contains(old, why) {
 			return errors.New(why)
 		}
@@ -24,22 +32,28 @@ func CheckHarm(before, after *Config) error {
 	return nil
 }
 
-// harmfulValues returns a message for each harmful value in force. Each begins with Kafka's words.
-func (st *state) harmfulValues() (reasons []string) {
-	const locksOut = "that would refuse all connections. Use at least 1, or delete the setting."
+// zeroLimits returns a message for each limit of a listener that is 0.
+func (st *state) zeroLimits() (reasons []string) {
+	const format = "Invalid %s 0: that would refuse all connections. Use at least 1, or delete the setting."
 	for _, name := range listenerLimits {
 		if st.int64(name) == 0 {
-			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, locksOut))
+			reasons = append(reasons, fmt.Sprintf(format, name))
 		}
 	}
 	own := st.dynamic[0].set
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		if s, base := brokerSetting(name); base != name && slices.Contains(listenerLimits, base) && s.shown(own[name]) == "0" {
-			reasons = append(reasons, fmt.Sprintf("Invalid %s 0: %s", name, locksOut))
+			reasons = append(reasons, fmt.Sprintf(format, name))
 		}
 	}
+	return reasons
+}
+
+// harmfulValues returns a message for each harmful value in force. Each begins with Kafka's words.
+func (st *state) harmfulValues() []string {
+	reasons := st.zeroLimits()
 	if overrides, _, _ := st.get(setting(perAddress)); st.int64("max.connections.per.ip") == 0 && splitList(overrides) == nil {
-		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set: "+locksOut)
+		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set. Without overrides, 0 refuses all connections.")
 	}
 	for _, kind := range groupKinds {
 		s := lookupGroup(kind + ".assignment.interval.ms")

@@ -771,7 +771,7 @@ var Topic = []Setting{
 		Doc: "Whether DeleteTopics is refused for this topic, for every user. Retention and DeleteRecords still delete its records."},
 	{Name: "millrace.durability", Type: String, Default: "fsync", OneOf: []string{"fsync", "replicated", "os"}, Update: ClusterWide,
 		Synonyms: []Synonym{{"millrace.durability", 1}}, Doc: "When acks=all is acknowledged. fsync: after every in-sync replica has the batch on disk. " +
-			"replicated: after they have it in memory, and a flush begins within 50 ms. os: " +
+			"replicated: after they have it in memory, and a flush begins within 30 ms. os: " +
 			"after they have it in memory, and the operating system flushes it."},
 	{Name: "millrace.fsync.replicas", Type: String, Default: "all", OneOf: []string{"all", "all-but-one"}, Update: ClusterWide,
 		Synonyms: []Synonym{{"millrace.fsync.replicas", 1}}, Doc: fsyncReplicasDoc + " Internal topics follow the broker."},

@@ -23,7 +23,7 @@ const (
 func (d Durability) Sentence() string {
 	return [...]string{
 		"acks=all is acknowledged after fdatasync on every in-sync replica",
-		"acks=all is acknowledged from the page cache of every in-sync replica; a flush begins within 50 ms",
+		"acks=all is acknowledged from the page cache of every in-sync replica; a flush begins within 30 ms",
 		"acks=all is acknowledged from the page cache of every in-sync replica, flushed by the operating system",
 	}[d]
 }

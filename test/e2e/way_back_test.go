@@ -37,13 +37,19 @@ func TestHarmfulSettingsAreRefused(t *testing.T) {
 	tool.Must(0, "config set broker/2 max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:100")
 	tool.Must(1, "config set broker/2 -d max.connections.per.ip.overrides", "can be set to zero only if")
 
-	// A client of the controller passes no broker.
-	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker,
-		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.connections", Value: new("0")}}}}
-	response, err := request.RequestWith(bounded(t), brokertest.Connect(t, kgo.SeedBrokers(c.At.Controllers[2])).SeedBrokers()[0])
-	if err != nil || response.Resources[0].ErrorCode != kerr.InvalidRequest.Code {
-		t.Errorf("the controller responds with %+v, %v", response, err)
+	// These changes do not pass the broker that they are for, and other nodes do not know its file.
+	for _, address := range []string{c.At.Controllers[2], c.At.Clients[1]} {
+		node := brokertest.Connect(t, kgo.SeedBrokers(address)).SeedBrokers()[0]
+		for name, want := range map[string]int16{"max.connections": kerr.InvalidRequest.Code, "max.connections.per.ip": 0} {
+			request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+			request.ValidateOnly = true
+			request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("0")}}}}
+			response, err := request.RequestWith(bounded(t), node)
+			if err != nil || response.Resources[0].ErrorCode != want {
+				t.Errorf("for %s, %s responds with %+v, %v", name, address, response, err)
+			}
+		}
 	}
 }
 

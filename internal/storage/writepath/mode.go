@@ -9,7 +9,7 @@ const (
 	longQueue  = 4 * span               // outlasts the queues that a busy CPU causes
 	longCommit = 8                      // a long queue also outlasts so many commits, or one stall would do
 	widenAfter = 5 * span               // hundreds of logs ride out a shorter overload better in the journal
-	lastRounds = 3                      // the queue is still that of the rounds for so many after the mode
+	lastRounds = 3                      // after the mode, its fsyncs stay in the queue for this many rounds
 
 	// These are shares of the bandwidth. The journal writes each byte twice, so it is full a little
 	// below half. Up to nearShare, an error of the estimate could hide that it has room.
