@@ -51,7 +51,15 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 	if err != nil {
 		return nil, err
 	}
-	if err := t.ping(ctx, client); err != nil {
+	findDown := probeSeeds(ctx, t.Brokers)
+	seeds, err := t.ping(ctx, client)
+	if err == nil {
+		down := findDown()
+		if up := slices.DeleteFunc(slices.Clone(seeds), func(seed string) bool { return slices.Contains(down, seed) }); len(up) < len(seeds) {
+			err = client.UpdateSeedBrokers(up...) // an empty list changes nothing
+		}
+	}
+	if err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -70,15 +78,16 @@ func (t Target) dial(ctx context.Context, network, address string) (net.Conn, er
 const firstSeedPatience = time.Second
 
 // ping waits for a response from any broker. Client.Ping asks them in turn, so a machine that is
-// off or frozen would use up the time-out. After a moment ping therefore asks the others, too.
-func (t Target) ping(ctx context.Context, client *kgo.Client) error {
+// off or frozen would use up the time-out. After a moment ping therefore asks the others, too. It
+// returns the seeds that the client has afterwards.
+func (t Target) ping(ctx context.Context, client *kgo.Client) (seeds []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	inTurn, responded := make(chan error, 1), make(chan int, len(t.Brokers))
 	go func() { inTurn <- client.Ping(ctx) }()
 	select {
 	case err := <-inTurn:
-		return err
+		return t.Brokers, err
 	case <-time.After(min(firstSeedPatience, t.Timeout/4)):
 	}
 	for i, seed := range client.SeedBrokers()[1:] {
@@ -92,11 +101,11 @@ func (t Target) ping(ctx context.Context, client *kgo.Client) error {
 	}
 	select {
 	case err := <-inTurn:
-		return err
+		return t.Brokers, err
 	case i := <-responded:
 		if err := client.UpdateSeedBrokers(t.Brokers[i:]...); err != nil {
-			return err
+			return nil, err
 		}
-		return client.Ping(ctx) // it also gives the client the list of brokers
+		return t.Brokers[i:], client.Ping(ctx) // it also gives the client the list of brokers
 	}
 }

@@ -1,9 +1,12 @@
 package client_test
 
 import (
+	"fmt"
+	"net"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/client"
@@ -19,5 +22,28 @@ func TestAClientLooksForANewLeaderSoon(t *testing.T) {
 	defer kc.Close()
 	if age := kc.OptValue(kgo.MetadataMinAge).(time.Duration); age > 250*time.Millisecond {
 		t.Errorf("the client keeps its metadata for %v", age)
+	}
+}
+
+// The client library sends every second lookup of a coordinator to the next seed.
+func TestASeedThatIsDownFailsNoLaterRequest(t *testing.T) {
+	up := kafkatest.Start(t).Addrs()[0]
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	down := listener.Addr().String()
+	listener.Close()
+	for _, seeds := range [][]string{{up, down}, {down, up}} {
+		kc, err := client.Target{Brokers: seeds, Timeout: time.Minute, Security: new(client.Security)}.Connect(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer kc.Close()
+		for i := range 8 {
+			if _, err := kadm.NewClient(kc).FetchOffsets(t.Context(), fmt.Sprint("group-", i)); err != nil {
+				t.Errorf("with the seeds %v: %v", seeds, err)
+			}
+		}
 	}
 }
