@@ -58,7 +58,7 @@ func (l *Limit) Amount(n int64) string {
 	return text.Thousands(n)
 }
 
-// Refusal returns the event that something, such as "a new group", was refused at the limit. The
+// Refusal returns the event for a refusal at this limit. what is a text such as "a new group". The
 // caller adds the object and the client.
 func (l *Limit) Refusal(what string) events.Event {
 	return events.Event{Kind: events.LimitReached, Cause: fmt.Sprintf("%s was refused at the limit of %s; %s", what, l.Subject, l.Remedy)}

@@ -115,7 +115,7 @@ func checkInSync(s *Snapshot) Result {
 		if list != nil {
 			headline := fmt.Sprintf("broker %d cannot send a log to a follower", n.ID)
 			r.add(Finding{Severity: Degraded, Headline: headline, Text: fmt.Sprintf("%s (%s)", headline, client.FirstFew(list)),
-				Remedy: "remove the cause that the finding names, and the replica catches up by itself"})
+				Remedy: "fix the error shown above; the follower then catches up"})
 		}
 	}
 	return r

@@ -154,7 +154,8 @@ func (d *Description) fail(err error) {
 	}
 }
 
-// Describe returns the named groups, or all groups as DescribeActive does, without their partitions.
+// Describe returns the named groups without their partitions. Without names it returns all groups,
+// and sends no request for the empty ones.
 // missing is the error of brokers that did not return their groups. An error about one group is in
 // its description, unless it is the only group.
 func Describe(ctx context.Context, cl *client.Cluster, names ...string) (groups []Description, missing, err error) {

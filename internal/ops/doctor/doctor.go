@@ -122,7 +122,7 @@ func (e *examination) examineMembers(ctx context.Context, s *ops.Snapshot, m kad
 	e.reportHealth(ops.OfFenced, ops.OfVoters)
 	e.reportOr(e.take(ops.OfCordons), spreadCheck(s).unless(s.Gaps.Topics, s.Gaps.Disks))
 	e.Report(throttleCheck(ctx, e.cl, s).unless(s.Gaps.Topics))
-	e.take(ops.OfInternalTopics) // the next check also knows of cordons
+	e.take(ops.OfInternalTopics) // discarded, because the next check repeats it and also counts cordons
 	e.Report(internalTopicsCheck(ctx, e.cl, s))
 	e.reportHealth(ops.OfUnlisted)
 }
