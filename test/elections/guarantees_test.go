@@ -143,6 +143,16 @@ func TestACrashWithALateReplicaIsNoFinding(t *testing.T) {
 	broken.report(t)
 }
 
+// Only node 2 still has the record. Node 3 was late, and node 1 ends below its stored high watermark.
+func TestAProvablyShortLogDoesNotMakeUpForALateReplica(t *testing.T) {
+	h := history{setup{mode: allButOne, fault: provablyShort, replicas: 3, minISR: 2, level: newestLevel}, []step{
+		{action: write, mask: -1, amount: maskOf(1, 2)}, {action: stop, node: 1}, {action: crash, node: 3}, {action: fence, node: 1}, {action: fence, node: 2},
+		{action: harm, node: 1, amount: 1}, {action: start, node: 1}, {action: start, node: 3}, {action: goOn}}}
+	if o := h.play(nil); !o.Proven || o.Lost > 0 || o.ShortLeader {
+		t.Error(describe(h))
+	}
+}
+
 // The controller fences the five nodes in turn, so the ELR has the last ones, as many as the minimum.
 func TestThreeOfFiveNeedAMinimumOfThreeAndAllFlushes(t *testing.T) {
 	for s, mayStayOffline := range map[setup]bool{{mode: all, minISR: 3}: false, {mode: all, minISR: 2}: true, {mode: allButOne, minISR: 3}: true} {
