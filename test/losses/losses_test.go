@@ -51,7 +51,9 @@ func runSeeds(t *testing.T, nodes int) {
 	for seed := first; seed < first+effort.Pick[uint64](1, 8); seed++ {
 		stories := randomStories(seed, nodes, effort.Pick(2, 24))
 		if seed == first {
-			stories = append(stories, writtenStories(nodes)...)
+			const mostLinks = 32 // each story has a link
+			stories = append(writtenStories(nodes), stories...)
+			stories = stories[:min(len(stories), mostLinks)]
 		}
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := &world{source: newCluster(t, nodes), target: newCluster(t, nodes), dir: t.TempDir()}
