@@ -74,8 +74,8 @@ func (l candidates) isConfirmed() bool {
 // Such a log counts only if nothing can hide from extends that it has more than the witness.
 func (b *ballot) covers(l candidates) bool {
 	intact := l.where(func(r *candidate) bool {
-		isWhole := !r.short && r.CommittedTo <= r.end().End
-		isSound := isWhole && !r.isDamaged() && r.Unverified == 0 && r.end().Epoch <= b.LeaderEpoch
+		provesLoss := !l.any(func(a *candidate) bool { return a.end().End >= r.CommittedTo })
+		isSound := !provesLoss && !r.short && !r.isDamaged() && r.Unverified == 0 && r.end().Epoch <= b.LeaderEpoch
 		return r.intact && isSound && !l.witnesses().any(r.omitsEpochOf)
 	})
 	return l.sureCopies() > 0 || (len(l.witnesses()) > 0 && len(intact) >= max(leastFlushes, len(b.Replicas)-1))
