@@ -25,7 +25,9 @@ func (c *checker) checkUncleanElection(was, is *meta.Partition) {
 		s := &c.logs[id]
 		n, b := c.w.node(id), im.Broker(id)
 		competes := n.runs() && b != nil && b.Epoch == n.epoch && !b.Fenced && b.ShutdownOffset == 0 && s.leaderEpoch == was.LeaderEpoch
-		if !competes || !s.known || s.doubt || s.end <= elected.end {
+		// An earlier unclean election has given up the records that only such a log has.
+		isAbandoned := was.Comparison != nil && slices.Contains(was.Comparison.Outdated, id) && slices.Contains(was.ELR, is.Leader)
+		if !competes || isAbandoned || !s.known || s.doubt || s.end <= elected.end {
 			continue
 		}
 		if len(elected.batches) == 0 || slices.Contains(s.batches, elected.batches[len(elected.batches)-1]) {
