@@ -31,15 +31,18 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker.
+// of a broker. It also repeats it once after a failed dial. The client library sends some lookups of
+// coordinators to a seed, which may be down, and the next one to a broker that the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
-	for {
+	for hasRedialed := false; ; {
 		response, err := ask()
 		var kafka *kerr.Error
-		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
+		if err != nil && !hasRedialed && Is(err, Unreachable) {
+			hasRedialed = true
+		} else if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
 			return response, err
 		}
 		if pause.Sleep(ctx) != nil {

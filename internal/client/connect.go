@@ -51,15 +51,7 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 	if err != nil {
 		return nil, err
 	}
-	findDown := probeSeeds(ctx, t.Brokers)
-	seeds, err := t.ping(ctx, client)
-	if err == nil {
-		down := findDown()
-		if up := slices.DeleteFunc(slices.Clone(seeds), func(seed string) bool { return slices.Contains(down, seed) }); len(up) < len(seeds) {
-			err = client.UpdateSeedBrokers(up...) // an empty list changes nothing
-		}
-	}
-	if err != nil {
+	if err := t.ping(ctx, client); err != nil {
 		client.Close()
 		return nil, err
 	}
@@ -78,16 +70,15 @@ func (t Target) dial(ctx context.Context, network, address string) (net.Conn, er
 const firstSeedPatience = time.Second
 
 // ping waits for a response from any broker. Client.Ping asks them in turn, so a machine that is
-// off or frozen would use up the time-out. After a moment ping therefore asks the others, too. It
-// returns the seeds that the client has afterwards.
-func (t Target) ping(ctx context.Context, client *kgo.Client) (seeds []string, err error) {
+// off or frozen would use up the time-out. After a moment ping therefore asks the others, too.
+func (t Target) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	inTurn, responded := make(chan error, 1), make(chan int, len(t.Brokers))
 	go func() { inTurn <- client.Ping(ctx) }()
 	select {
 	case err := <-inTurn:
-		return t.Brokers, err
+		return err
 	case <-time.After(min(firstSeedPatience, t.Timeout/4)):
 	}
 	for i, seed := range client.SeedBrokers()[1:] {
@@ -101,11 +92,11 @@ func (t Target) ping(ctx context.Context, client *kgo.Client) (seeds []string, e
 	}
 	select {
 	case err := <-inTurn:
-		return t.Brokers, err
+		return err
 	case i := <-responded:
 		if err := client.UpdateSeedBrokers(t.Brokers[i:]...); err != nil {
-			return nil, err
+			return err
 		}
-		return t.Brokers[i:], client.Ping(ctx) // it also gives the client the list of brokers
+		return client.Ping(ctx) // it also gives the client the list of brokers
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/groupinfo"
 	"github.com/millrace/millrace/kafkatest"
 )
 
@@ -40,8 +41,9 @@ func TestASeedThatIsDownFailsNoLaterRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer kc.Close()
+		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
 		for i := range 8 {
-			if _, err := kadm.NewClient(kc).FetchOffsets(t.Context(), fmt.Sprint("group-", i)); err != nil {
+			if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
 				t.Errorf("with the seeds %v: %v", seeds, err)
 			}
 		}

@@ -82,12 +82,20 @@ func TestALookupEndsWithTheTimeout(t *testing.T) {
 
 func TestANameThatHangsLeavesTimeForOtherBrokers(t *testing.T) {
 	useSlowNameServer(t, time.Hour)
-	m := NewMonitor(time.Hour, true)
-	m.silence = 100 * time.Millisecond
-	m.noteLookup("other.test:9092", time.Millisecond)
-	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "other.test", Port: 9092}, 2*time.Millisecond, nil, nil)
-	_, err := m.Dial(t.Context(), "tcp", "broker.test.:9092")
-	if _, isFromResolver := errors.AsType[*net.DNSError](err); isFromResolver || !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error(err)
+	const hanging = "broker.test.:9092"
+	for connected, seed := range map[string]string{"other.test": "other.test:9092", "127.0.0.1": hanging} {
+		m := NewMonitor(time.Hour, true)
+		m.silence = 100 * time.Millisecond
+		client, err := kgo.NewClient(kgo.SeedBrokers(seed), kgo.WithHooks(m))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		m.noteLookup(joinAddress(connected, 9092), time.Millisecond)
+		m.OnBrokerConnect(kgo.BrokerMetadata{Host: connected, Port: 9092}, 2*time.Millisecond, nil, nil)
+		_, err = m.Dial(t.Context(), "tcp", hanging)
+		if _, isFromResolver := errors.AsType[*net.DNSError](err); isFromResolver || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("after a connection to %s: %v", connected, err)
+		}
 	}
 }

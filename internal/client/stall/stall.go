@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -38,6 +39,7 @@ type Monitor struct {
 
 	mu             sync.Mutex
 	client         *kgo.Client
+	seeds          []string
 	brokers        map[string]*broker // by address
 	addresses      map[int32]string   // by broker id
 	slowestConnect time.Duration      // includes TLS and the login, but no DNS lookup; 0 before the first connection
@@ -168,6 +170,7 @@ func (m *Monitor) OnNewClient(client *kgo.Client) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.client = client
+	m.seeds, _ = client.OptValue(kgo.SeedBrokers).([]string)
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
@@ -233,12 +236,13 @@ func (m *Monitor) noteLookup(address string, took time.Duration) {
 
 // isLookupStalled reports whether to give up a DNS lookup. The first one may take the whole timeout,
 // because each lookup takes 5 s while the first name server is down. Once another name is resolved,
-// a name that hangs must leave the client the time to try another broker.
+// a name that hangs must leave the client the time to try another broker. So must the name of a seed,
+// once the client has a connection.
 func (m *Monitor) isLookupStalled(address string, began time.Time) bool {
 	m.mu.Lock()
-	slowest := m.slowestLookup
+	slowest, isSeed := m.slowestLookup, slices.Contains(m.seeds, address)
 	m.mu.Unlock()
-	return m.isStalled(address, began.Add(2*slowest), m.silence, slowest == 0)
+	return m.isStalled(address, began.Add(2*slowest), m.silence, slowest == 0 && !isSeed)
 }
 
 func (m *Monitor) noteTransfer(address string) {
