@@ -122,7 +122,11 @@ func TestGroupDeleteByExpression(t *testing.T) {
 	commands.Expect(cli.ExitUsage, "group delete --match a1|a11", "would delete a11: Empty, the offsets of 2 partitions (t)", "matches 2 groups", "nothing was deleted")
 	commands.Expect(0, "group delete --match a.* --topic u --yes", "matches 2 groups", "deleted of a1: the offsets of 1 partition (u)")
 	commands.Expect(0, "group delete --match a[0-9] --yes -o json", `"applied": true`, `"name": "a9"`)
-	commands.Env = append(slices.Clone(commands.Env), "MILLRACE_MATCH=a11")
+	environment := slices.Clip(commands.Env)
+	commands.Env = append(environment, "MILLRACE_MATCH=")
+	commands.Expect(0, "group delete gone --if-exists --yes")
+	commands.Expect(cli.ExitUsage, "group delete --yes", "GROUP is missing")
+	commands.Env = append(environment, "MILLRACE_MATCH=a11")
 	commands.Expect(0, "group delete b.*0 a10 gone a10 --if-exists --yes", "deleted b.*0\ndeleted a10\n")
 	if left := commands.Must(0, "group list -o name"); left != "a11\n" {
 		t.Errorf("these groups are left: %q", left)

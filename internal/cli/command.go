@@ -93,9 +93,10 @@ func FlagsFromEnvironment(c *cobra.Command) error {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		name := "MILLRACE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
 		// An empty variable counts as unset, because Compose and Kubernetes often pass them. For a
-		// selector that would widen the command.
+		// selector that would widen the command, except for group delete, which then needs names.
 		value, set := os.LookupEnv(name)
-		if set && value == "" && !f.Changed && isSelector(c, f.Name) {
+		needsNames := f.Name == "match" && strings.HasSuffix(c.CommandPath(), " group delete")
+		if set && value == "" && !f.Changed && isSelector(c, f.Name) && !needsNames {
 			errs = append(errs, fmt.Errorf("%s is empty; give it a value for --%s, or unset it", name, f.Name))
 		}
 		if value == "" || f.Changed || f.Name == "help" || f.Name == "version" {

@@ -62,7 +62,7 @@ GROUP is always a literal name. --match takes all groups without members whose w
 			return err
 		}
 		q := groupdelete.Query{Names: cli.DistinctNames(names), Topics: chosen, IfExists: *lenient}
-		if len(names) == 0 { // MILLRACE_MATCH, which may be meant for telemetry, must not replace the names
+		if len(names) == 0 { // names take precedence, because MILLRACE_MATCH may be set for the telemetry command
 			if q.Pattern, err = regexp.Compile(*match); err != nil {
 				return cli.Usage(c, fmt.Errorf("--match needs a regular expression such as 'test-.*': %w", err))
 			}
