@@ -89,6 +89,7 @@ func (p *topic) about(lines []string) []string {
 func (w *world) backUp(t *testing.T, consent bool) {
 	var noted notes
 	summary, restored := w.saveAndRestore(t, consent, &noted)
+	hasDamage := w.hasDamage()
 	w.each(t, "backup", func(p *topic, t *testing.T) {
 		v, lacks := restored.awaitLeader(t, p.name), p.about(summary.Lacks)
 		said := append(p.about(noted.lines), lacks...)
@@ -100,7 +101,7 @@ func (w *world) backUp(t *testing.T, consent bool) {
 		// Reused offsets, compaction and records in place of a filler need a new copy. The backup
 		// may wait for consent if that could lack other records.
 		isAtRisk := p.reused || (p.story.policy == "compact" && p.story.hasFaults()) || (len(v.filled) > 0 && p.isLastCopy(v))
-		if mayStop := w.hasDamage() || (isAtRisk && !consent); !mayStop || len(lacks) == 0 {
+		if mayStop := hasDamage || (isAtRisk && !consent); !mayStop || len(lacks) == 0 {
 			must(t, p.checkComplete(v))
 		}
 		p.inBackup = v.records
