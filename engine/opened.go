@@ -40,7 +40,7 @@ type opened struct {
 	rootDirty     bool  // the name of the partition directory itself is not durable
 	mayAppendGaps bool  // the table durably says that offsets may be missing, also at the end
 	changed       bool  // something was appended or healed since the log was opened
-	isCut         bool  // a truncation or SkipTo is moving the end, and alone writes the marks
+	isCut         bool  // a truncation or SkipTo is moving the end, so nothing else may write the marks
 	unnoted       int64 // bytes appended since the record in the table was last written
 	aborts        int   // aborted transactions appended since the log was opened
 	abortsNoted   int   // aborts that are written to their index files; guarded by slot.mu
