@@ -52,10 +52,11 @@ func (u Usage) IsHalfFull() bool { return 2*u.Used >= u.Size }
 func (u Usage) NextFile() int64 { return min(max(u.Size/2/leastFile*leastFile, leastFile), mostFile) }
 
 // CheckpointIsDue reports whether a checkpoint should begin. That is as late as the free space allows,
-// which has to take the commits meanwhile. grows tells whether another file is being made.
+// which has to take the commits meanwhile, also if the checkpoint takes twice as long as the one
+// before it. grows tells whether another file is being made.
 func (u Usage) CheckpointIsDue(grows bool) bool {
 	reserve := u.Size / 2
-	if grows || (u.DuringCheckpoint > 0 && u.DuringCheckpoint < u.Size/5) {
+	if grows || (u.DuringCheckpoint > 0 && u.DuringCheckpoint < u.Size/8) {
 		reserve = u.Size / 3
 	}
 	return u.Size-u.Used <= reserve || u.Entries >= threshold.Count(mostEntries)

@@ -15,6 +15,7 @@ func TestTheJournalFollowsItsLogsAndItsLoad(t *testing.T) {
 		{Usage{Size: 64 * mib, Used: 32 * mib, Logs: 100}, true, false},
 		{Usage{Size: 64 * mib, Used: 48 * mib, Logs: 100}, true, true},
 		{Usage{Size: 512 * mib, Used: 256 * mib, Logs: 20_000}, false, true},
+		{Usage{Size: 512 * mib, Used: 256 * mib, Logs: 3000, DuringCheckpoint: 90 * mib}, false, true},
 		{Usage{Size: 512 * mib, Used: 64 * mib, Logs: 2000, Entries: mostEntries}, false, true},
 	} {
 		grows := x.IsHalfFull() && x.MayGrow()
