@@ -16,3 +16,20 @@ func TestAWaitEndsBeforeTheRuntimeTakesTheProcessor(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyWaitsAfterALongOneHaveATimeout(t *testing.T) {
+	var y Yielder
+	now, timeout := time.Second, 0
+	for range 2 {
+		now += longWait
+		if timeout = y.Yield(now); timeout < 1 {
+			t.Errorf("after a long wait the timeout is %d", timeout)
+		}
+		for end := now + 2*timedFor; now < end; now += 200 * time.Microsecond {
+			timeout = y.Yield(now)
+		}
+		if timeout != -1 {
+			t.Errorf("after many short waits the timeout is %d", timeout)
+		}
+	}
+}
