@@ -150,14 +150,7 @@ func TestJournalLeavesNoGapBeforeItsFirstRecord(t *testing.T) {
 	w := journalWorld(t)
 	l := w.d.Log("t", testID, 0, Config{})
 	w.mustAppend(l, batch(1, 10, w.now), 1)
-	w.kill()
-	w.open()
-	first := w.d.Log("first", testID, 0, Config{Durable: true})
-	w.mustAppend(first, batch(1, 10, w.now), 1)
-	w.commit(first)
-	must(t, w.d.Tick(w.now)) // makes the journal
-	w.pump()
-	l = w.d.Log("t", testID, 0, Config{})
+	must(t, l.shut(closeAway)) // a restart would sync the volume
 	must(t, w.ready(l))
 	if l.LogEnd() != 1 || l.FlushedTo() != 0 {
 		t.Fatalf("the log ends at %d and is flushed to %d, so this is no test", l.LogEnd(), l.FlushedTo())
