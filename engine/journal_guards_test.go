@@ -124,7 +124,12 @@ func (f *writtenBack) StartWriteback(off, n int64) { f.w.to = max(f.w.to, off+n)
 // durable. A single large write would delay the next flushes of the journal.
 func TestTheJournalLeavesNoLargeWrites(t *testing.T) {
 	disk := &writebacks{FS: vfs.NewMem()}
-	w := newWorld(t, disk, "/data").open()
+	w := newWorld(t, disk, "/data")
+	o := w.options()
+	o.JournalBytes = 4 << 20 // the checkpoints of a small journal would write the segment, too
+	var err error
+	w.d, err = OpenDir(o)
+	must(t, err)
 	l := w.d.Log("t", testID, 0, Config{Durable: true})
 	size := int64(0)
 	for range 60 {
