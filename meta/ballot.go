@@ -137,8 +137,8 @@ func (b *ballot) decideCleanly() verdict {
 	needed, expected := b.awaited()
 	isCovered, someAreSilent := b.covers(b.logs), len(b.silent) > 0 && !b.writtenOff
 	lacksCommitted := b.level >= bestCopyLevel && !best.Unreadable && eligible.any(func(r *candidate) bool { return r.CommittedTo > best.end().End })
-	mayBeLonger := eligible.where(func(r *candidate) bool {
-		return r.Unreadable && (r.LastKnownEnd < 0 || r.LastKnownEnd > best.end().End)
+	mayBeLonger := b.logs.where(func(r *candidate) bool {
+		return (r.eligible || lacksCommitted) && r.Unreadable && (r.LastKnownEnd < 0 || r.LastKnownEnd > best.end().End)
 	})
 	switch {
 	case overlap(needed, b.starting) && waited < longWait:
@@ -151,7 +151,7 @@ func (b *ballot) decideCleanly() verdict {
 		return verdict{reason: WitnessMayBeLate, awaited: b.silent}
 	case someAreSilent && lacksCommitted:
 		return verdict{reason: LacksCommitted, awaited: b.silent}
-	case !isCovered && !best.Unreadable && len(mayBeLonger) > 0:
+	case (!isCovered || lacksCommitted) && !best.Unreadable && len(mayBeLonger) > 0:
 		return verdict{reason: AwaitsRepair, awaited: []int32{mayBeLonger[0].id}}
 	case lacksCommitted:
 		return verdict{reason: lostEverywhere, leader: best, unclean: true}

@@ -114,6 +114,7 @@ func TestTheCasesOfAnElection(t *testing.T) {
 		"a proven loss":                   {newBallot(long, two, witness(1, proof).asSuspect(), witness(3, lateLog)), waits(LacksCommitted, 2)},
 		"an unreadable log":               {newBallot(long, none, witness(1, unreadable), outsider(2, lateLog), outsider(3, lateLog)), waits(AwaitsRepair, 1)},
 		"beside a sure copy":              {newBallot(0, none, witness(1, unreadable), witness(2, lateLog), outsider(3, lateLog)), "best_log 2"},
+		"a loss, and an unreadable log":   {newBallot(long, none, witness(1, proof), outsider(2, unreadable), outsider(3, LogEnd{})), waits(AwaitsRepair, 2)},
 		"a proven loss on all":            {newBallot(0, none, witness(1, proof).asSuspect(), witness(2, lateLog), outsider(3, LogEnd{})), "lost_everywhere 1 unclean"},
 		"unclean, and a replica starts":   {newBallot(recoveryWait-1, two, outsider(3, wholeLog)).with(byRequest).with(allStart), waits(ReplicaStarting, 1, 2)},
 		"unclean after that wait":         {newBallot(recoveryWait, two, outsider(3, wholeLog)).with(byRequest).with(allStart), "loss_allowed 3 unclean"},
