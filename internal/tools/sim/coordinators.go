@@ -122,6 +122,10 @@ func (c *coordinators) decide(id string, patience int64, decide func(s *txn.Shar
 	result := wire.None
 	t := &coord.Task[txn.Shard]{Quick: c.n.w.r.IntN(2) == 0}
 	t.Respond = func(code wire.Code) {
+		w := c.n.w
+		if result == wire.ProducerFenced && w.controller.newest().TopicByName(meta.TransactionsTopic).Partition(statePartition(id)).Leader != c.n.id {
+			w.deposedFencedAt = w.now
+		}
 		done(cmp.Or(code, result))
 	}
 	t.Decide = func(s *txn.Shard, now int64) {

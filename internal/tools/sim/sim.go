@@ -140,7 +140,9 @@ type world struct {
 	now int64 // monotonic time in ms
 	// clocksMisledAt is the last time at which a wall clock was set forward or differed from another.
 	clocksMisledAt int64
-	hash           interface {
+	// deposedFencedAt is the last time at which a coordinator that had been replaced fenced a producer.
+	deposedFencedAt int64
+	hash            interface {
 		io.Writer
 		Sum64() uint64
 	}

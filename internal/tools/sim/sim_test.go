@@ -91,16 +91,18 @@ func TestSeedsOfBugs(t *testing.T) {
 		t.Skip("the simulation runs one goroutine at a time")
 	}
 	for _, o := range []Options{
-		{Seed: 7000099, Nodes: 6},    // an empty log that began inside the leader's first batch
-		{Seed: 9103424, Nodes: 5},    // two disks that failed in one event took what was not synced
-		{Seed: 901098, Nodes: 7},     // a cut of a log failed while nobody looked
-		{Seed: 10100349, Nodes: 7},   // a replica came to a disk after its failure, and had been flushed there before
-		{Seed: 6000004374, Nodes: 6}, // the marks of a log whose folder was gone could not be lowered, and nobody heard
-		{Seed: 200487, Nodes: 5},     // a leader that was alone raised its high watermark after its disk had failed
-		{Seed: 271404, Nodes: 5},     // the error of the read at the end of direct writes was ignored
-		{Seed: 322, Nodes: 6},        // a failed read, which the broker repeated, counted as a loss of unsynced data
-		{Seed: 28392, Nodes: 3},      // the older disk of a linked replica was truncated without a copy after an unclean election
-		{Seed: 1518, Nodes: 5},       // a leader with a failed disk handed over to two replicas that had flushed its log
+		{Seed: 7000099, Nodes: 6},                 // an empty log that began inside the leader's first batch
+		{Seed: 9103424, Nodes: 5},                 // two disks that failed in one event took what was not synced
+		{Seed: 901098, Nodes: 7},                  // a cut of a log failed while nobody looked
+		{Seed: 10100349, Nodes: 7},                // a replica came to a disk after its failure, and had been flushed there before
+		{Seed: 6000004374, Nodes: 6},              // the marks of a log whose folder was gone could not be lowered, and nobody heard
+		{Seed: 200487, Nodes: 5},                  // a leader that was alone raised its high watermark after its disk had failed
+		{Seed: 271404, Nodes: 5},                  // the error of the read at the end of direct writes was ignored
+		{Seed: 322, Nodes: 6},                     // a failed read, which the broker repeated, counted as a loss of unsynced data
+		{Seed: 28392, Nodes: 3},                   // the older disk of a linked replica was truncated without a copy after an unclean election
+		{Seed: 1518, Nodes: 5},                    // a leader with a failed disk handed over to two replicas that had flushed its log
+		{Seed: 139895, Nodes: 5, AllButOne: true}, // a short log was elected while the complete one was on a failed disk
+		{Seed: 139174, Transactions: true},        // a replaced coordinator fenced a producer, which is no violation
 	} {
 		if _, err := Run(o); err != nil {
 			t.Error(err)

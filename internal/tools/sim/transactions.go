@@ -390,10 +390,15 @@ func repeats(code wire.Code) bool {
 // alone reports whether no later request for a producer ID can have fenced the producer.
 func (c *transactor) alone() bool { return c.init == c.inits }
 
+// mayBeFenced reports whether the open transaction may fail without another producer. As in Kafka, a
+// coordinator that has not learned of its successor refuses the epochs that the successor has given.
+func (c *transactor) mayBeFenced(w *world) bool {
+	return w.mayTimeOut(c.current.began, int64(c.timeout)) || w.deposedFencedAt >= c.current.began
+}
+
 // refused ends a producer that was fenced.
 func (c *transactor) refused(t *transactions, what string, code wire.Code) {
-	tx := c.current
-	if c.alone() && (tx == nil || !t.w.mayTimeOut(tx.began, int64(c.timeout))) {
+	if c.alone() && (c.current == nil || !c.mayBeFenced(t.w)) {
 		t.w.fail("fencing: %s of the only producer of %s gets %v", what, c.id, code)
 	}
 	t.w.tell("the producer %d/%d of %s is fenced: %v", c.producerID, c.epoch, c.id, code)
@@ -503,7 +508,7 @@ func (c *transactor) send(t *transactions, s *step) {
 		case wire.InvalidProducerIDMapping, wire.ProducerFenced:
 			c.refused(t, "Produce", code)
 		case wire.InvalidProducerEpoch, wire.InvalidTxnState, wire.TransactionAbortable, wire.OutOfOrderSequenceNumber:
-			if c.alone() && !t.w.mayTimeOut(c.current.began, int64(c.timeout)) {
+			if c.alone() && !c.mayBeFenced(t.w) {
 				t.w.fail("fencing: Produce of the only producer of %s gets %v", c.id, code)
 			}
 			c.finish(false)
