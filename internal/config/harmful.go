@@ -53,7 +53,8 @@ func (st *state) zeroLimits() (reasons []string) {
 func (st *state) harmfulValues() []string {
 	reasons := st.zeroLimits()
 	if overrides, _, _ := st.get(setting(perAddress)); st.int64("max.connections.per.ip") == 0 && splitList(overrides) == nil {
-		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set. Without overrides, 0 refuses all connections.")
+		reasons = append(reasons, "max.connections.per.ip can be set to zero only if "+perAddress+" property is set. "+
+			"Without overrides, 0 refuses all connections.")
 	}
 	for _, kind := range groupKinds {
 		s := lookupGroup(kind + ".assignment.interval.ms")
