@@ -139,7 +139,7 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 			refusal = listeners.Plan()
 		}
 		if refusal == nil {
-			refusal = checkHarm(config.CheckHarm, k.config, im, k.id, set, oneBroker)
+			refusal = config.CheckHarm(before, after)
 		}
 		if refusal == nil {
 			refusal = k.checkEffects(change, was, set, after)
@@ -162,16 +162,16 @@ func (k *settingsChecker) check(im *meta.Image, rules meta.Rules, change *meta.R
 	return refusal
 }
 
-// checkHarm applies a check to the resulting settings of one broker. If set has the defaults of all
-// brokers, it applies it to each of them, because their own settings differ.
-func checkHarm(check func(before, after *config.Config) error, c *config.Config, im *meta.Image, id int32, set map[string]string, oneBroker bool) (err error) {
+// checkZeroLimits checks the resulting settings of one broker. If set has the defaults of all brokers,
+// it checks each of them, because their own settings differ.
+func checkZeroLimits(c *config.Config, im *meta.Image, id int32, set map[string]string, oneBroker bool) (err error) {
 	if oneBroker {
 		own, all := im.BrokerConfig(id)
-		return check(config.WithDynamic(c, own, all), config.WithDynamic(c, set, all))
+		return config.CheckZeroLimits(config.WithDynamic(c, own, all), config.WithDynamic(c, set, all))
 	}
 	im.EachBroker(func(b *meta.Broker) bool {
 		own, all := im.BrokerConfig(b.ID)
-		err = check(config.WithDynamic(c, own, all), config.WithDynamic(c, own, set))
+		err = config.CheckZeroLimits(config.WithDynamic(c, own, all), config.WithDynamic(c, own, set))
 		return err == nil
 	})
 	return err
@@ -190,7 +190,7 @@ func (h *controllerHalf) settingsRules(c *call, im *meta.Image, id int32) *meta.
 		if err := checkValues(set, oneBroker); err != nil {
 			return err
 		}
-		return checkHarm(config.CheckZeroLimits, h.config, im, id, set, oneBroker)
+		return checkZeroLimits(h.config, im, id, set, oneBroker)
 	}
 	return rules
 }

@@ -36,6 +36,9 @@ func TestHarmfulSettingsAreRefused(t *testing.T) {
 	tool.Must(0, "config set broker/1 max.connections.per.ip=0 --dry-run") // its file has overrides
 	tool.Must(0, "config set broker/2 max.connections.per.ip=0 max.connections.per.ip.overrides=127.0.0.1:100")
 	tool.Must(1, "config set broker/2 -d max.connections.per.ip.overrides", "can be set to zero only if")
+	for range 8 { // either broker may get the request, and does not know the overrides in the other's file
+		tool.Must(0, "config set brokers max.connections.per.ip=0 --dry-run")
+	}
 
 	// These changes do not pass the broker that they are for, and other nodes do not know its file.
 	for _, address := range []string{c.At.Controllers[2], c.At.Clients[1]} {
