@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
@@ -23,6 +25,27 @@ func TestAClientLooksForANewLeaderSoon(t *testing.T) {
 	defer kc.Close()
 	if age := kc.OptValue(kgo.MetadataMinAge).(time.Duration); age > 250*time.Millisecond {
 		t.Errorf("the client keeps its metadata for %v", age)
+	}
+}
+
+func TestAFrozenSeedDelaysNoLaterRequest(t *testing.T) {
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	seeds := []string{kafkatest.Start(t, kafkatest.Brokers(2)).Addrs()[0], frozen.Addr().String()}
+	kc, err := client.Target{Brokers: seeds, Timeout: time.Hour, Security: new(client.Security)}.Connect(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kc.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 8 { // the client sends every third request to the next seed
+		if _, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, kc); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -16,43 +17,49 @@ const checkInterval = 250 * time.Millisecond
 
 // Dial opens a TCP connection whose deadlines limit silence. TLS belongs on top of it, because a
 // TLS connection is unusable after a write has timed out. The connection already has a deadline,
-// which limits the TLS handshake. The DNS lookup does not count as silence of the broker.
+// which limits the TLS handshake.
+//
+// A DNS lookup goes on after Dial has given up. If it was only slow, the client's next attempt shares
+// it, and later lookups get more time.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	began := time.Now()
 	var lookup atomic.Int64 // duration of the lookup, or 0 until its end
+	result, returned := make(chan error), make(chan struct{})
+	defer close(returned)
+	ctx, cancel := context.WithCancel(ctx)
 	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error {
-		lookup.CompareAndSwap(0, int64(time.Since(began)))
+		if took := time.Since(began); lookup.CompareAndSwap(0, int64(took)) {
+			m.noteLookup(address, took)
+			go func() { <-returned; cancel() }()
+		}
 		return nil
 	}}
 	var tcp net.Conn
-	result := make(chan error, 1)
 	go func() {
+		defer cancel()
 		var err error
 		tcp, err = dialer.DialContext(ctx, network, address)
-		result <- err
+		select {
+		case result <- err:
+		case <-returned:
+			if err == nil {
+				tcp.Close()
+			}
+		}
 	}()
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
-	for stalled := false; ; {
+	for {
 		select {
 		case <-tick.C:
-			if took := time.Duration(lookup.Load()); took == 0 {
-				stalled = stalled || m.isLookupStalled(address, began)
-			} else {
-				stalled = stalled || m.isStalled(address, began.Add(took), m.silence, false)
-			}
-			if stalled {
-				cancel()
+			excused := cmp.Or(time.Duration(lookup.Load()), m.lookupAllowance())
+			if m.isStalled(address, began.Add(excused), m.silence, false, true) { // the client repeats a request after a timeout
+				return nil, &net.OpError{Op: "dial", Net: network, Addr: unresolved(address), Err: os.ErrDeadlineExceeded}
 			}
 		case err := <-result:
-			if err != nil && stalled { // the client repeats a request after a timeout, but not after a cancellation
-				return nil, &net.OpError{Op: "dial", Net: network, Addr: unresolved(address), Err: os.ErrDeadlineExceeded}
-			} else if err != nil {
+			if err != nil {
 				return nil, err
 			}
-			m.noteLookup(address, time.Duration(lookup.Load()))
 			c := &conn{Conn: tcp, monitor: m, address: address}
 			c.read.setDeadline, c.write.setDeadline = tcp.SetReadDeadline, tcp.SetWriteDeadline
 			_ = c.SetDeadline(time.Now().Add(m.silence)) // fails only for a closed connection
@@ -160,7 +167,7 @@ func (c *conn) continues(w *wait, n int, err error) bool {
 		c.monitor.noteTransfer(c.address)
 	}
 	w.advanced, c.unsent = false, unsent
-	if c.monitor.isStalled(c.address, latest(w.since, c.advancedAt), w.allowed, time.Now().Before(c.patientUntil)) {
+	if c.monitor.isStalled(c.address, latest(w.since, c.advancedAt), w.allowed, time.Now().Before(c.patientUntil), !c.established) {
 		return false
 	}
 	return w.scheduleCheck() == nil

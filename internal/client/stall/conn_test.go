@@ -59,8 +59,17 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 	m.silence = lookup / 4
 	m.noteLookup("127.0.0.1:0", time.Microsecond)
 	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
+	dial := func() (net.Conn, error) { return m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port)) }
+	first, err := dial()
+	for attempts := 1; errors.Is(err, os.ErrDeadlineExceeded) && attempts < 20; attempts++ { // they share the first lookup
+		first, err = dial()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
 	began := time.Now()
-	conn, err := m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port))
+	conn, err := dial()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,18 +91,12 @@ func TestALookupEndsWithTheTimeout(t *testing.T) {
 
 func TestANameThatHangsLeavesTimeForOtherBrokers(t *testing.T) {
 	useSlowNameServer(t, time.Hour)
-	const hanging = "broker.test.:9092"
-	for connected, seed := range map[string]string{"other.test": "other.test:9092", "127.0.0.1": hanging} {
+	for _, connected := range []string{"other.test", "127.0.0.1"} {
 		m := NewMonitor(time.Hour, true)
 		m.silence = 100 * time.Millisecond
-		client, err := kgo.NewClient(kgo.SeedBrokers(seed), kgo.WithHooks(m))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
 		m.noteLookup(joinAddress(connected, 9092), time.Millisecond)
 		m.OnBrokerConnect(kgo.BrokerMetadata{Host: connected, Port: 9092}, 2*time.Millisecond, nil, nil)
-		_, err = m.Dial(t.Context(), "tcp", hanging)
+		_, err := m.Dial(t.Context(), "tcp", "broker.test.:9092")
 		if _, isFromResolver := errors.AsType[*net.DNSError](err); isFromResolver || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("after a connection to %s: %v", connected, err)
 		}

@@ -9,7 +9,7 @@
 // A host that loses its power or its network closes no connection. A Monitor with failover has two
 // rules that let the client's retries fit into the timeout. It gives a connection up after a
 // quarter of the timeout, and it does so at once if the other brokers no longer list the silent
-// one.
+// one. Without failover the second rule applies only to one of several seeds, before its first request.
 package stall
 
 import (
@@ -234,15 +234,13 @@ func (m *Monitor) noteLookup(address string, took time.Duration) {
 	}
 }
 
-// isLookupStalled reports whether to give up a DNS lookup. The first one may take the whole timeout,
-// because each lookup takes 5 s while the first name server is down. Once another name is resolved,
-// a name that hangs must leave the client the time to try another broker. So must the name of a seed,
-// once the client has a connection.
-func (m *Monitor) isLookupStalled(address string, began time.Time) bool {
+// lookupAllowance returns the time for which a DNS lookup does not count as silence. Each lookup takes
+// 5 s while the first name server is down, whereas one name that hangs must leave the client the time
+// to try another broker.
+func (m *Monitor) lookupAllowance() time.Duration {
 	m.mu.Lock()
-	slowest, isSeed := m.slowestLookup, slices.Contains(m.seeds, address)
-	m.mu.Unlock()
-	return m.isStalled(address, began.Add(2*slowest), m.silence, slowest == 0 && !isSeed)
+	defer m.mu.Unlock()
+	return 2 * m.slowestLookup
 }
 
 func (m *Monitor) noteTransfer(address string) {
@@ -275,7 +273,8 @@ func (m *Monitor) noteEstablished(address string) (patientUntil time.Time) {
 
 // isStalled reports whether to give up a connection that has been silent since a time. allowed is
 // the limit that the client has set. A distant broker gets more, and so does the first connection.
-func (m *Monitor) isStalled(address string, since time.Time, allowed time.Duration, patient bool) bool {
+// isNew means that the broker has not responded to the handshake, so it has no request.
+func (m *Monitor) isStalled(address string, since time.Time, allowed time.Duration, patient, isNew bool) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b := m.brokerLocked(address)
@@ -284,7 +283,9 @@ func (m *Monitor) isStalled(address string, since time.Time, allowed time.Durati
 	if m.slowestConnect > 0 && !patient {
 		margin = min(margin, 2*m.slowestConnect)
 	}
-	if silent < allowed+margin && !(m.failover && m.hasLeftLocked(address, silent)) {
+	// The client sends some requests to each seed in turn, also after it knows the brokers.
+	mayAskAnother := m.failover || (isNew && len(m.seeds) > 1 && slices.Contains(m.seeds, address))
+	if silent < allowed+margin && !(mayAskAnother && m.hasLeftLocked(address, silent)) {
 		return false
 	}
 	b.stalledAt = time.Now()
