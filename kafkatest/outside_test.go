@@ -95,7 +95,7 @@ func TestAnotherModuleUsesThePublicNames(t *testing.T) {
 	}
 	dir := t.TempDir()
 	// In a workspace the other module has the same dependencies, and uses the packages that are
-	// already compiled.
+	// already compiled. Go may have to download go.mod files that a build of this module never reads.
 	for name, text := range map[string]string{"go.mod": "module example.com/shop\n\ngo 1.26.0\n", "shop_test.go": outside} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
@@ -104,7 +104,7 @@ func TestAnotherModuleUsesThePublicNames(t *testing.T) {
 	for _, args := range [][]string{{"work", "init", ".", root}, {"test", "-vet=off", "-count=1", "."}} {
 		cmd := exec.Command("go", args...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"), "GOPROXY=off")
+		cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("go %s: %v\n%s", args[0], err, out)
 		}
