@@ -77,7 +77,7 @@ var guards = []struct{ name, killer, file, with, without string }{
 		"case someAreSilent && lacksCommitted:",
 		"case false:"},
 	{"election: a log that may be longer is repaired first", "meta TestTheCasesOfAnElection", "meta/ballot.go",
-		"case !isCovered && !best.Unreadable && len(mayBeLonger) > 0:",
+		"case (!isCovered || lacksCommitted) && !best.Unreadable && len(mayBeLonger) > 0:",
 		"case false:"},
 	{"election: a loss on all replicas is unclean", "meta TestTheCasesOfAnElection", "meta/ballot.go",
 		"\tcase lacksCommitted:",
