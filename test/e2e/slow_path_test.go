@@ -156,6 +156,15 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 			}
 		})
 	}
+	// The queue delays each response by more than a quarter of the timeout.
+	run("a member behind a long queue", "PLAINTEXT", func(c *proxiedCluster) {
+		c.direct.Succeed(kilobyteLines(0, 150), "produce", "t", "-K", ":")
+		c.paths[0].rate.Store(10_000)
+		keys, said := c.proxied.Succeed("", "consume", "t", "-g", "g", "--protocol", "consumer", "-e", "-f", `%k\n`, "--timeout", "4s")
+		if missing, repeated := countKeys(keys, 150); missing != 0 || repeated != 0 || said != "" {
+			c.T.Errorf("%d records are missing, and %d are repeated\n%s", missing, repeated, said)
+		}
+	})
 	run("one large record", "PLAINTEXT", func(c *proxiedCluster) {
 		c.direct.Must(0, "topic create large -p 1 -c max.message.bytes=4000000")
 		file := filepath.Join(c.T.TempDir(), "record")

@@ -197,12 +197,14 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.timeout/2) // a longer wait would look like silent brokers
 	defer cancel()
+	began := time.Now()
 	err := groupinfo.PingCoordinator(ctx, r.cluster, r.flags.group)
 	r.pinged = time.Now()
+	wasIdle := r.monitor.BusyUntil().Before(began) // a slow fetch may have filled the link
 	if err == nil {
 		r.joined.Store(true)
 		r.lostAt.Store(nil)
-	} else if membership.CoordinatorLost(err) {
+	} else if wasIdle && membership.CoordinatorLost(err) {
 		return r.keepWaiting(err, r.pinged)
 	}
 	return nil
