@@ -327,7 +327,8 @@ func (l *Log) finishLocked() error {
 // partition.
 func (l *Log) Leave() { l.leaving.Store(true) }
 
-// KeepFiles makes Remove rename the partition directory to *-stray, which is never deleted.
+// KeepFiles makes Remove rename the partition directory to *-stray, which is never deleted. A log
+// without a partition directory keeps the markers of LostEnd and LoweredFrom for its successor.
 func (l *Log) KeepFiles() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -352,10 +353,12 @@ func (l *Log) Remove() error {
 			return err
 		}
 	}
-	_, lostName := l.files.dir.lostEnds.take(l.files.replicaID())
-	_, loweredName := l.files.dir.lowered.take(l.files.replicaID())
-	l.files.dir.removeMarkers(lostName, loweredName)
 	keep := l.mu.keepsFiles()
+	if !keep || l.mu.hasDir() {
+		_, lostName := l.files.dir.lostEnds.take(l.files.replicaID())
+		_, loweredName := l.files.dir.lowered.take(l.files.replicaID())
+		l.files.dir.removeMarkers(lostName, loweredName)
+	}
 	if keep {
 		// The journal and the buffers forget the log. After a failure the files stay as they are.
 		if l.redo != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/vfs"
+	"github.com/millrace/millrace/wire"
 )
 
 var keptConfig = Config{SegmentBytes: 1000, SegmentIndexBytes: 100}
@@ -56,6 +57,27 @@ func TestTruncatedRecordsAreKeptThroughAPowerCut(t *testing.T) {
 		if want != 0 || len(KeptIn(after.d)) > 0 {
 			t.Fatalf("after %d operations the copy lacks %d bytes, and %+v is reported", allowed, want, KeptIn(after.d))
 		}
+	}
+}
+
+// A start that reads an old image of the metadata takes the log for that of a replaced disk.
+func TestALostEndOutlivesAKeptLogWithoutADirectory(t *testing.T) {
+	w := memWorld(t).open()
+	nineCommitted(w)
+	w.close()
+	must(t, w.fs.RemoveAll(join(w.path, "t-0")))
+	absent := Dirs{w.open().d}.Log("t", testID, 0, keptConfig, wire.UUID{9})
+	absent.Leave()
+	absent.KeepFiles()
+	must(t, absent.Remove())
+	for start := range 2 {
+		l := w.d.Log("t", testID, 0, keptConfig)
+		w.mustAppend(l, batch(1, 10, w.now), 0)
+		if committedTo, lost := l.LostEnd(); !lost || committedTo != 9 {
+			t.Fatalf("start %d: lost %v, committed to %d", start, lost, committedTo)
+		}
+		w.close()
+		w.open()
 	}
 }
 

@@ -535,6 +535,7 @@ func (t *Table) drop(p *Partition) {
 	p.remove()
 	t.unlist(p)
 	p.Log().Leave()
+	p.Log().KeepFiles() // the replica stays on this broker, and must remember a lost end
 	t.removeLog(p)
 }
 

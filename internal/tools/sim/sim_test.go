@@ -103,6 +103,7 @@ func TestSeedsOfBugs(t *testing.T) {
 		{Seed: 1518, Nodes: 5},                    // a leader with a failed disk handed over to two replicas that had flushed its log
 		{Seed: 139895, Nodes: 5, AllButOne: true}, // a short log was elected while the complete one was on a failed disk
 		{Seed: 139174, Transactions: true},        // a replaced coordinator fenced a producer, which is no violation
+		{Seed: 141180, Nodes: 3, AllButOne: true}, // a start on an old image of the metadata removed the marker of a lost end
 	} {
 		if _, err := Run(o); err != nil {
 			t.Error(err)
