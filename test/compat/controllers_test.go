@@ -56,7 +56,9 @@ func TestToolsOfKafkaAtSeparateControllers(t *testing.T) {
 }
 
 func TestConsoleShowsSeparateControllers(t *testing.T) {
-	c := brokertest.NewSeparateCluster(t, millrace, 1, 3, "broker.session.timeout.ms=30000", "millrace.admin.listener=127.0.0.1:0")
+	c := brokertest.NewSeparateCluster(t, millrace, 1, 3, "broker.session.timeout.ms=30000", "millrace.admin.listener=127.0.0.1:0",
+		"offsets.topic.replication.factor=1", "transaction.state.log.replication.factor=1", "transaction.state.log.min.isr=1",
+		"share.coordinator.state.topic.replication.factor=1", "share.coordinator.state.topic.min.isr=1")
 	brokertest.StartAll(c.Nodes...)
 	leader, _ := c.Controller(c.Client())
 	p := openConsole(t, "http://"+c.Nodes[0].Admin+"/")
