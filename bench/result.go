@@ -144,7 +144,7 @@ type Load struct {
 	CaughtUpAfter time.Duration `json:"caught_up_after_ns,omitempty"`
 	Churned       int64         `json:"connections_churned,omitempty"`
 	// PreparedBatches is the number of different batches that were compressed before the run. It is
-	// 0 if they were not compressed, or during the run.
+	// 0 without compression, and if each batch was compressed while the run sent it.
 	PreparedBatches int `json:"prepared_batches,omitempty"`
 	// Redelivered counts the records that a share group delivered again, in the whole run.
 	Redelivered int64 `json:"redelivered,omitempty"`

@@ -178,8 +178,8 @@ func checkZeroLimits(c *config.Config, im *meta.Image, id int32, set map[string]
 }
 
 // settingsRules returns the rules for a change of the settings of broker id, or of other resources.
-// A change may not have passed the broker that it is for, so the controller also looks for harm, as far
-// as it can without that broker's file.
+// A client may send the change to another broker than the one it affects, so the controller also
+// refuses limits of 0 that would lock all clients out. It does not know that broker's file.
 func (h *controllerHalf) settingsRules(c *call, im *meta.Image, id int32) *meta.Rules {
 	rules := h.member.Controller.Rules()
 	if c.refusals != nil {

@@ -92,8 +92,9 @@ func FlagsFromEnvironment(c *cobra.Command) error {
 	var errs []error
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		name := "MILLRACE_" + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_"))
-		// An empty variable counts as unset, because Compose and Kubernetes often pass them. For a
-		// selector that would widen the command, except for group delete, which then needs names.
+		// An empty variable counts as unset, because Compose and Kubernetes often pass them. An
+		// unset selector would widen the command, so an empty one is refused. The exception is --match
+		// of group delete, because without it that command deletes only the named groups.
 		value, set := os.LookupEnv(name)
 		needsNames := f.Name == "match" && strings.HasSuffix(c.CommandPath(), " group delete")
 		if set && value == "" && !f.Changed && isSelector(c, f.Name) && !needsNames {

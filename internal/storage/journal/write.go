@@ -340,7 +340,7 @@ func (j *Journal[L, E]) checkWritten(w *write[L, E]) {
 	f, b := j.current, w.io.Bytes
 	sequence, settled := binary.BigEndian.Uint64(b[16:]), binary.BigEndian.Uint64(b[24:])
 	isInPlace := w.io.Offset+int64(len(b)) == f.end && sequence == f.last
-	settlesOwnFile := settled > f.first && len(j.old.files) == 0 // beside old files the value is theirs
+	settlesOwnFile := settled > f.first && len(j.old.files) == 0 // otherwise settled refers to the old files
 	if !isInPlace || settlesOwnFile || settled != j.settledOnDisk {
 		panic(fmt.Sprintf("journal: write %d at position %d says %d is settled, but its file has the writes %d to %d up to position %d, and %d is noted",
 			sequence, w.io.Offset, settled, f.first, f.last, f.end, j.settledOnDisk))
