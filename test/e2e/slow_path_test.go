@@ -261,7 +261,7 @@ func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
 			for _, i := range away {
 				c.Nodes[i].Kill()
 			}
-			committing.read(99)
+			committing.read(299)
 			counting.wantEnd(t, 5, "has had no coordinator for 4s")
 			c.direct.Run("", "consume", "t", "-g", "late", "-e", "--timeout", "4s") // the outage lasts for another timeout
 			c.Start(away...)
