@@ -140,11 +140,7 @@ func TestBinariesAreStatic(t *testing.T) {
 		f.Close()
 		for _, kind := range []string{"image", "testcontainers"} {
 			image := load(t, "millrace-"+kind+"-"+arch+".tar")
-			path := image.root + "/millrace"
-			if kind == "testcontainers" {
-				path = image.root + "/usr/bin/millrace"
-			}
-			if f, err = elf.Open(path); err != nil {
+			if f, err = elf.Open(image.root + "/millrace"); err != nil {
 				t.Fatal(err)
 			}
 			if f.Machine != machine {
