@@ -15,6 +15,7 @@ type pathProxy struct {
 	ended    <-chan struct{}
 
 	rate       atomic.Int64 // bytes per second of all connections together; 0: no limit
+	delay      atomic.Int64 // nanoseconds for which each piece is held, in each direction
 	resetAfter atomic.Int64 // a connection is closed after so many bytes in one direction; 0: never
 	dropAfter  atomic.Int64 // the path vanishes after so many further bytes; 0: never
 	generation atomic.Int64 // connections of earlier generations pass nothing
@@ -79,7 +80,7 @@ func (p *pathProxy) forward(to, from net.Conn, generation int64) {
 		if err != nil {
 			return
 		}
-		<-time.After(p.reserve(n))
+		<-time.After(p.reserve(n) + time.Duration(p.delay.Load()))
 		if _, err := to.Write(buffer[:n]); err != nil {
 			return
 		}

@@ -165,6 +165,16 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 			c.T.Errorf("%d records are missing, and %d are repeated\n%s", missing, repeated, said)
 		}
 	})
+	// Two round trips take more than half of the timeout.
+	run("an idle member far away", "PLAINTEXT", func(c *proxiedCluster) {
+		c.direct.Succeed("first\n", "produce", "t")
+		member := c.startPiped("consume t -g g --protocol consumer -n 2 --timeout 4s")
+		member.read(1)
+		c.paths[0].delay.Store(int64(550 * time.Millisecond))
+		time.AfterFunc(14*time.Second, func() { _ = member.Process.Signal(os.Interrupt) }) // fails if the member has ended
+		member.read(-1)
+		member.wantEnd(c.T, 130, "")
+	})
 	run("one large record", "PLAINTEXT", func(c *proxiedCluster) {
 		c.direct.Must(0, "topic create large -p 1 -c max.message.bytes=4000000")
 		file := filepath.Join(c.T.TempDir(), "record")

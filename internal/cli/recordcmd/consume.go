@@ -225,10 +225,11 @@ type reading struct {
 	out     *bufio.Writer
 	pulse   stall.Pulse
 	printed int64
-	watched bool      // a user at a terminal reads the output
-	told    string    // the last result of waitsFor that the user has seen
-	checked time.Time // time of the last checkTopics
-	pinged  time.Time // time of the last checkCoordinator
+	watched bool       // a user at a terminal reads the output
+	told    string     // the last result of waitsFor that the user has seen
+	checked time.Time  // time of the last checkTopics
+	pinged  time.Time  // the start of the last ping of checkCoordinator
+	ping    chan error // gets the result of that ping; nil if none is expected
 
 	flushing   context.Context           // ends when the time for output and commits after a signal is over
 	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
@@ -355,6 +356,7 @@ func (r *reading) read(ctx context.Context) error {
 		}
 		if fetches.NumRecords() > 0 {
 			r.unreadable = time.Time{}
+			r.ping = nil // its result would be out of date at the next idle poll
 		}
 		if err := r.printBuffered(ctx, fetches); err != nil {
 			return err

@@ -191,21 +191,31 @@ func (r *reading) handleGroupError(err error) error {
 
 // checkCoordinator lets an idle member notice that its coordinator is unreachable. franz-go reports
 // that only for the classic protocol. With the others it retries its heartbeats without an error.
+// The ping runs in the background, so that it can have the whole timeout without delaying records.
 func (r *reading) checkCoordinator(ctx context.Context) error {
-	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic || time.Since(r.pinged) < r.checkInterval() {
+	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.timeout/2) // a longer wait would look like silent brokers
-	defer cancel()
-	began := time.Now()
-	err := groupinfo.PingCoordinator(ctx, r.cluster, r.flags.group)
-	r.pinged = time.Now()
-	wasIdle := r.monitor.BusyUntil().Before(began) // a slow fetch may have filled the link
+	if r.ping == nil && time.Since(r.pinged) >= r.checkInterval() {
+		result := make(chan error, 1)
+		r.ping, r.pinged = result, time.Now()
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, r.timeout)
+			defer cancel()
+			result <- groupinfo.PingCoordinator(ctx, r.cluster, r.flags.group)
+		}()
+	}
+	if len(r.ping) == 0 {
+		return nil
+	}
+	err := <-r.ping
+	r.ping = nil
+	wasIdle := r.monitor.BusyUntil().Before(r.pinged) // a slow fetch may have filled the link
 	if err == nil {
 		r.joined.Store(true)
 		r.lostAt.Store(nil)
 	} else if wasIdle && membership.CoordinatorLost(err) {
-		return r.keepWaiting(err, r.pinged)
+		return r.keepWaiting(err, time.Now())
 	}
 	return nil
 }
