@@ -53,7 +53,7 @@ func (gl *groupLags) collect(ctx context.Context, q *groupQuery) (l GroupList) {
 			continue
 		}
 		one, cancel := context.WithTimeout(ctx, patience)
-		if !failed(gl.submit(shard, v.step)(one)) {
+		if !failed(gl.submit(shard, v.step, true)(one)) {
 			v.addTo(&l, &q.choice)
 		}
 		cancel()
@@ -74,7 +74,7 @@ func (gl *groupLags) collect(ctx context.Context, q *groupQuery) (l GroupList) {
 			}
 			rest = rest[1:]
 			return len(rest) > 0
-		}))
+		}, false))
 	}
 	for i, wait := range waits {
 		if !failed(wait(ctx)) {
@@ -107,10 +107,17 @@ func (gl *groupLags) byShard(names []string) map[int32][]string {
 }
 
 // submit runs steps on the goroutine of a shard. If wait returns an error, the steps may still run,
-// so the caller must not read their results.
-func (gl *groupLags) submit(shard int32, step func(*group.Shard, int64) (more bool)) (wait func(context.Context) wire.Code) {
-	result := make(chan wire.Code, 1)
-	gl.groups.SubmitTo(shard, coord.NewSteppedTask(0, step, func(code wire.Code) { result <- code }))
+// so the caller must not read their results. With early, wait returns after the last step. Otherwise
+// it also waits until the state that the steps have seen is committed, which may take several fsyncs.
+func (gl *groupLags) submit(shard int32, step func(*group.Shard, int64) (more bool), early bool) (wait func(context.Context) wire.Code) {
+	result := make(chan wire.Code, 2) // an early result, and the response
+	gl.groups.SubmitTo(shard, coord.NewSteppedTask(0, func(s *group.Shard, now int64) bool {
+		more := step(s, now)
+		if early && !more {
+			result <- wire.None
+		}
+		return more
+	}, func(code wire.Code) { result <- code }))
 	return func(ctx context.Context) wire.Code {
 		select {
 		case code := <-result:

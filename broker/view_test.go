@@ -179,6 +179,27 @@ func TestGroupsOfASilentCoordinatorAreMissed(t *testing.T) {
 	}
 }
 
+// The shards are ranked in turn, so their waits for a slow disk would add up.
+func TestRankingOfGroupsWaitsForNoCommit(t *testing.T) {
+	effort.Costly(t)
+	t.Parallel()
+	fs := &faultyFS{FS: vfs.OS, word: "/__consumer_offsets-"}
+	n := tryStart(t, Options{DataDir: t.TempDir(), FS: fs}, "offsets.topic.num.partitions=1")
+	createTopic(t, n, "t", 1)
+	c := coordinated(t, n)
+	wantCode(t, ask[*kmsg.OffsetCommitResponse](c, commitRequest(8, "g", "t", 0)).Topics[0].Partitions[0].ErrorCode, wire.None)
+	gate := make(chan struct{})
+	defer close(gate)
+	fs.gate.Store(&gate)
+	c.send(commitRequest(8, "g", "t", 0))
+	wait.For(t, "the fsync of the commit", func() bool { return fs.heldSyncs.Load() > 0 })
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
+	defer cancel()
+	if l := n.broker.lags.list(ctx, []string{"unknown"}, true, 100); l.Silent != 0 {
+		t.Errorf("the shard counts as silent: %+v", l)
+	}
+}
+
 // A report of named groups does not pay for the offsets of the others.
 func TestOnlyTheNamedGroupsAreCollected(t *testing.T) {
 	effort.Costly(t)
