@@ -280,7 +280,11 @@ func TestDamageIsFoundAndMended(t *testing.T) {
 		if len(s.Damaged) != 1 || !strings.Contains(s.Damaged[0], path+" "+want) {
 			t.Errorf("verify finds %q, want %q", s.Damaged, want)
 		}
-		wantProblem(t, restoreTo(t, dir, target), "damaged")
+		err = restoreTo(t, dir, target)
+		wantProblem(t, err, "damaged")
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("restore says %q, want %q", err, want)
+		}
 		if left, _ := os.ReadDir(target); len(left) > 0 {
 			t.Errorf("a failed restore leaves %v", left)
 		}
