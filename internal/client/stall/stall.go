@@ -9,8 +9,8 @@
 // A host that loses its power or its network closes no connection. A Monitor with failover has two
 // rules that let the client's retries fit into the timeout. It gives a connection up after a
 // quarter of the timeout, and it does so at once if the other brokers no longer list the silent
-// one. Without failover, only a seed is given up by the second rule, and only if it has not got a
-// request yet and there are other seeds.
+// one. A Monitor without failover skips only an unlisted seed that is silent during the handshake,
+// and only if there are other seeds.
 package stall
 
 import (
