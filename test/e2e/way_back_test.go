@@ -109,9 +109,7 @@ func TestRescueLetsTheAdministratorIn(t *testing.T) {
 				n.Command[0] = millrace
 			}
 			restartWithRescue(c, true)
-			if log := c.Nodes[0].Log(); !strings.Contains(log, "millrace.rescue: stored quotas") {
-				t.Errorf("the start does not warn:\n%s", log)
-			}
+			wait.For(t, "the warning of the start", func() bool { return strings.Contains(c.Nodes[0].Log(), "millrace.rescue: stored quotas") })
 			tool.Until(0, "config get brokers -o properties", "max.connections=0")
 			tool.Until(0, "config get broker/1 -o properties", "max.connections.per.ip=0")
 			tool.Until(0, "config set brokers -d max.connections")
