@@ -93,7 +93,8 @@ type fetch struct {
 	sleepFor    int64            // ms after which the timer ends the next sleep
 	woken       bool             // the wake-up has come before sleep
 	timedOut    bool
-	failedParks int // attempts to park since the last sleep
+	failedParks int  // attempts to park since the last sleep
+	awaitedLogs bool // a pass has waited for logs or segments to open
 	// earlyUntil is the end of the wait for acknowledged records, on the clock of fetchTimers. 0: it
 	// has not begun.
 	earlyUntil int64
@@ -323,6 +324,7 @@ func (s *fetch) free() {
 	s.pass = fetchPass{}
 	s.timedOut = false
 	s.failedParks = 0
+	s.awaitedLogs = false
 	s.pausedSince = 0
 	s.withWorkers = 0
 	s.earlyUntil = 0

@@ -53,7 +53,9 @@ func (s *fetch) readPart(part *fetchPart) (cold bool) {
 	switch {
 	case part.p != nil:
 		maxBytes := s.readReplica(part)
-		if !s.onWorker && isCold(part.err) {
+		// Opening one old segment may close another, so a wait for all of them may never end. After the
+		// first wait a worker opens each segment when it reads it.
+		if !s.onWorker && (isCold(part.err) || (s.awaitedLogs && isWait(part.err))) {
 			return true
 		}
 		if s.becomesQuiet(part) {
@@ -167,6 +169,7 @@ func (s *fetch) decide() fetchStage {
 	}
 	switch {
 	case s.pass.unready > 0:
+		s.awaitedLogs = true
 		s.unready.Store(1)
 		return s.fromStart((*fetch).awaitLogs)
 	case s.pass.early:
