@@ -226,11 +226,11 @@ func TestDeployEachAlertFiresOnItsFault(t *testing.T) {
 	}, "CertificateExpiring")
 
 	for _, name := range regexp.MustCompile(`alert: Millrace(\w+)`).FindAllStringSubmatch(readText(t, deployFolder, "alerts.yaml"), -1) {
-		// This cluster has no bucket, link, separate controllers or slow node, its limits are far
-		// away, and a compaction is stuck only after an hour. testdata/alerts.yaml has the cases of
-		// these alerts.
+		// This cluster has no bucket, link, separate controllers, slow node or slow disk, its limits
+		// are far away, and a compaction is stuck only after an hour. testdata/alerts.yaml has the cases
+		// of these alerts.
 		if !fired[name[1]] && !strings.HasPrefix(name[1], "Bucket") && !strings.HasPrefix(name[1], "Link") &&
-			!slices.Contains([]string{"ControllerDown", "NodeDemoted", "CompactionStuck", "LimitNearlyReached"}, name[1]) {
+			!slices.Contains([]string{"ControllerDown", "NodeDemoted", "DiskOverloaded", "CompactionStuck", "LimitNearlyReached"}, name[1]) {
 			t.Errorf("no fault has fired %s", name[1])
 		}
 	}
