@@ -119,6 +119,23 @@ func TestRollsBetweenTwoTicksKeepFewSegmentsOpen(t *testing.T) {
 	w.close()
 }
 
+func TestAnOldSegmentStaysOpenWhileASliceHoldsIt(t *testing.T) {
+	w := memWorld(t).open()
+	l := nineCommitted(w)
+	w.pump()
+	slice, err := l.Read(0, math.MaxInt64, 1000, true, true)
+	must(t, err)
+	first := l.view.Load().segments[0]
+	w.d.oldSegments.mappings = func() (used, most int64) { return 1000, 0 }
+	if w.d.oldSegments.shrink(); !first.Opened() {
+		t.Error("the segment was closed, so the next reader would open a second copy")
+	}
+	slice.Release()
+	if w.d.oldSegments.shrink(); first.Opened() {
+		t.Error("the segment stays open without a reader")
+	}
+}
+
 // The kernel's list of the mappings is the measure, because its length is what the limit applies to.
 func TestOldSegmentsStayWithinTheirShareOfTheMappings(t *testing.T) {
 	const segments, most = 40, 90
@@ -136,7 +153,7 @@ func TestOldSegmentsStayWithinTheirShareOfTheMappings(t *testing.T) {
 	}
 	check := func(who string) {
 		t.Helper()
-		if n := mapped(); n > most/2 { // a third, and the segments in use
+		if n := mapped(); n > most*5/6 { // two thirds, and the segments in use
 			t.Fatalf("%s has left %d mappings of %d", who, n, most)
 		}
 	}

@@ -61,11 +61,11 @@ type oldSegments struct {
 const mappingsPerSegment = 3
 
 // takeExcessLocked removes the oldest segments from the list and returns them, until the others
-// hold at most half as many mappings as are free. This leaves mappings for active segments.
+// hold at most twice as many mappings as are free. This leaves mappings for active segments.
 func (o *oldSegments) takeExcessLocked() []*segment.Segment {
 	used, most := o.mappings()
 	held := int64(len(o.list)) * mappingsPerSegment
-	allowed := max(most-used+held, 0) / 3
+	allowed := max(most-used+held, 0) * 2 / 3
 	n := max(len(o.list)-int(allowed/mappingsPerSegment), 0)
 	excess := slices.Clone(o.list[:n])
 	clear(o.list[:n])
@@ -73,10 +73,13 @@ func (o *oldSegments) takeExcessLocked() []*segment.Segment {
 	return excess
 }
 
-// closeFiles closes segments that were taken from the list. Busy ones return to it.
+// closeFiles closes segments that were taken from the list. Busy ones return to it, because the
+// next reader would otherwise open a second copy of files that a response still holds.
 func (o *oldSegments) closeFiles(taken []*segment.Segment) {
 	for _, s := range taken {
-		s.CloseFiles()
+		if !s.InUse() {
+			s.CloseFiles()
+		}
 		if s.Opened() {
 			o.Lock()
 			o.list = append(o.list, s)

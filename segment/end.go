@@ -34,6 +34,12 @@ func (s *Segment) Idle() {
 	}
 }
 
+// InUse reports whether a reader holds the open files, so that CloseFiles would free nothing.
+func (s *Segment) InUse() bool {
+	f := s.open.Load()
+	return f != nil && f.pin.Shared()
+}
+
 // CloseFiles is Idle for a sealed and trimmed segment, and leaves no work to a background job. So the
 // descriptor is free when it returns, unless a reader still has it. It does nothing while other work
 // on the files is in progress. It blocks.

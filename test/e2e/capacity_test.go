@@ -192,11 +192,11 @@ func TestTheLimitOfMappingsIsSeenComing(t *testing.T) {
 	w.tool.Must(3, "cluster health -o json", "file mappings use", "raise vm.max_map_count with sysctl")
 }
 
-// The share of mappings for old segments has room for about 70 of them.
+// The share of mappings for old segments has room for about 80 of them.
 func TestAFetchReadsMoreOldSegmentsThanStayOpen(t *testing.T) {
 	t.Parallel()
 	const partitions = 100
-	b := startWith(t, withProcFile(t, "/proc/sys/vm/max_map_count", "1000"), t.TempDir(), 0, "millrace.durability=os")
+	b := startWith(t, withProcFile(t, "/proc/sys/vm/max_map_count", "700"), t.TempDir(), 0, "millrace.durability=os")
 	tool := commands(t, "-b", b.Kafka)
 	tool.Must(0, fmt.Sprintf("topic create t -p %d -c segment.ms=60000", partitions))
 	producer := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
