@@ -127,11 +127,13 @@ func TestAnOldSegmentStaysOpenWhileASliceHoldsIt(t *testing.T) {
 	must(t, err)
 	first := l.view.Load().segments[0]
 	w.d.oldSegments.mappings = func() (used, most int64) { return 1000, 0 }
-	if w.d.oldSegments.shrink(); !first.Opened() {
+	w.d.oldSegments.shrink()
+	if !first.Opened() {
 		t.Error("the segment was closed, so the next reader would open a second copy")
 	}
 	slice.Release()
-	if w.d.oldSegments.shrink(); first.Opened() {
+	w.d.oldSegments.shrink()
+	if first.Opened() {
 		t.Error("the segment stays open without a reader")
 	}
 }
