@@ -313,7 +313,10 @@ func TestIdleMembersOfTheNewerProtocolsNoticeALostCoordinator(t *testing.T) {
 	c.direct.Until(0, "topic describe available")
 	c.Nodes[coordinator].Kill()
 	c.Nodes[(coordinator+1)%3].Kill()
-	counting = append(counting, c.startPiped("consume available -n 2 --protocol consumer -g late")) // it never reaches its coordinator
+	// This member never reaches its coordinator. Its only seed is the survivor, because franz-go tries
+	// seeds and brokers in turn with a growing backoff, and five dead ones in a row outlast the timeout.
+	c.flags[1] = c.At.Clients[(coordinator+2)%3]
+	counting = append(counting, c.startPiped("consume available -n 2 --protocol consumer -g late"))
 	for _, member := range counting {
 		member.wantEnd(t, 5, "has had no coordinator for 6s")
 	}

@@ -356,7 +356,6 @@ func (r *reading) read(ctx context.Context) error {
 		}
 		if fetches.NumRecords() > 0 {
 			r.unreadable = time.Time{}
-			r.ping = nil // its result would be out of date at the next idle poll
 		}
 		if err := r.printBuffered(ctx, fetches); err != nil {
 			return err
@@ -417,6 +416,9 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 	cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, false, err
+	}
+	if fetches.NumRecords() > 0 {
+		r.ping = nil // its result would be out of date at the next idle poll
 	}
 	if !errors.Is(fetches.Err0(), context.DeadlineExceeded) && !errors.Is(fetches.Err0(), context.Canceled) {
 		return fetches, false, nil
