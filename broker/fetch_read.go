@@ -38,24 +38,39 @@ func (s *fetch) read() fetchStage {
 		if s.yields((*fetch).read, part) {
 			return nil
 		}
-		if cold := s.readPart(part); cold {
-			s.traceDiskWait(part.p)
-			s.continueBlocking((*fetch).read)
-			return nil
+		if again := s.readPart(part); again {
+			return s.repeatPart(part)
 		}
 	}
 	return (*fetch).decide
 }
 
-// readPart reads one partition and adds it to the pass, unless it needs a worker. A partition that
-// becomes quiet leaves the fetch.
-func (s *fetch) readPart(part *fetchPart) (cold bool) {
+// repeatPart continues the pass at the same part: on a worker if its records are not in memory, and
+// otherwise when its files are open.
+func (s *fetch) repeatPart(part *fetchPart) fetchStage {
+	s.traceDiskWait(part.p)
+	if isCold(part.err) {
+		s.continueBlocking((*fetch).read)
+		return nil
+	}
+	s.next = (*fetch).read
+	s.unready.Store(1)
+	part.p.WhenReady(s.oneReady)
+	return nil
+}
+
+// waitsForEachLog reports whether the pass pauses at a part whose files are closed. The first wait
+// opens the files of all parts in parallel. Repeating that may never end, because opening one old
+// segment can close another that has not been read yet.
+func (s *fetch) waitsForEachLog() bool { return s.awaitedLogs && !s.c.conn.Closed() }
+
+// readPart reads one partition and adds it to the pass, unless the read must be repeated. A
+// partition that becomes quiet leaves the fetch.
+func (s *fetch) readPart(part *fetchPart) (again bool) {
 	switch {
 	case part.p != nil:
 		maxBytes := s.readReplica(part)
-		// Opening one old segment may close another, so a wait for all of them may never end. After the
-		// first wait a worker opens each segment when it reads it.
-		if !s.onWorker && (isCold(part.err) || (s.awaitedLogs && isWait(part.err))) {
+		if !s.onWorker && (isCold(part.err) || (isWait(part.err) && s.waitsForEachLog())) {
 			return true
 		}
 		if s.becomesQuiet(part) {

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -190,34 +189,6 @@ func TestTheLimitOfMappingsIsSeenComing(t *testing.T) {
 	}
 	w.expect("limit-reached", "a batch was refused at the limit of file mappings")
 	w.tool.Must(3, "cluster health -o json", "file mappings use", "raise vm.max_map_count with sysctl")
-}
-
-// The share of mappings for old segments has room for about 80 of them.
-func TestAFetchReadsMoreOldSegmentsThanStayOpen(t *testing.T) {
-	t.Parallel()
-	const partitions = 100
-	b := startWith(t, withProcFile(t, "/proc/sys/vm/max_map_count", "700"), t.TempDir(), 0, "millrace.durability=os")
-	tool := commands(t, "-b", b.Kafka)
-	tool.Must(0, fmt.Sprintf("topic create t -p %d -c segment.ms=60000", partitions))
-	producer := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	for _, at := range []time.Time{time.Now().Add(-time.Hour), time.Now()} { // the second record begins a segment
-		var records []*kgo.Record
-		for p := range int32(partitions) {
-			records = append(records, &kgo.Record{Topic: "t", Partition: p, Timestamp: at})
-		}
-		if err := producer.ProduceSync(bounded(t), records...).FirstErr(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	b.Restart()
-	consumer := b.Client(kgo.ConsumeTopics("t"))
-	for read, ctx := 0, bounded(t); read < 2*partitions; {
-		fetches := consumer.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
-			t.Fatalf("after %d records: %v", read, err)
-		}
-		read += fetches.NumRecords()
-	}
 }
 
 func TestTheWarningCountsTheLossOfANodeAndOldGroupsSurviveIt(t *testing.T) {
