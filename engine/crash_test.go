@@ -391,7 +391,10 @@ func crashAtEveryOperation(t *testing.T, v variant) {
 	if v.direct && directRuns.Load() == 0 {
 		t.Error("no run has written directly")
 	}
-	if v.direct && v.overload == nil && onlyInJournal.Load() == 0 { // most flushes of an overloaded disk bypass the journal
+	// Most flushes of an overloaded disk bypass the journal. The single history of the short level may
+	// lack the case with another seed.
+	expected := v.direct && v.overload == nil && (!testing.Short() || firstSeed(t, 1) == 0)
+	if expected && onlyInJournal.Load() == 0 {
 		t.Error("no crash came while only the journal had durable batches")
 	}
 }
