@@ -93,8 +93,9 @@ type fetch struct {
 	sleepFor    int64            // ms after which the timer ends the next sleep
 	woken       bool             // the wake-up has come before sleep
 	timedOut    bool
-	failedParks int  // attempts to park since the last sleep
-	awaitedLogs bool // a pass has waited for logs or segments to open
+	failedParks int // attempts to park since the last sleep
+	// evictionsBefore is the number of evictions of old segments before the fetch arrived.
+	evictionsBefore int64
 	// earlyUntil is the end of the wait for acknowledged records, on the clock of fetchTimers. 0: it
 	// has not begun.
 	earlyUntil int64
@@ -169,6 +170,7 @@ func (n *Node) handleFetch(c *call) {
 	s.quota = c.fetchQuota()
 	s.lastFiller = c.lastFillerRule()
 	s.arrived = n.nowOn(c.conn)
+	s.evictionsBefore = s.n.openLogs.Evictions()
 	entries := len(c.body) / fetchEntryBytes
 	if s.holdsFrame = entries > maxPartsAtOnce; s.holdsFrame {
 		c.keep()
@@ -324,7 +326,6 @@ func (s *fetch) free() {
 	s.pass = fetchPass{}
 	s.timedOut = false
 	s.failedParks = 0
-	s.awaitedLogs = false
 	s.pausedSince = 0
 	s.withWorkers = 0
 	s.earlyUntil = 0

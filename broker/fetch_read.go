@@ -59,10 +59,12 @@ func (s *fetch) repeatPart(part *fetchPart) fetchStage {
 	return nil
 }
 
-// waitsForEachLog reports whether the pass pauses at a part whose files are closed. The first wait
-// opens the files of all parts in parallel. Repeating that may never end, because opening one old
-// segment can close another that has not been read yet.
-func (s *fetch) waitsForEachLog() bool { return s.awaitedLogs && !s.c.conn.Closed() }
+// waitsForEachLog reports whether the pass pauses at a part whose files are closed. Usually a fetch
+// opens the files of all parts in parallel, and then begins a new pass. That may never end while
+// opening one old segment evicts another.
+func (s *fetch) waitsForEachLog() bool {
+	return s.n.openLogs.Evictions() != s.evictionsBefore && !s.c.conn.Closed()
+}
 
 // readPart reads one partition and adds it to the pass, unless the read must be repeated. A
 // partition that becomes quiet leaves the fetch.
@@ -184,7 +186,6 @@ func (s *fetch) decide() fetchStage {
 	}
 	switch {
 	case s.pass.unready > 0:
-		s.awaitedLogs = true
 		s.unready.Store(1)
 		return s.fromStart((*fetch).awaitLogs)
 	case s.pass.early:

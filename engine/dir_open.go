@@ -48,6 +48,7 @@ func OpenDir(o DirOptions) (*Dir, error) {
 	d := &Dir{o: o, fs: o.FS, lock: lock}
 	d.lostEnds.format, d.lowered.format = lostEndFormat, loweredFormat
 	d.oldSegments.mappings = vfs.Mappings
+	d.oldSegments.evictions = &d.o.OpenLimit.evictions
 	if o.ReserveBytes > 0 {
 		d.fs = renamingFS{o.FS, d}
 	}

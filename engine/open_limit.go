@@ -19,8 +19,9 @@ var ErrTooManyOpen = errors.New("too many partitions are in use at the same time
 type OpenLimit struct {
 	Most int64
 
-	open   atomic.Int64
-	warnAt atomic.Int64 // earliest time of the next warning, in ms
+	open      atomic.Int64
+	evictions atomic.Int64
+	warnAt    atomic.Int64 // earliest time of the next warning, in ms
 }
 
 const warnOpenEvery = 60_000 // ms
@@ -54,7 +55,8 @@ type oldSegments struct {
 	sync.Mutex
 	list []*segment.Segment // some may be closed again
 
-	mappings func() (used, most int64) // vfs.Mappings, except in tests
+	mappings  func() (used, most int64) // vfs.Mappings, except in tests
+	evictions *atomic.Int64             // see OpenLimit.Evictions
 }
 
 // mappingsPerSegment counts the log file and its two indexes.
@@ -77,7 +79,8 @@ func (o *oldSegments) takeExcessLocked() []*segment.Segment {
 // next reader would otherwise open a second copy of files that a response still holds.
 func (o *oldSegments) closeFiles(taken []*segment.Segment) {
 	for _, s := range taken {
-		if !s.InUse() {
+		if s.Opened() && !s.InUse() {
+			o.evictions.Add(1)
 			s.CloseFiles()
 		}
 		if s.Opened() {

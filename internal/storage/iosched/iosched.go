@@ -247,6 +247,14 @@ func (d *Disk) adjustLocked(took int64, filled bool, now int64) {
 // Committed notes a commit that has taken so many ns. journaled means that its bytes will be written a
 // second time.
 func (d *Disk) Committed(bytes, took int64, journaled bool) {
+	d.committed(bytes, took, journaled, bytes <= Request)
+}
+
+// CommittedToNewBlocks notes a write of the journal to space that was only allocated. The file system
+// also writes metadata then, so the duration is not the latency of one request.
+func (d *Disk) CommittedToNewBlocks(bytes, took int64) { d.committed(bytes, took, true, false) }
+
+func (d *Disk) committed(bytes, took int64, journaled, oneRequest bool) {
 	if d == nil {
 		return
 	}
@@ -262,7 +270,7 @@ func (d *Disk) Committed(bytes, took int64, journaled bool) {
 	}
 	lastCommit := d.observed.committedAt
 	// In the bypass mode, fsyncs run without permits, so inFlight does not count them.
-	alone := d.inFlight == 0 && d.busyTo <= now-took && bytes <= Request && StateOf(d).BusyFrom == 0
+	alone := d.inFlight == 0 && d.busyTo <= now-took && oneRequest && StateOf(d).BusyFrom == 0
 	d.observed.noteCommit(bytes, took, journaled, alone, now)
 	d.leastWindow = min(bytes/Request/4, maxWindow) // beside direct commits, the other work gets a share
 	if journaled {

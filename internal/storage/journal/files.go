@@ -18,6 +18,7 @@ type file[L any] struct {
 	direct  bool // the file is open with O_DIRECT, on ext4 or XFS
 	size    int64
 	end     int64  // position of the next write
+	written int64  // the space behind this position is only allocated; the turn guards it
 	first   uint64 // sequence of the first write; 0: none
 	since   int64  // time in ms of the first write, as Tick knows it
 	logs    []L    // logs with entries in this file
@@ -289,7 +290,8 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(j.fill(f, size, vfs.AlignedBuffer(step)), f.Close()); err != nil {
+	written, err := j.fill(f, size, vfs.AlignedBuffer(step))
+	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
 	if err := j.o.FS.SyncDir(j.o.Path); err != nil {
@@ -302,7 +304,7 @@ func (j *Journal[L, E]) create(size int64, number uint64, needed bool) (_ *file[
 	if f, err = j.o.FS.OpenFile(name, os.O_RDWR|direct|vfs.Dsync, 0o644); err != nil {
 		return nil, err
 	}
-	return &file[L]{file: f, direct: direct != 0 && vfs.MixesDirect(f), size: size, head: vfs.AlignedBuffer(vfs.Block)}, nil
+	return &file[L]{file: f, direct: direct != 0 && vfs.MixesDirect(f), size: size, written: written, head: vfs.AlignedBuffer(vfs.Block)}, nil
 }
 
 // A journal that grows slowly writes slowStep bytes after each pause of slowPause ns. That is 16 MiB/s,
@@ -317,10 +319,10 @@ const (
 //
 // On a fast disk a commit takes far less time than a large write of zeros that it has to flush. Checkpoints
 // are cheap there, so beyond its least size the journal grows in small steps, unless producers wait for room.
-func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
-	err := f.Allocate(0, size)
+func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) (written int64, err error) {
+	err = f.Allocate(0, size)
 	if err != nil && !errors.Is(err, vfs.ErrNotSupported) {
-		return err
+		return 0, err
 	}
 	allocated := err == nil
 	disk := j.o.Disk
@@ -328,25 +330,25 @@ func (j *Journal[L, E]) fill(f vfs.File, size int64, zeros []byte) error {
 		disk = nil // commits wait for the first files and for those of void entries, so these need no permits
 	}
 	isLarge, waits := j.size.Load() >= leastJournal, j.waits.Load()
-	for at := int64(0); at < size; {
+	for written < size {
 		state := iosched.StateOf(disk)
 		if (state.Congested || j.o.Closed()) && allocated {
 			break
 		}
-		step := min(int64(len(zeros)), size-at)
+		step := min(int64(len(zeros)), size-written)
 		if isLarge && state.PacesBackground() && j.waits.Load() == waits {
 			step = min(step, slowStep)
 			disk.Rest(slowPause)
 		}
 		permit := disk.Begin(iosched.Growth, step)
-		_, err := f.WriteAt(zeros[:permit.Bytes], at)
+		_, err := f.WriteAt(zeros[:permit.Bytes], written)
 		permit.End(permit.Bytes)
 		if err != nil {
-			return err
+			return 0, err
 		}
-		at += permit.Bytes
+		written += permit.Bytes
 	}
-	return f.Sync()
+	return written, f.Sync()
 }
 
 // mark writes the version to meta.properties that other programs refuse. They would not find the

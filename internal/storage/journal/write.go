@@ -45,8 +45,10 @@ type write[L, E any] struct {
 	own     vfs.CallerQueue
 	settled uint64 // as in the header
 	began   int64  // time of the submission in ns
-	ended   bool
-	failure error // nil if the write is durable
+	// toNewBlocks means that the write reaches beyond file.written.
+	toNewBlocks bool
+	ended       bool
+	failure     error // nil if the write is durable
 }
 
 // result tells where the result of a write goes. See StartCommit for the fields, which may be nil.
@@ -194,6 +196,9 @@ func (j *Journal[L, E]) submit(w *write[L, E], q vfs.Queue) bool {
 	h := header{j.sequence + uint64(unfinished), w.settled, j.o.ID, f.size}
 	j.mu.Unlock()
 	j.seal(w, f, h, unfinished)
+	end := w.io.Offset + int64(len(w.io.Bytes))
+	w.toNewBlocks = end > f.written
+	f.written = max(f.written, end)
 	j.begun.Add(1)
 	w.began = j.o.Clock()
 	started := q.Submit(&w.io)
@@ -229,7 +234,11 @@ func (j *Journal[L, E]) end(w *write[L, E], err error) {
 		if w.direct {
 			iosched.NoteDirectWrite(j.o.Disk, now-w.began, w.follows != 0, now)
 		}
-		j.o.Disk.Committed(int64(len(w.io.Bytes)), now-w.began, true)
+		if bytes := int64(len(w.io.Bytes)); w.toNewBlocks {
+			j.o.Disk.CommittedToNewBlocks(bytes, now-w.began)
+		} else {
+			j.o.Disk.Committed(bytes, now-w.began, true)
+		}
 	} else {
 		err = j.classify(err)
 	}
