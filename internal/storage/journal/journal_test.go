@@ -140,6 +140,27 @@ func TestADiskThatIsCongestedGetsNoZeros(t *testing.T) {
 	}
 }
 
+// Such writes also write metadata. With their duration as its latency, a disk would show no queue.
+func TestFirstWritesToAllocatedSpaceAreNotTheLatency(t *testing.T) {
+	for lastCommit, wantLatency := range map[int64]bool{1e6: true, 1e9: false} {
+		j := newTestJournal(Dir{FS: vfs.NewMem(), Path: "/"})
+		var now atomic.Int64
+		j.o.Clock = func() int64 { return now.Add(1e6) }
+		j.o.Disk = iosched.New(j.o.Clock)
+		j.o.Disk.Committed(vfs.Block, 1e6, true)
+		j.o.Disk.Committed(vfs.Block, lastCommit, true)
+		f, err := j.create(2<<20, 1, false)
+		must(t, err)
+		j.free, j.files = append(j.free, f), 1
+		for range 20 {
+			must(t, j.Commit([]*testLog{{topic: "t"}}, []bool{false}))
+		}
+		if got := iosched.TypicalLatencyOf(j.o.Disk); f.end == 0 || (got > 0) != wantLatency {
+			t.Errorf("after a commit of %d ns and %d bytes of writes, the latency is %v", lastCommit, f.end, got)
+		}
+	}
+}
+
 func TestALargeJournalGrowsInSmallStepsOnAFastDisk(t *testing.T) {
 	const size = 2 << 20
 	for name, c := range map[string]struct{ latency, before, step int64 }{
