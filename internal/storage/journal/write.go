@@ -234,7 +234,8 @@ func (j *Journal[L, E]) end(w *write[L, E], err error) {
 		if w.direct {
 			iosched.NoteDirectWrite(j.o.Disk, now-w.began, w.follows != 0, now)
 		}
-		if bytes := int64(len(w.io.Bytes)); w.toNewBlocks {
+		bytes := int64(len(w.io.Bytes))
+		if w.toNewBlocks {
 			j.o.Disk.CommittedToNewBlocks(bytes, now-w.began)
 		} else {
 			j.o.Disk.Committed(bytes, now-w.began, true)
