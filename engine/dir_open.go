@@ -87,9 +87,6 @@ func (d *Dir) start() error {
 	}
 	d.table, t.WithReserve = t, d.withReserve
 	d.how = howItStopped(fresh, markerErr == nil, marker, h, known && h.DirectoryID == d.meta.directoryID)
-	if err := d.syncAtStart(entries, h); err != nil {
-		return err
-	}
 	d.brokerEpoch.Store(-1)
 	if d.how == stopClean {
 		d.brokerEpoch.Store(parseCleanEpoch(marker))
@@ -100,6 +97,9 @@ func (d *Dir) start() error {
 	remounted := mount != 0 && h.Mount != 0 && !d.sameMount
 	d.tailLost = (h.Lost && d.how != stopFresh) || d.how == stopUnknown ||
 		(d.how == stopCrash && (d.o.BootID == "" || logtable.BootTag(h.BootID) != d.boot || remounted))
+	if err := d.syncAtStart(entries, h, records); err != nil {
+		return err
+	}
 	d.mu.logs = map[string]*Log{}
 	d.mu.configs = map[Config]*Config{}
 	d.mu.partitionDirs = map[string]bool{}

@@ -15,6 +15,18 @@ import (
 // provably unchanged since a clean stop. The proof is the change time of the inodes, which no program
 // can set. The stop stores that of the log directory in the table. If the directory still has exactly
 // that time, it is no copy and has the same entries. A file with no later time was synced by the stop.
+//
+// The search for changed files and for links to other volumes would take seconds if it had to read
+// the inodes from the disk, as after a reboot. A slow search therefore gives up. The start then syncs
+// the volumes of the log directory, of the links in it, and of the logs that a crash has left open.
+
+// A search is slow if it has seen leastSearch files, and has taken searchPatience more than
+// cachedSearch for each. The times are in ns.
+const (
+	leastSearch    = 256
+	searchPatience = 50e6
+	cachedSearch   = 10e3
+)
 
 // volumeSync is the state of one call of Dir.syncChanged.
 type volumeSync struct {
@@ -22,6 +34,10 @@ type volumeSync struct {
 	stoppedAt int64           // files with no later change time are durable; -1: unknown
 	synced    map[uint64]bool // by device
 	err       error
+
+	clock        func() int64
+	began, files int64 // the start of the search, which each sync postpones, and the files seen since
+	gaveUp       bool
 }
 
 // noteStopTime stores the change time of the log directory in the table, as the last step of a
@@ -42,7 +58,7 @@ func (d *Dir) noteStopTime() {
 }
 
 // syncAtStart makes the files durable that the start is going to trust.
-func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header) error {
+func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {
 	self, err := d.fs.Stat(d.o.Path)
 	if err != nil {
 		return err
@@ -51,10 +67,10 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header) error {
 	if d.how == stopFresh {
 		return nil
 	}
-	err = d.syncChanged(self, entries, h)
+	err = d.syncChanged(self, entries, h, records)
 	if err != nil && h.Lost {
 		// The first sync of a volume also reports the write error that the previous process has met.
-		return d.syncChanged(self, entries, h)
+		return d.syncChanged(self, entries, h, records)
 	}
 	if err != nil && d.how == stopCrash {
 		_ = d.table.NoteLost(true) // as in Dir.fail
@@ -62,8 +78,8 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header) error {
 	return err
 }
 
-func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header) error {
-	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}}
+func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}, clock: d.o.Clock}
 	// A time in whole seconds comes from a file system that is too coarse for the proof.
 	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
 		s.stoppedAt = h.StoppedAt
@@ -77,20 +93,32 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 			return err
 		}
 	}
+	s.began = s.clock()
 	for _, e := range entries {
-		if e.Name() == tableName {
-			continue // the stop has written it last, and each start syncs it
+		mayBeUnsynced := d.how == stopCrash && !d.tailLost && !records[logtable.KeyOf(e.Name())].Clean
+		// The stop has written the table last, and each start syncs it.
+		if e.Name() == tableName || (s.gaveUp && !mayBeUnsynced && !vfs.IsLink(e)) {
+			continue
 		}
 		info := s.visit(d.path(e.Name()))
-		if info == nil || !info.IsDir() || (isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt) {
-			continue // an unchanged directory has no new links to other volumes
+		if info == nil || !info.IsDir() {
+			continue
+		}
+		hasNoNewLinks := isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt
+		if (hasNoNewLinks || s.gaveUp) && !mayBeUnsynced {
+			continue
 		}
 		files, _ := d.fs.ReadDir(d.path(e.Name())) // a directory that cannot be read takes only its log offline
 		for _, file := range files {
 			if vfs.IsLink(file) || !s.synced[vfs.Device(info)] {
 				s.visit(d.path(e.Name(), file.Name()))
+			} else {
+				s.files++
 			}
 		}
+	}
+	if s.gaveUp && s.err == nil && !s.synced[d.device] {
+		return d.fs.SyncFS(d.o.Path)
 	}
 	return s.err
 }
@@ -99,6 +127,11 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 // nil if the path cannot be reached.
 func (s *volumeSync) visit(path string) fs.FileInfo {
 	info, err := s.fs.Stat(path)
+	s.files++
+	now := s.clock()
+	if s.files >= leastSearch && now-s.began > searchPatience+s.files*cachedSearch {
+		s.gaveUp, s.stoppedAt = true, -1
+	}
 	if err != nil || s.err != nil {
 		return nil
 	}
@@ -108,5 +141,6 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	if err := s.fs.SyncFS(path); !isUnreachable(err) {
 		s.synced[vfs.Device(info)], s.err = true, err
 	}
+	s.began += s.clock() - now
 	return info
 }

@@ -20,6 +20,7 @@ type volumes struct {
 	vfs.FS
 	other string
 	syncs [2]int
+	stats int64
 }
 
 func (v *volumes) of(name string) int {
@@ -31,6 +32,7 @@ func (v *volumes) of(name string) int {
 }
 
 func (v *volumes) Stat(name string) (fs.FileInfo, error) {
+	v.stats++
 	info, err := v.FS.Stat(name)
 	if err == nil && v.of(name) == 1 {
 		info.Sys().(*syscall.Stat_t).Dev++
@@ -163,6 +165,47 @@ func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
 	w.open().kill()
 	if disk.syncs != [2]int{1, 1} {
 		t.Errorf("the start has synced the volumes %v times", disk.syncs)
+	}
+}
+
+// Each inode takes 1 ms, as on a cloud volume after a reboot.
+func TestAStartGivesUpASlowSearch(t *testing.T) {
+	const partitions, segment = 4 * leastSearch, "00000000000000000000.log"
+	for name, c := range map[string]struct {
+		script string
+		kills  bool
+		want   [2]int
+	}{
+		"untouched":                     {"", false, [2]int{1, 0}},
+		"a linked partition":            {"mv data/z-0 other; ln -s ../other/z-0 data", false, [2]int{1, 1}},
+		"a linked segment after a kill": {"mv data/z-0/" + segment + " other; ln -s ../../other/" + segment + " data/z-0", true, [2]int{1, 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			root, err := filepath.EvalSymlinks(t.TempDir())
+			must(t, err)
+			disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+			must(t, os.Mkdir(disk.other, 0o755))
+			w := newWorld(t, disk, filepath.Join(root, "data")).open()
+			for i := range partitions {
+				must(t, os.Mkdir(w.d.path(fmt.Sprint("t-", i)), 0o755))
+			}
+			w.mustAppend(w.d.Log("z", testID, 0, Config{}), batch(1, 10, w.now), 0)
+			if c.kills {
+				w.kill()
+			} else {
+				w.close()
+			}
+			runLater(t, root, c.script)
+			disk.syncs, disk.stats = [2]int{}, 0
+			o := w.options()
+			o.Clock = func() int64 { return disk.stats * 1e6 }
+			d, err := OpenDir(o)
+			must(t, err)
+			if disk.syncs != c.want || (!c.kills && disk.stats > partitions/2) {
+				t.Errorf("the start has read %d inodes, and synced the volumes %v times", disk.stats, disk.syncs)
+			}
+			must(t, d.Close(false))
+		})
 	}
 }
 
