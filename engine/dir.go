@@ -43,6 +43,9 @@ type Dir struct {
 	budgetBytes int64
 	how         previousStop
 	boot        uint32 // identifies the run of the operating system
+	// unsearched has the directories of logs that a crash has left open, and that the start has not
+	// searched for links.
+	unsearched []string
 	// exactCase is the same as fs if the file system ignores case, and otherwise nil.
 	exactCase *vfs.ExactCase
 	// tailLost means that unsynced records of the previous process may be lost.

@@ -228,16 +228,6 @@ func (d *Dir) TailLost() bool { return d.tailLost }
 // ended before MarkLossReported. Then even logs with Config.Durable may have lost flushed records.
 func (d *Dir) JournalWasDamaged() bool { return d.journalDamaged }
 
-// SyncTail returns nil, or ErrClosed after Close.
-//
-// Deprecated: OpenDir makes the records durable that a crashed process has left in the page cache.
-func (d *Dir) SyncTail() error {
-	if d.closed.Load() {
-		return ErrClosed
-	}
-	return nil
-}
-
 // MarkLossReported notes durably that the cluster knows about the lost records (see TailLost).
 // Until then every start reports the loss again, because a process may end before it has reported
 // it. It blocks.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"io/fs"
+	"runtime"
 	"slices"
 
 	"github.com/millrace/millrace/internal/storage/logtable"
@@ -17,27 +18,26 @@ import (
 // that time, it is no copy and has the same entries. A file with no later time was synced by the stop.
 //
 // The search for changed files and for links to other volumes would take seconds if it had to read
-// the inodes from the disk, as after a reboot. A slow search therefore gives up. The start then syncs
-// the volumes of the log directory, of the links in it, and of the logs that a crash has left open.
+// the inodes from the disk, as after a reboot. It therefore gives up if it keeps waiting. The start
+// then syncs the volumes of the log directory and of the links in it, and leaves the rest to SyncTail.
 
-// A search is slow if it has seen leastSearch files, and has taken searchPatience more than
-// cachedSearch for each. The times are in ns.
+// A search may wait mostWaits times, and once more for every filesPerWait files, because the runtime
+// also parks its thread now and then.
 const (
-	leastSearch    = 256
-	searchPatience = 50e6
-	cachedSearch   = 10e3
+	mostWaits    = 64
+	filesPerWait = 256
 )
 
-// volumeSync is the state of one call of Dir.syncChanged.
+// volumeSync is the state of one search. Its goroutine is locked to a thread.
 type volumeSync struct {
 	fs        vfs.FS
 	stoppedAt int64           // files with no later change time are durable; -1: unknown
 	synced    map[uint64]bool // by device
 	err       error
 
-	clock        func() int64
-	began, files int64 // the start of the search, which each sync postpones, and the files seen since
-	gaveUp       bool
+	files       int64 // seen so far
+	waitsBefore int64 // the waits of the thread before the search, and in its syncs
+	gaveUp      bool
 }
 
 // noteStopTime stores the change time of the log directory in the table, as the last step of a
@@ -79,7 +79,7 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 }
 
 func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {
-	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}, clock: d.o.Clock}
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}}
 	// A time in whole seconds comes from a file system that is too coarse for the proof.
 	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
 		s.stoppedAt = h.StoppedAt
@@ -93,11 +93,21 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 			return err
 		}
 	}
-	s.began = s.clock()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	s.waitsBefore = vfs.ThreadWaits()
 	for _, e := range entries {
+		if e.Name() == tableName {
+			continue // the stop has written it last, and each start syncs it
+		}
 		mayBeUnsynced := d.how == stopCrash && !d.tailLost && !records[logtable.KeyOf(e.Name())].Clean
-		// The stop has written the table last, and each start syncs it.
-		if e.Name() == tableName || (s.gaveUp && !mayBeUnsynced && !vfs.IsLink(e)) {
+		if s.gaveUp {
+			if vfs.IsLink(e) {
+				s.visit(d.path(e.Name()))
+			}
+			if mayBeUnsynced {
+				d.unsearched = append(d.unsearched, e.Name())
+			}
 			continue
 		}
 		info := s.visit(d.path(e.Name()))
@@ -105,16 +115,8 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 			continue
 		}
 		hasNoNewLinks := isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt
-		if (hasNoNewLinks || s.gaveUp) && !mayBeUnsynced {
-			continue
-		}
-		files, _ := d.fs.ReadDir(d.path(e.Name())) // a directory that cannot be read takes only its log offline
-		for _, file := range files {
-			if vfs.IsLink(file) || !s.synced[vfs.Device(info)] {
-				s.visit(d.path(e.Name(), file.Name()))
-			} else {
-				s.files++
-			}
+		if mayBeUnsynced || !hasNoNewLinks {
+			s.visitFiles(d.path(e.Name()), info)
 		}
 	}
 	if s.gaveUp && s.err == nil && !s.synced[d.device] {
@@ -123,13 +125,44 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 	return s.err
 }
 
+// SyncTail makes the records durable that a crashed process has left in the page cache. OpenDir has
+// done so already, except perhaps for files that are links to other volumes. It blocks, and may wait
+// for other files on those volumes.
+func (d *Dir) SyncTail() error {
+	if d.closed.Load() {
+		return ErrClosed
+	}
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{d.device: true}, gaveUp: true}
+	for _, name := range d.unsearched {
+		if info := s.visit(d.path(name)); info != nil && info.IsDir() {
+			s.visitFiles(d.path(name), info)
+		}
+	}
+	if s.err != nil {
+		return d.fail(s.err)
+	}
+	return nil
+}
+
+// visitFiles visits those files of a directory whose volume may not be synced yet.
+func (s *volumeSync) visitFiles(path string, dir fs.FileInfo) {
+	files, _ := s.fs.ReadDir(path) // a directory that cannot be read takes only its log offline
+	for _, file := range files {
+		if vfs.IsLink(file) || !s.synced[vfs.Device(dir)] {
+			s.visit(join(path, file.Name()))
+		} else {
+			s.files++
+		}
+	}
+}
+
 // visit syncs the volume of a file or directory that may have changed. It follows links, and returns
 // nil if the path cannot be reached.
 func (s *volumeSync) visit(path string) fs.FileInfo {
 	info, err := s.fs.Stat(path)
 	s.files++
-	now := s.clock()
-	if s.files >= leastSearch && now-s.began > searchPatience+s.files*cachedSearch {
+	waits := vfs.ThreadWaits()
+	if waits-s.waitsBefore > mostWaits+s.files/filesPerWait {
 		s.gaveUp, s.stoppedAt = true, -1
 	}
 	if err != nil || s.err != nil {
@@ -141,6 +174,6 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	if err := s.fs.SyncFS(path); !isUnreachable(err) {
 		s.synced[vfs.Device(info)], s.err = true, err
 	}
-	s.began += s.clock() - now
+	s.waitsBefore += vfs.ThreadWaits() - waits
 	return info
 }

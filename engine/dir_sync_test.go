@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/storage/logtable"
 	"github.com/millrace/millrace/internal/testing/wait"
@@ -21,6 +22,7 @@ type volumes struct {
 	other string
 	syncs [2]int
 	stats int64
+	delay time.Duration // of each Stat
 }
 
 func (v *volumes) of(name string) int {
@@ -33,6 +35,7 @@ func (v *volumes) of(name string) int {
 
 func (v *volumes) Stat(name string) (fs.FileInfo, error) {
 	v.stats++
+	time.Sleep(v.delay)
 	info, err := v.FS.Stat(name)
 	if err == nil && v.of(name) == 1 {
 		info.Sys().(*syscall.Stat_t).Dev++
@@ -170,7 +173,7 @@ func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
 
 // Each inode takes 1 ms, as on a cloud volume after a reboot.
 func TestAStartGivesUpASlowSearch(t *testing.T) {
-	const partitions, segment = 4 * leastSearch, "00000000000000000000.log"
+	const partitions, segment = 16 * mostWaits, "00000000000000000000.log"
 	for name, c := range map[string]struct {
 		script string
 		kills  bool
@@ -196,17 +199,35 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 				w.close()
 			}
 			runLater(t, root, c.script)
-			disk.syncs, disk.stats = [2]int{}, 0
-			o := w.options()
-			o.Clock = func() int64 { return disk.stats * 1e6 }
-			d, err := OpenDir(o)
-			must(t, err)
-			if disk.syncs != c.want || (!c.kills && disk.stats > partitions/2) {
-				t.Errorf("the start has read %d inodes, and synced the volumes %v times", disk.stats, disk.syncs)
+			disk.syncs, disk.stats, disk.delay = [2]int{}, 0, time.Millisecond
+			w.open()
+			read := disk.stats
+			disk.delay = 0
+			must(t, w.d.SyncTail())
+			if disk.syncs != c.want || read > partitions/2 {
+				t.Errorf("the start has read %d inodes, and the volumes were synced %v times", read, disk.syncs)
 			}
-			must(t, d.Close(false))
+			w.kill()
 		})
 	}
+}
+
+// The clock runs as it does beside busy processes, but all inodes are cached.
+func TestABusyCPUDoesNotEndTheSearch(t *testing.T) {
+	root := t.TempDir()
+	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	runLater(t, root, "mkdir data/t-0; cd data/t-0; touch $(seq 300)")
+	w.close()
+	disk.syncs = [2]int{}
+	o := w.options()
+	o.Clock = func() int64 { return disk.stats * 1e6 }
+	d, err := OpenDir(o)
+	must(t, err)
+	if disk.syncs != [2]int{} {
+		t.Errorf("the start has synced the volumes %v times", disk.syncs)
+	}
+	must(t, d.Close(false))
 }
 
 func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {

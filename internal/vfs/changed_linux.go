@@ -24,3 +24,11 @@ func DirtyPages() (pages int64) {
 	_, _ = fmt.Sscan(value, &pages) // after an error the result is 0
 	return pages
 }
+
+// ThreadWaits returns how often the calling thread has blocked, for example for a disk or a file
+// server. A wait for a CPU does not count.
+func ThreadWaits() int64 {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_THREAD, &usage) // after an error the result is 0
+	return int64(usage.Nvcsw)
+}

@@ -19,7 +19,15 @@ func (br *Broker) register() error {
 	}
 	wait := br.o.Config.Duration("initial.broker.registration.timeout.ms")
 	over := time.After(wait)
+	synced := make(chan error, 1)
+	go func() { synced <- br.each((*engine.Dir).SyncTail) }()
 	if err := br.start.awaitCluster(over); err != nil {
+		return err
+	}
+	// The next start may have to prove that this directory has every record that was acknowledged
+	// before (meta.Registration). Topics may become durable until then, so the data in memory is
+	// synced first.
+	if err := <-synced; err != nil {
 		return err
 	}
 	if err := br.client.registerWith(br.start, "broker", time.After(wait), br.registration); err != nil {
