@@ -199,7 +199,8 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 				w.close()
 			}
 			runLater(t, root, c.script)
-			disk.syncs, disk.stats, disk.delay = [2]int{}, 0, time.Millisecond
+			disk.syncs, disk.stats = [2]int{}, 0
+			disk.delay = time.Millisecond
 			w.open()
 			read := disk.stats
 			disk.delay = 0
