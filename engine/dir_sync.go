@@ -21,11 +21,13 @@ import (
 // the inodes from the disk, as after a reboot. It therefore gives up if it keeps waiting. The start
 // then syncs the volumes of the log directory and of the links in it, and leaves the rest to SyncTail.
 
-// A search may wait mostWaits times, and once more for every filesPerWait files, because the runtime
-// also parks its thread now and then.
+// A search may wait mostDiskWaits times if it reads from a local disk. Otherwise its waits are for a
+// file server, or the runtime has parked its thread, which is frequent on a busy machine. Both
+// limits grow by one for every filesPerWait files.
 const (
-	mostWaits    = 64
-	filesPerWait = 256
+	mostDiskWaits = 64
+	mostWaits     = 400
+	filesPerWait  = 256
 )
 
 // volumeSync is the state of one search. Its goroutine is locked to a thread.
@@ -37,6 +39,7 @@ type volumeSync struct {
 
 	files       int64 // seen so far
 	waitsBefore int64 // the waits of the thread before the search, and in its syncs
+	readBefore  int64 // the blocks that the thread has read before the search
 	gaveUp      bool
 }
 
@@ -67,15 +70,17 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	if d.how == stopFresh {
 		return nil
 	}
-	err = d.syncChanged(self, entries, h, records)
-	if err != nil && h.Lost {
-		// The first sync of a volume also reports the write error that the previous process has met.
-		return d.syncChanged(self, entries, h, records)
+	if err = d.syncChanged(self, entries, h, records); err == nil {
+		return nil
 	}
-	if err != nil && d.how == stopCrash {
+	// A sync reports an earlier write error on the volume once, whichever program has met it. It may
+	// have taken unsynced records of the crashed process.
+	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
+	if d.how == stopCrash {
+		d.tailLost = true
 		_ = d.table.NoteLost(true) // as in Dir.fail
 	}
-	return err
+	return d.syncChanged(self, entries, h, records)
 }
 
 func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {
@@ -95,7 +100,7 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	s.waitsBefore = vfs.ThreadWaits()
+	s.waitsBefore, s.readBefore = vfs.ThreadWaits()
 	for _, e := range entries {
 		if e.Name() == tableName {
 			continue // the stop has written it last, and each start syncs it
@@ -161,8 +166,8 @@ func (s *volumeSync) visitFiles(path string, dir fs.FileInfo) {
 func (s *volumeSync) visit(path string) fs.FileInfo {
 	info, err := s.fs.Stat(path)
 	s.files++
-	waits := vfs.ThreadWaits()
-	if waits-s.waitsBefore > mostWaits+s.files/filesPerWait {
+	waits, read := vfs.ThreadWaits()
+	if n := waits - s.waitsBefore - s.files/filesPerWait; n > mostWaits || (n > mostDiskWaits && read > s.readBefore) {
 		s.gaveUp, s.stoppedAt = true, -1
 	}
 	if err != nil || s.err != nil {
@@ -174,6 +179,7 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	if err := s.fs.SyncFS(path); !isUnreachable(err) {
 		s.synced[vfs.Device(info)], s.err = true, err
 	}
-	s.waitsBefore += vfs.ThreadWaits() - waits
+	after, _ := vfs.ThreadWaits()
+	s.waitsBefore += after - waits
 	return info
 }

@@ -173,7 +173,7 @@ func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
 
 // Each inode takes 1 ms, as on a cloud volume after a reboot.
 func TestAStartGivesUpASlowSearch(t *testing.T) {
-	const partitions, segment = 16 * mostWaits, "00000000000000000000.log"
+	const partitions, segment = 3 * mostWaits, "00000000000000000000.log"
 	for name, c := range map[string]struct {
 		script string
 		kills  bool
@@ -253,6 +253,12 @@ func TestAFailedSyncOfAStartCountsAsALostTail(t *testing.T) {
 		return nil
 	})
 	failures = 1
+	if !w.open().d.TailLost() {
+		t.Error("a start trusts the page cache after a write error")
+	}
+	w.close()
+	w.open().kill()
+	failures = 2
 	if _, err := OpenDir(w.options()); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("the start returns %v", err)
 	}

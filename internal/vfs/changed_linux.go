@@ -25,10 +25,10 @@ func DirtyPages() (pages int64) {
 	return pages
 }
 
-// ThreadWaits returns how often the calling thread has blocked, for example for a disk or a file
-// server. A wait for a CPU does not count.
-func ThreadWaits() int64 {
+// ThreadWaits returns how often the calling thread has blocked, and how many blocks it has read from
+// local disks. A wait for a CPU does not count.
+func ThreadWaits() (waits, blocksRead int64) {
 	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_THREAD, &usage) // after an error the result is 0
-	return int64(usage.Nvcsw)
+	_ = syscall.Getrusage(syscall.RUSAGE_THREAD, &usage) // after an error the results are 0
+	return int64(usage.Nvcsw), int64(usage.Inblock)
 }
