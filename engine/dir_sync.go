@@ -73,14 +73,24 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	if err = d.syncChanged(self, entries, h, records); err == nil {
 		return nil
 	}
-	// A sync reports an earlier write error on the volume once, whichever program has met it. It may
-	// have taken unsynced records of the crashed process.
-	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
+	// A sync reports an earlier write error on the volume once, whichever program has met it. After a
+	// crash it is enough to distrust the unsynced records. Restored files would lack durable ones.
+	mayContinue := (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
 	if d.how == stopCrash {
 		d.tailLost = true
 		_ = d.table.NoteLost(true) // as in Dir.fail
 	}
+	if !mayContinue {
+		return err
+	}
+	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
 	return d.syncChanged(self, entries, h, records)
+}
+
+// mayBeCopy reports whether the inode of the table has changed since its last write, as after cp -a.
+func (d *Dir) mayBeCopy() bool {
+	info, err := d.fs.Stat(d.path(tableName))
+	return err != nil || (vfs.ChangeTime(info) != 0 && vfs.ChangeTime(info) != info.ModTime().UnixNano())
 }
 
 func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {

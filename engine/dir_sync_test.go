@@ -22,6 +22,7 @@ type volumes struct {
 	other string
 	syncs [2]int
 	stats int64
+	err   error         // of the next sync
 	delay time.Duration // of each Stat
 }
 
@@ -45,7 +46,9 @@ func (v *volumes) Stat(name string) (fs.FileInfo, error) {
 
 func (v *volumes) SyncFS(name string) error {
 	v.syncs[v.of(name)]++
-	return nil
+	err := v.err
+	v.err = nil
+	return err
 }
 
 // runLater runs a script in root, as soon as the coarse clock of the file system has moved.
@@ -237,6 +240,24 @@ func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {
 	w.kill()
 	if l := w.open().powerOff().recovered(aloneOS); l.LogEnd() != 3 {
 		t.Errorf("the log ends at %d", l.LogEnd())
+	}
+}
+
+func TestAStartRefusesACopyThatHasNotReachedTheDisk(t *testing.T) {
+	for _, kills := range []bool{false, true} {
+		root := t.TempDir()
+		disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+		w := newWorld(t, disk, filepath.Join(root, "data")).open()
+		if kills {
+			w.kill()
+		} else {
+			w.close()
+		}
+		runLater(t, root, "cp -a data copy; rm -r data; mv copy data")
+		disk.err = syscall.ENOSPC
+		if _, err := OpenDir(w.options()); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("after a kill (%v) the start returns %v", kills, err)
+		}
 	}
 }
 
