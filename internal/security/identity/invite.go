@@ -101,8 +101,9 @@ func AdmitsNodes(dir string, cluster ClusterSettings, log *slog.Logger, fresh bo
 		return nil, nil
 	}
 	text, err := json.Marshal(cluster)
-	if err == nil {
-		err = certs.WriteSecret(filepath.Join(dir, clusterFile), text, 0o600)
+	// A write would change the log directory, so that the start had to sync its volume.
+	if path := filepath.Join(dir, clusterFile); err == nil && !isPrivateFileWith(path, text) {
+		err = certs.WriteSecret(path, text, 0o600)
 	}
 	if err != nil {
 		return nil, err
@@ -121,6 +122,14 @@ func AdmitsNodes(dir string, cluster ClusterSettings, log *slog.Logger, fresh bo
 		}
 		return response, err
 	}, nil
+}
+
+func isPrivateFileWith(path string, text []byte) bool {
+	if info, err := os.Lstat(path); err != nil || info.Mode() != 0o600 {
+		return false
+	}
+	stored, err := os.ReadFile(path)
+	return err == nil && slices.Equal(stored, text)
 }
 
 // Newcomer is a node that an Invitation admits.
