@@ -98,7 +98,7 @@ var writerBugs = []bug{
 	{"a clean stop removes the journal of a log that it could not recover", "engine/dir_close.go",
 		`d.finishReplay()`, `d.journal.old.left = 0`, false},
 	{"the records that a kill has left are not synced", "engine/dir_open.go",
-		`d.syncAtStart(entries, h)`, `error(nil)`, false},
+		`d.syncAtStart(entries, h, records)`, `error(nil)`, false},
 	{"a flush skips the oldest sealed segment", "engine/flush.go",
 		"for _, s := range sealed {\n\t\tif _, err := s.Flush()", "for _, s := range sealed[min(1, len(sealed)):] {\n\t\tif _, err := s.Flush()", false},
 	{"a flush does not sync the name of a new folder", "engine/flush.go",
