@@ -19,7 +19,8 @@ import (
 //
 // The search for changed files and for links to other volumes would take seconds if it had to read
 // the inodes from the disk, as after a reboot. It therefore gives up if it keeps waiting. The start
-// then syncs the volumes of the log directory and of the links in it, and leaves the rest to SyncTail.
+// then syncs the volumes of the log directory and of the links in it. SyncTail searches the logs
+// that a crash has left open, and the other logs are not searched.
 
 // A search may wait mostDiskWaits times if it reads from a local disk. Otherwise its waits are for a
 // file server, or the runtime has parked its thread, which is frequent on a busy machine. Both
