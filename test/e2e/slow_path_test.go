@@ -92,7 +92,7 @@ type pipedCommand struct {
 	*exec.Cmd
 	input  io.WriteCloser
 	output *bufio.Scanner
-	said   strings.Builder // may be read after the end
+	stderr *os.File
 }
 
 func (c *proxiedCluster) startPiped(line string) *pipedCommand {
@@ -100,7 +100,12 @@ func (c *proxiedCluster) startPiped(line string) *pipedCommand {
 	ctx, cancel := context.WithTimeout(c.T.Context(), 2*wait.Limit)
 	c.T.Cleanup(cancel)
 	p := &pipedCommand{Cmd: exec.CommandContext(ctx, c.proxied.Program, slices.Concat(strings.Fields(line), c.flags)...)}
-	p.Stderr = &p.said
+	var err error
+	if p.stderr, err = os.Create(filepath.Join(c.T.TempDir(), "stderr")); err != nil {
+		c.T.Fatal(err)
+	}
+	defer p.stderr.Close()
+	p.Stderr = p.stderr
 	p.input, _ = p.StdinPipe() // Start fails, too
 	output, _ := p.StdoutPipe()
 	p.output = bufio.NewScanner(output)
@@ -119,11 +124,17 @@ func (p *pipedCommand) read(count int) string {
 	return lines.String()
 }
 
+// said returns what the command has written to stderr so far.
+func (p *pipedCommand) said() string {
+	text, _ := os.ReadFile(p.stderr.Name()) // the caller misses its text
+	return string(text)
+}
+
 func (p *pipedCommand) wantEnd(t *testing.T, exit int, text string) {
 	t.Helper()
 	_ = p.Wait() // the exit code says the same
-	if p.ProcessState.ExitCode() != exit || !strings.Contains(p.said.String(), text) {
-		t.Errorf("%v: %v, want exit code %d and %q\n%s", p.Args[1:], p.ProcessState, exit, text, &p.said)
+	if p.ProcessState.ExitCode() != exit || !strings.Contains(p.said(), text) {
+		t.Errorf("%v: %v, want exit code %d and %q\n%s", p.Args[1:], p.ProcessState, exit, text, p.said())
 	}
 }
 
@@ -168,6 +179,7 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 	// Two round trips take more than half of the timeout.
 	run("an idle member far away", "PLAINTEXT", func(c *proxiedCluster) {
 		c.direct.Succeed("first\n", "produce", "t")
+		c.paths[0].delay.Store(int64(300 * time.Millisecond)) // after a quick handshake, 1 s of silence would end a connection
 		member := c.startPiped("consume t -g g --protocol consumer -n 2 --timeout 4s")
 		member.read(1)
 		c.paths[0].delay.Store(int64(550 * time.Millisecond))
@@ -321,6 +333,7 @@ func TestIdleMembersOfTheNewerProtocolsNoticeALostCoordinator(t *testing.T) {
 		member.wantEnd(t, 5, "has had no coordinator for 6s")
 	}
 	for _, member := range endless {
+		wait.For(t, "the note of a member", func() bool { return strings.Contains(member.said(), "waiting for it") })
 		_ = member.Process.Signal(os.Interrupt) // fails if the member has ended, which wantEnd reports
 		member.wantEnd(t, 130, "waiting for it")
 	}

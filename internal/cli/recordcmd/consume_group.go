@@ -88,7 +88,9 @@ func (r *reading) memberOptions() []kgo.Opt {
 		kgo.MetadataMaxAge(topicCheckInterval), // the leader of a classic group assigns new partitions
 		kgo.OnPartitionsAssigned(func(_ context.Context, kc *kgo.Client, added map[string][]int32) {
 			r.joined.Store(true)
-			if len(added) == 0 { // otherwise continueAt needs the coordinator, too
+			// With new partitions continueAt needs the coordinator, too. With the consumer protocol the
+			// client also calls this function when it starts again after failed heartbeats.
+			if len(added) == 0 && r.flags.protocol == groupinfo.Classic {
 				r.lostAt.Store(nil)
 			}
 			kc.ResumeFetchPartitions(added)
@@ -210,11 +212,10 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 	}
 	err := <-r.ping
 	r.ping = nil
-	wasIdle := r.monitor.BusyUntil().Before(r.pinged) // a slow fetch may have filled the link
 	if err == nil {
 		r.joined.Store(true)
 		r.lostAt.Store(nil)
-	} else if wasIdle && membership.CoordinatorLost(err) {
+	} else if membership.CoordinatorDown(err) {
 		return r.keepWaiting(err, time.Now())
 	}
 	return nil

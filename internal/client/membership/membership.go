@@ -66,3 +66,10 @@ func CoordinatorLost(err error) bool {
 	broken := fromNetwork || errors.Is(err, io.EOF) || kgo.IsRetryableBrokerErr(err) || client.Is(err, client.Timeout) || client.Is(err, client.Unreachable)
 	return broken || client.Is(err, client.NoCoordinator) || errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.RequestTimedOut)
 }
+
+// CoordinatorDown reports whether a group has no coordinator, or a dial to it was refused. Unlike
+// CoordinatorLost it leaves out timeouts and closed connections, which a slow link causes, too.
+func CoordinatorDown(err error) bool {
+	failed, fromNetwork := errors.AsType[*net.OpError](err)
+	return (fromNetwork && failed.Op == "dial" && !failed.Timeout()) || client.Is(err, client.NoCoordinator)
+}
