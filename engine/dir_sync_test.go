@@ -51,6 +51,15 @@ func (v *volumes) SyncFS(name string) error {
 	return err
 }
 
+// openBesideAnotherVolume opens the log directory root/data. root/other is the second volume.
+func openBesideAnotherVolume(t *testing.T) (root string, disk *volumes, w *world) {
+	root, err := filepath.EvalSymlinks(t.TempDir())
+	must(t, err)
+	disk = &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
+	must(t, os.Mkdir(disk.other, 0o755))
+	return root, disk, newWorld(t, disk, filepath.Join(root, "data")).open()
+}
+
 // runLater runs a script in root, as soon as the coarse clock of the file system has moved.
 func runLater(t *testing.T, root, script string) {
 	t.Helper()
@@ -94,11 +103,7 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 		"without its clean marker": {linkPartition, "rm data/" + cleanName, [2]int{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			root, err := filepath.EvalSymlinks(t.TempDir())
-			must(t, err)
-			disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-			must(t, os.Mkdir(disk.other, 0o755))
-			w := newWorld(t, disk, filepath.Join(root, "data")).open()
+			root, disk, w := openBesideAnotherVolume(t)
 			w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
 			w.close()
 			runLater(t, root, c.earlier)
@@ -123,9 +128,7 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 
 // A stop deletes old files and allocates the reserve after it has written its marker.
 func TestTheLastStepsOfAStopAreNoChange(t *testing.T) {
-	root := t.TempDir()
-	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	root, disk, w := openBesideAnotherVolume(t)
 	w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
 	w.d.deleteLater(trash{at: w.now, name: "t-0/old", unlink: func() error {
 		runLater(t, root, "touch data/t-0/old; rm data/t-0/old")
@@ -141,9 +144,7 @@ func TestTheLastStepsOfAStopAreNoChange(t *testing.T) {
 }
 
 func TestAStartSyncsADirectoryThatHasReturnedBeforeTheStop(t *testing.T) {
-	root := t.TempDir()
-	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	root, disk, w := openBesideAnotherVolume(t)
 	w.mustAppend(w.d.Log("t", testID, 0, aloneFsync), batch(1, 10, w.now), 0)
 	w.close()
 	runLater(t, root, "mv data/t-0 .")
@@ -159,15 +160,12 @@ func TestAStartSyncsADirectoryThatHasReturnedBeforeTheStop(t *testing.T) {
 
 // A start may sync a large directory without a look at its files, but still finds new links.
 func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
-	root, err := filepath.EvalSymlinks(t.TempDir())
-	must(t, err)
-	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	root, disk, w := openBesideAnotherVolume(t)
 	for i := range 2 * syncEach {
 		must(t, os.Mkdir(w.d.path(fmt.Sprint("t-", i)), 0o755))
 	}
 	w.close()
-	runLater(t, root, "mkdir other; touch other/0.log; ln -s ../../other/0.log data/t-99")
+	runLater(t, root, "touch other/0.log; ln -s ../../other/0.log data/t-99")
 	w.open().kill()
 	if disk.syncs != [2]int{1, 1} {
 		t.Errorf("the start has synced the volumes %v times", disk.syncs)
@@ -187,11 +185,7 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 		"a linked segment after a kill": {"mv data/z-0/" + segment + " other; ln -s ../../other/" + segment + " data/z-0", true, [2]int{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			root, err := filepath.EvalSymlinks(t.TempDir())
-			must(t, err)
-			disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-			must(t, os.Mkdir(disk.other, 0o755))
-			w := newWorld(t, disk, filepath.Join(root, "data")).open()
+			root, disk, w := openBesideAnotherVolume(t)
 			for i := range partitions {
 				must(t, os.Mkdir(w.d.path(fmt.Sprint("t-", i)), 0o755))
 			}
@@ -218,9 +212,7 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 
 // The clock runs as it does beside busy processes, but all inodes are cached.
 func TestABusyCPUDoesNotEndTheSearch(t *testing.T) {
-	root := t.TempDir()
-	disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-	w := newWorld(t, disk, filepath.Join(root, "data")).open()
+	root, disk, w := openBesideAnotherVolume(t)
 	runLater(t, root, "mkdir data/t-0; cd data/t-0; touch $(seq 300)")
 	w.close()
 	disk.syncs = [2]int{}
@@ -245,9 +237,7 @@ func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {
 
 func TestAStartRefusesACopyThatHasNotReachedTheDisk(t *testing.T) {
 	for _, kills := range []bool{false, true} {
-		root := t.TempDir()
-		disk := &volumes{FS: vfs.OS, other: filepath.Join(root, "other")}
-		w := newWorld(t, disk, filepath.Join(root, "data")).open()
+		root, disk, w := openBesideAnotherVolume(t)
 		if kills {
 			w.kill()
 		} else {
