@@ -155,6 +155,24 @@ func TestRescueSuspendsQuotasAndListeners(t *testing.T) {
 
 const protection = "millrace.deletion.protection"
 
+// Another broker may be silent, and would delay the plan by the timeout.
+func TestThePlanOfADeletionAsksALeaderAboutTheProtection(t *testing.T) {
+	t.Parallel()
+	c := brokertest.NewCluster(t, millrace, make([]string, 3), "millrace.admin.listener=127.0.0.1:0")
+	brokertest.StartAll(c.Nodes...)
+	tool := commands(t, "-b", c.At.Clients[0])
+	tool.Until(0, "topic create orders -p 1 -r 3")
+	leader := c.Nodes[c.AwaitInSync(kadm.NewClient(c.Client()), "orders")[0].Leader-1]
+	tool.Until(0, "consume orders -e")
+	described := func() float64 { return leader.Scrape("/metrics")[`millrace_requests_total{api="DescribeConfigs",error="NONE"}`] }
+	const plans = 8
+	before := described()
+	for range plans {
+		tool.Must(0, "topic delete orders --dry-run", "would delete orders")
+	}
+	wait.For(t, "the leader to count a request for each plan", func() bool { return described() == before+plans })
+}
+
 func TestAProtectedTopicIsNotDeleted(t *testing.T) {
 	t.Parallel()
 	b := startAtFixedAddress(t)

@@ -375,6 +375,8 @@ type (
 		Schema  string          `json:"schema"`
 		Applied bool            `json:"applied"`
 		Topics  []topicDeletion `json:"topics"`
+
+		responsive kmsg.Requestor // a leader that has responded, or else any broker
 	}
 )
 
@@ -413,16 +415,19 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 	if err != nil {
 		return nil, err
 	}
-	plan := &topicDeletions{Schema: "millrace.topic.delete/v1", Topics: []topicDeletion{}}
+	plan := &topicDeletions{Schema: "millrace.topic.delete/v1", Topics: []topicDeletion{}, responsive: cl.Raw}
 	for _, name := range names {
 		d := topicDeletion{Name: name, Found: topics.Has(name), Partitions: len(topics[name].Partitions)}
 		if !d.Found && !lenient {
 			return nil, cl.NoSuchTopic(ctx, name)
 		}
-		for _, b := range all[name] {
+		for number, b := range all[name] {
 			if b.Err != nil {
 				d.Unknown++
 				continue
+			}
+			if leader := topics[name].Partitions[number].Leader; leader >= 0 {
+				plan.responsive = client.Retrying(cl.Raw.Broker(int(leader)))
 			}
 			d.Records += max(b.End-b.Start, 0)
 		}
@@ -434,9 +439,9 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 // refuseProtected marks the topics that the controller would refuse, so that the plan does not announce
 // their deletion. A user may delete topics without the right to read their settings, so an error leaves
 // the decision to the controller.
-func (p *topicDeletions) refuseProtected(ctx context.Context, cl *client.Cluster) {
+func (p *topicDeletions) refuseProtected(ctx context.Context) {
 	resources := client.Resources(p.Topics, func(t topicDeletion) client.Resource { return client.TopicResource(t.Name) })
-	described, _ := client.DescribeSettings(ctx, cl.Raw, resources, meta.DeletionProtectionSetting)
+	described, _ := client.DescribeSettings(ctx, p.responsive, resources, meta.DeletionProtectionSetting)
 	protected := map[string]bool{}
 	for _, r := range described {
 		protected[r.ResourceName] = slices.ContainsFunc(r.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
@@ -453,7 +458,7 @@ func (p *topicDeletions) refuseProtected(ctx context.Context, cl *client.Cluster
 // carryOut prints the plan, asks for confirmation and deletes the topics.
 func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, output string, agreed *cli.Consent, lenient bool) error {
 	if agreed.DryRun || !agreed.Yes {
-		p.refuseProtected(ctx, cl)
+		p.refuseProtected(ctx)
 	}
 	var found []string
 	for _, t := range p.Topics {
