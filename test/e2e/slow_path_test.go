@@ -277,13 +277,19 @@ func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
 			c.direct.Must(0, "topic create large -p 1")
 			c.direct.Succeed(kilobyteLines(0, 300), "produce", "large")
 			committing := c.startPiped("consume large -g committing")
+			interrupted := c.startPiped("consume large -g interrupted")
 			committing.read(1)
+			interrupted.read(1)
 			coordinator := int(kadm.NewClient(c.Client()).FindGroupCoordinators(t.Context(), "idle")["idle"].NodeID) - 1
 			away := []int{coordinator, (coordinator + 1) % 3}
 			for _, i := range away {
 				c.Nodes[i].Kill()
 			}
 			committing.read(299)
+			interrupted.read(299)
+			wait.For(t, "a failed commit", func() bool { return strings.Contains(interrupted.said(), "waiting for it") })
+			_ = interrupted.Process.Signal(os.Interrupt) // fails if the member has ended, which wantEnd reports
+			interrupted.wantEnd(t, 130, "has had no coordinator for 4s")
 			counting.wantEnd(t, 5, "has had no coordinator for 4s")
 			c.direct.Run("", "consume", "t", "-g", "late", "-e", "--timeout", "4s") // the outage lasts for another timeout
 			c.Start(away...)

@@ -167,7 +167,7 @@ are not UTF-8.
 			registry.WarnIfGiven("--decode")
 		}
 		defer d.summarize()
-		r := &reading{flags: &f, topics: topics, from: from, timeout: flags.Timeout, decoder: d, out: out, flushing: flushing,
+		r := &reading{flags: &f, topics: topics, from: from, timeout: flags.Timeout, decoder: d, out: out, running: c.Context(), flushing: flushing,
 			ids: map[string][16]byte{}, leaderless: map[readrange.Partition]time.Time{}}
 		return r.consume(c.Context(), flags)
 	}
@@ -231,6 +231,7 @@ type reading struct {
 	pinged  time.Time  // the start of the last ping of checkCoordinator
 	ping    chan error // gets the result of that ping; nil if none is expected
 
+	running    context.Context           // ends with a signal
 	flushing   context.Context           // ends when the time for output and commits after a signal is over
 	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
 	lostAt     atomic.Pointer[time.Time] // time since which the coordinator is lost, or nil

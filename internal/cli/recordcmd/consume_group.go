@@ -1,6 +1,7 @@
 package recordcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -232,7 +233,8 @@ func (r *reading) awaitCoordinator(err error, began time.Time) error {
 	return r.keepWaiting(err, began)
 }
 
-func (r *reading) hasEnd() bool { return r.flags.exit || r.flags.count > 0 }
+// hasEnd reports whether the command has -e or -n, or was interrupted.
+func (r *reading) hasEnd() bool { return r.flags.exit || r.flags.count > 0 || r.running.Err() != nil }
 
 // keepWaiting notes that the coordinator is unreachable, and returns an error when the wait is over.
 func (r *reading) keepWaiting(err error, began time.Time) error {
@@ -250,17 +252,18 @@ func (r *reading) keepWaiting(err error, began time.Time) error {
 // interrupted the command.
 func (r *reading) commit(offsets client.Partitions[kgo.EpochOffset]) error {
 	for began := time.Now(); len(offsets) > 0; {
-		ctx, cancel := context.WithTimeout(r.flushing, r.timeout)
+		// The attempts share a timeout. A command that keeps waiting then begins the next one.
+		ctx, cancel := context.WithTimeout(r.flushing, r.timeout-time.Since(began)%r.timeout)
 		err := membership.Commit(ctx, r.client, offsets)
+		if membership.CoordinatorLost(err) {
+			_ = clock.Sleep(ctx, 250*time.Millisecond) // the timeout only shortens the pause
+		}
 		cancel()
 		if err == nil {
 			r.lostAt.Store(nil)
 			break
 		}
-		if err = r.awaitCoordinator(err, began); err == nil {
-			err = clock.Sleep(r.flushing, 250*time.Millisecond)
-		}
-		if err != nil {
+		if err = cmp.Or(r.awaitCoordinator(err, began), r.flushing.Err()); err != nil {
 			return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
 		}
 	}
