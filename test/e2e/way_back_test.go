@@ -164,7 +164,9 @@ func TestThePlanOfADeletionAsksALeaderAboutTheProtection(t *testing.T) {
 	tool.Until(0, "topic create orders -p 1 -r 3")
 	leader := c.Nodes[c.AwaitInSync(kadm.NewClient(c.Client()), "orders")[0].Leader-1]
 	tool.Until(0, "consume orders -e")
-	described := func() float64 { return leader.Scrape("/metrics")[`millrace_requests_total{api="DescribeConfigs",error="NONE"}`] }
+	described := func() float64 {
+		return leader.Scrape("/metrics")[`millrace_requests_total{api="DescribeConfigs",error="NONE"}`]
+	}
 	const plans = 8
 	before := described()
 	for range plans {
