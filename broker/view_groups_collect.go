@@ -23,9 +23,12 @@ type groupQuery struct {
 	choice      observe.Choice
 }
 
-// everyGroup returns a query in which idle groups get all the room that active ones leave.
+// everyGroup returns a query in which idle groups get all the room that active ones leave. Groups
+// without offsets have a room of their own, so that they displace no lag. It is larger, because such a
+// group has one series of metrics, and a topic of a group has five.
 func everyGroup(names []string, partitions bool, most int) *groupQuery {
-	return &groupQuery{names: names, partitions: partitions, choice: observe.Choice{Most: most, MostIdle: most}}
+	choice := observe.Choice{Most: most, MostIdle: most, MostFree: 5 * min(most, math.MaxInt/5)}
+	return &groupQuery{names: names, partitions: partitions, choice: choice}
 }
 
 // collect ranks the groups of all shards first, and then reads the offsets of only the chosen ones.
@@ -173,7 +176,10 @@ func (v *groupSurvey) visit(is group.Listing, a group.Activity) {
 	case !a.Active && a.Rank < v.leastRank:
 		v.omitted++
 	default:
-		c := observe.Candidate{Name: is.Group, Shard: v.shard, Active: a.Active, Rank: a.Rank, Cost: max(a.Topics, 1)}
+		c := observe.Candidate{Name: is.Group, Shard: v.shard, Active: a.Active, Rank: a.Rank, Cost: a.Topics}
+		if v.query.choice.MostFree == 0 {
+			c.Cost = max(c.Cost, 1)
+		}
 		if v.query.partitions {
 			c.Cost += a.Partitions
 		}

@@ -87,8 +87,8 @@ func (gl *groupLags) observed(list *GroupList) []observe.Group {
 
 // reportedGroups returns the query for the groups of a report.
 func reportedGroups(asked *observe.Query) *groupQuery {
-	q := everyGroup(asked.GroupNames, true, reportedOffsets)
-	q.withMembers = asked.WithMembers
+	q := &groupQuery{names: asked.GroupNames, withMembers: asked.WithMembers, partitions: true}
+	q.choice.Most, q.choice.MostIdle = reportedOffsets, reportedOffsets
 	if asked.SkipIdle {
 		q.choice.MostIdle = idleOffsets
 	}

@@ -1,9 +1,12 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -67,6 +70,40 @@ func TestPartitionsWithoutSeriesDoNotDisplaceAStoppedGroup(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestWorkingGroupsDoNotDisplaceALagThatFits(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		groups int
+		commit bool
+	}{"groups without offsets": {6, false}, "ages and rates": {2, true}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := show(t, Options{Series: 3 * seriesOfGroupTopic}, noInitialDelay)
+			s.create("t", 1)
+			s.produce("t", 3)
+			commit(s, "stopped", "t", 0, 0)
+			for i := range c.groups {
+				if c.commit {
+					commit(s, fmt.Sprint("working-", i), "t", 0, 0)
+				}
+				s.client(kgo.ConsumeTopics("t"), kgo.ConsumerGroup(fmt.Sprint("working-", i)), kgo.DisableAutoCommit())
+			}
+			wait.ForNoError(t, "the series of all groups", func() error {
+				m := s.scrape("/metrics")
+				for i := range c.groups {
+					if m[fmt.Sprintf(`kafka_consumergroup_members{consumergroup="working-%d"}`, i)] != 1 {
+						return fmt.Errorf("the member of group %d is missing", i)
+					}
+				}
+				if m[`kafka_consumergroup_lag_sum{consumergroup="stopped",topic="t"}`] != 3 {
+					return errors.New("the lag of the stopped group is missing")
+				}
+				return nil
+			})
+		})
+	}
 }
 
 func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {

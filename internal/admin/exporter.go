@@ -12,16 +12,16 @@ const (
 	seriesOfGroupPartition = 3
 )
 
-// lagSeries returns the number of series that consumers writes for a group, at most.
+// lagSeries returns the number of series that consumers writes for a group with offsets, at most.
 func lagSeries(g *broker.GroupStats, partitions bool) int {
 	if !partitions {
-		return max(len(g.Topics)*seriesOfGroupTopic, 1)
+		return len(g.Topics) * seriesOfGroupTopic
 	}
 	n := 0
 	for i := range g.Topics {
 		n += (1 + len(g.Topics[i].Partitions)) * seriesOfGroupPartition
 	}
-	return max(n, 1)
+	return n
 }
 
 // cluster writes the brokers under the names of kafka_exporter.

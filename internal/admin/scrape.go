@@ -137,7 +137,7 @@ func (s *scrape) groups(out *sink, detail bool) *broker.GroupList {
 		show = byTopic
 		list, timed = s.view.GroupsInTime(false, s.series/seriesOfGroupTopic)
 	}
-	shown, withTimes := shareSeries(list.Groups, timed, show == byPartition, s.series)
+	shown, withTimes := shareSeries(&list, timed, show == byPartition, s.series)
 	var age time.Duration
 	for _, g := range shown {
 		consumers(out, g, show == byPartition)
@@ -159,18 +159,38 @@ func (s *scrape) groups(out *sink, detail bool) *broker.GroupList {
 	return &list
 }
 
-// shareSeries divides the series among groups: first the lags of active groups, then their ages and
-// rates, and then the same for idle groups. timed has the same groups in the same order.
-func shareSeries(groups []broker.GroupStats, timed []observe.Group, partitions bool, room int) (shown []*broker.GroupStats, withTimes []observe.Group) {
+// shareSeries divides the series among groups, in the order of their ranks. If all lags fit, ages and
+// rates get the rest. Otherwise the ages and rates of active groups come before the lags of idle ones.
+// Groups without offsets have one series each, and a room of their own. timed has the same groups in
+// the same order.
+func shareSeries(list *broker.GroupList, timed []observe.Group, partitions bool, room int) (shown []*broker.GroupStats, withTimes []observe.Group) {
+	groups := list.Groups
 	order := make([]int, len(groups))
+	allLags := 0
 	for i := range order {
 		order[i] = i
+		allLags += lagSeries(&groups[i], partitions)
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(groups[b].Rank, groups[a].Rank) })
-	for _, active := range []bool{true, false} {
+	allFit := !list.Exceeded && allLags <= room
+	var first, second, withoutOffsets []int
+	for _, i := range order {
+		switch {
+		case len(groups[i].Topics) == 0:
+			withoutOffsets = append(withoutOffsets, i)
+		case allFit || groups[i].Active:
+			first = append(first, i)
+		default:
+			second = append(second, i)
+		}
+	}
+	for _, i := range withoutOffsets[:min(len(withoutOffsets), room)] {
+		shown, withTimes = append(shown, &groups[i]), append(withTimes, timed[i])
+	}
+	for _, class := range [][]int{first, second} {
 		var fitting []int
-		for _, i := range order {
-			if cost := lagSeries(&groups[i], partitions); groups[i].Active == active && cost <= room {
+		for _, i := range class {
+			if cost := lagSeries(&groups[i], partitions); cost <= room {
 				room -= cost
 				shown, fitting = append(shown, &groups[i]), append(fitting, i)
 			}

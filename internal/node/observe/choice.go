@@ -21,6 +21,7 @@ type Candidate struct {
 type Choice struct {
 	Most     int // the cost of all chosen groups
 	MostIdle int // the cost of the chosen groups that are not active
+	MostFree int // the number of chosen groups with the cost 0
 	// The numbers of groups without room are complete after Finish.
 	OmittedActive, OmittedIdle int
 	// LeastRank rises when the room is used up. The caller may count an idle group below it in
@@ -54,19 +55,25 @@ func (c *Choice) trim() {
 		return strings.Compare(a.Name, b.Name)
 	})
 	room, idleRoom := c.Most, c.MostIdle
+	free := 0
 	fitting := c.kept[:0]
 	for _, g := range c.kept {
+		fits := g.Cost <= room && (g.Active || g.Cost <= idleRoom)
+		if g.Cost == 0 {
+			free++
+			fits = free <= c.MostFree
+		}
 		switch {
-		case g.Active && g.Cost > room:
-			c.OmittedActive++
-		case !g.Active && g.Cost > min(room, idleRoom):
-			c.OmittedIdle++
-		default:
+		case fits:
 			fitting = append(fitting, g)
 			room -= g.Cost
 			if !g.Active {
 				idleRoom -= g.Cost
 			}
+		case g.Active:
+			c.OmittedActive++
+		default:
+			c.OmittedIdle++
 		}
 	}
 	c.kept, c.chosen = fitting, len(fitting)
