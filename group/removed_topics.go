@@ -147,5 +147,5 @@ func (s *Shard) forgetRemoved(g *group, topic string, isRemoved func(id wire.UUI
 
 // noteRemovedTopic names no client, because the present request has not deleted the topic.
 func (s *Shard) noteRemovedTopic(groupID, topic string, partitions []int32) {
-	s.note(groupID, actor{}, Event{Kind: events.OffsetsDeleted, Object: events.Object{Topic: topic}, Cause: "deleted with their topic", Partitions: partitions})
+	s.note(groupID, actor{}, Event{Kind: events.OffsetsDeleted, Object: events.Object{Topic: topic}, Cause: events.WithTheirTopic, Partitions: partitions})
 }

@@ -131,6 +131,10 @@ func (k Kind) mostPerWindow() int {
 	return windowPerKind
 }
 
+// WithTheirTopic is the cause of OffsetsDeleted after the deletion of a topic. Each group of the topic
+// has such an event, so these must not displace the events that name a client.
+const WithTheirTopic = "deleted with their topic"
+
 // KindNames returns the values that Filter.Kinds accepts: each subject, followed by its kinds.
 func KindNames() (names []string) {
 	for _, k := range kinds {

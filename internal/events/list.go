@@ -121,9 +121,9 @@ func (l *List) Add(e Event) {
 
 // class returns the key under which an event counts towards mostPerWindow. Each cause of
 // LimitReached has its own key. Otherwise an application that keeps creating groups, for example,
-// would use up the window and hide the refusals at other limits.
+// would use up the window and hide the refusals at other limits. WithTheirTopic has one, too.
 func (e *Event) class() identity {
-	if e.Kind == LimitReached {
+	if e.Kind == LimitReached || e.Cause == WithTheirTopic {
 		return identity{kind: e.Kind, cause: e.Cause}
 	}
 	return identity{kind: e.Kind}
@@ -199,16 +199,17 @@ func (l *List) keepLocked(e *Event) *entry {
 	return x
 }
 
-// trim removes the oldest events, first those of the objects that have many.
+// trim removes the oldest events, first those with the cause WithTheirTopic, and then those of the
+// objects that have many.
 func (h *history) trim() {
 	counts := make(map[Object]int, len(h.entries))
 	for _, x := range h.entries {
 		counts[x.Object]++
 	}
 	excess := len(h.entries) - keptPerKind
-	for _, spared := range [...]int{keptPerObject, 0} {
+	for _, spared := range [...]int{trimAt, keptPerObject, 0} {
 		h.entries = slices.DeleteFunc(h.entries, func(x *entry) bool {
-			if excess == 0 || counts[x.Object] <= spared {
+			if excess == 0 || (counts[x.Object] <= spared && x.Cause != WithTheirTopic) {
 				return false
 			}
 			excess--

@@ -179,6 +179,24 @@ func TestEachGroupOfABulkDeletionIsLogged(t *testing.T) {
 	})
 }
 
+func TestTheOffsetsOfADeletedTopicHideNoDeletionOfAClient(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, log *testLog) {
+		l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: "earlier"}, Cause: "deleted"})
+		for i := range windowPerLoss + 1 {
+			l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: fmt.Sprint("report-", i)}, Cause: WithTheirTopic})
+		}
+		l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: "later"}, Cause: "deleted"})
+		l.Flush()
+		for _, group := range []string{"earlier", "later"} {
+			listed, _ := l.Select(&Filter{Group: group})
+			isListed := slices.ContainsFunc(listed, func(e Event) bool { return e.Group == group })
+			if lines, _ := log.lines("group=" + group); lines != 1 || !isListed {
+				t.Errorf("the event of %s has %d lines; it is listed: %t", group, lines, isListed)
+			}
+		}
+	})
+}
+
 func TestAStalledLogDelaysNoCaller(t *testing.T) {
 	withList(t, func(t *testing.T, l *List, log *testLog) {
 		log.stalled = make(chan struct{})
