@@ -309,6 +309,43 @@ func TestMaxLagFailsBeforeTheFirstCommit(t *testing.T) {
 }
 
 // librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
+// On a distant cluster each request of a group costs a round trip.
+func TestMaxLagNeedsOneRequestForEachGroupWithAQuietPartition(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 1)
+	k.CreateTopic("quiet", 1)
+	commands := tool(t, "-b", k.Addr())
+	producer := clientOf(t, k)
+	old, recent := &kgo.Record{Topic: "quiet", Timestamp: modelEpoch}, &kgo.Record{Topic: "t"}
+	if err := producer.ProduceSync(t.Context(), old, recent).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	for _, group := range []string{"a", "b", "c"} {
+		// The quiet partition has its own member, so the verdict needs the time of that member's join.
+		member := clientOf(t, k, kgo.ConsumerGroup(group), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+		if err := member.CommitRecords(t.Context(), member.PollFetches(t.Context()).Records()...); err != nil {
+			t.Fatal(err)
+		}
+		clientOf(t, k, kgo.ConsumerGroup(group), kgo.ConsumeTopics("quiet"), kgo.DisableAutoCommit())
+	}
+	for _, group := range []string{"a", "b", "c"} {
+		commands.Until(0, "group describe "+group, "Stable", " quiet:0", " t:0")
+	}
+	requests := func(groups string) int {
+		counted := k.Fail(kafkatest.ListOffsets, "")
+		defer counted.Stop()
+		commands.Must(0, "group lag --max-lag 0 "+groups, `has not judged quiet:0 of group "a"`)
+		return counted.Hits()
+	}
+	wait.ForNoError(t, "a count without requests of the members", func() error {
+		if one, three := requests("a"), requests("a b c"); three != one+2 {
+			return fmt.Errorf("one group needs %d requests, and three need %d", one, three)
+		}
+		return nil
+	})
+}
+
 func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	t.Parallel()
 	k := kafkatest.Start(t)

@@ -176,10 +176,10 @@ func (q *lagQuery) ask(ctx context.Context, noTimes func(error)) (d lagDocument,
 	if err != nil {
 		return d, nil, err
 	}
+	groupinfo.MarkQuiet(ctx, q.cl, groups, func(p groupinfo.PartitionLag) bool {
+		return q.limit >= 0 && *p.End-*p.Start > q.limit && q.has(p.Topic, p.Partition)
+	})
 	for i := range groups {
-		groupinfo.MarkQuiet(ctx, q.cl, &groups[i], func(p groupinfo.PartitionLag) bool {
-			return q.limit >= 0 && *p.End-*p.Start > q.limit && q.has(p.Topic, p.Partition)
-		})
 		groups[i].Partitions = slices.DeleteFunc(groups[i].Partitions, func(p groupinfo.PartitionLag) bool { return !q.has(p.Topic, p.Partition) })
 	}
 	noTimes(q.timer.Add(ctx, groups))

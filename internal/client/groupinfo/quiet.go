@@ -9,12 +9,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/base/text"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/events"
 )
 
-// MarkQuiet sets Quiet in those wanted partitions of a group that have a member but no committed
+// MarkQuiet sets Quiet in those wanted partitions of groups that have a member but no committed
 // offset. librdkafka commits only where it has read, so a healthy member that starts at the end
 // never commits in a partition with only old records. A member that hangs does not commit either.
 //
@@ -22,20 +23,37 @@ import (
 // member has committed a newer record elsewhere, because a member that starts at the end reads only
 // later records. The commit of another member counts only if the partition is also older than the
 // join of its own, which Kafka does not report. After an error no partition is quiet.
-func MarkQuiet(ctx context.Context, cl *client.Cluster, g *Description, wanted func(PartitionLag) bool) {
-	var candidates, quiet []*PartitionLag
+func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wanted func(PartitionLag) bool) {
+	var affected []*Description
 	var topics kadm.TopicsSet
-	for i, p := range g.Partitions {
-		if p.Member != "" && p.Committed == nil && p.End != nil && wanted(p) {
-			candidates = append(candidates, &g.Partitions[i])
-			topics.Add(p.Topic, p.Partition)
+	candidates := map[*Description][]*PartitionLag{}
+	for i := range groups {
+		g := &groups[i]
+		for j, p := range g.Partitions {
+			if g.Lag != nil && p.Member != "" && p.Committed == nil && p.End != nil && wanted(p) {
+				candidates[g] = append(candidates[g], &g.Partitions[j])
+				topics.Add(p.Topic, p.Partition)
+			}
+		}
+		if candidates[g] != nil {
+			affected = append(affected, g)
 		}
 	}
-	if candidates == nil || g.Lag == nil {
+	if affected == nil {
 		return
 	}
 	newest, _ := cl.ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
-	joined := joinTimes(ctx, cl, g)
+	joins := joinEvents(ctx, cl, affected)
+	const atOnce = 100 // each group needs a request of its own, because it has its own timestamp
+	_ = concurrent.Each(len(affected), atOnce, func(i int) error {
+		g := affected[i]
+		markQuiet(ctx, cl, g, candidates[g], newest, joinTimes(g, joins[events.Shorten(g.Name)]))
+		return nil
+	})
+}
+
+func markQuiet(ctx context.Context, cl *client.Cluster, g *Description, candidates []*PartitionLag, newest kadm.ListedOffsets, joined map[string]time.Time) {
+	var quiet []*PartitionLag
 	var latest int64
 	for _, p := range candidates {
 		record, ok := newest.Lookup(p.Topic, p.Partition)
@@ -52,18 +70,30 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, g *Description, wanted f
 	}
 }
 
-// joinTimes returns the times at which members have joined, by their IDs, as far as the brokers
-// remember them. Kafka does not report these times.
-func joinTimes(ctx context.Context, cl *client.Cluster, g *Description) map[string]time.Time {
+// joinEvents returns the joins that the brokers remember, by group. Kafka does not report them.
+func joinEvents(ctx context.Context, cl *client.Cluster, groups []*Description) map[string][]events.Event {
+	filter := events.Filter{Kinds: []string{string(events.Joined), string(events.Replaced)}}
+	if len(groups) == 1 {
+		filter.Group = events.Shorten(groups[0].Name)
+	}
 	observer := cl.Observer()
 	defer observer.Close()
-	got, err := observer.Events(ctx, events.Filter{Group: events.Shorten(g.Name), Kinds: []string{string(events.Joined), string(events.Replaced)}})
+	got, err := observer.Events(ctx, filter)
 	if err != nil {
 		return nil
 	}
+	byGroup := map[string][]events.Event{}
+	for _, e := range got.List {
+		byGroup[e.Group] = append(byGroup[e.Group], e)
+	}
+	return byGroup
+}
+
+// joinTimes returns the times at which the members of a group have joined, by their IDs.
+func joinTimes(g *Description, joins []events.Event) map[string]time.Time {
 	// The joins of equal clients within a short time are one event, which names only the last member.
 	ofMember, ofClient := map[string]time.Time{}, map[string]time.Time{}
-	for _, e := range got.List {
+	for _, e := range joins {
 		ofMember[e.Member] = e.Last
 		if e.Count > 1 && ofClient[e.ClientID].IsZero() {
 			ofClient[e.ClientID] = e.At
