@@ -20,15 +20,14 @@ type groupQuery struct {
 	names       []string // empty: any name
 	withMembers bool     // only groups with members
 	partitions  bool     // partitions count towards the limits, and not only topics
+	leastCost   int      // what a group without offsets counts towards the limits
 	choice      observe.Choice
 }
 
 // everyGroup returns a query in which idle groups get all the room that active ones leave. Groups
-// without offsets have a room of their own, so that they displace no lag. It is larger, because such a
-// group has one series of metrics, and a topic of a group has five.
+// without offsets cost nothing, so they displace no lag.
 func everyGroup(names []string, partitions bool, most int) *groupQuery {
-	choice := observe.Choice{Most: most, MostIdle: most, MostFree: 5 * min(most, math.MaxInt/5)}
-	return &groupQuery{names: names, partitions: partitions, choice: choice}
+	return &groupQuery{names: names, partitions: partitions, choice: observe.Choice{Most: most, MostIdle: most}}
 }
 
 // collect ranks the groups of all shards first, and then reads the offsets of only the chosen ones.
@@ -176,10 +175,7 @@ func (v *groupSurvey) visit(is group.Listing, a group.Activity) {
 	case !a.Active && a.Rank < v.leastRank:
 		v.omitted++
 	default:
-		c := observe.Candidate{Name: is.Group, Shard: v.shard, Active: a.Active, Rank: a.Rank, Cost: a.Topics}
-		if v.query.choice.MostFree == 0 {
-			c.Cost = max(c.Cost, 1)
-		}
+		c := observe.Candidate{Name: is.Group, Shard: v.shard, Active: a.Active, Rank: a.Rank, Cost: max(a.Topics, v.query.leastCost)}
 		if v.query.partitions {
 			c.Cost += a.Partitions
 		}

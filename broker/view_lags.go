@@ -87,7 +87,7 @@ func (gl *groupLags) observed(list *GroupList) []observe.Group {
 
 // reportedGroups returns the query for the groups of a report.
 func reportedGroups(asked *observe.Query) *groupQuery {
-	q := &groupQuery{names: asked.GroupNames, withMembers: asked.WithMembers, partitions: true}
+	q := &groupQuery{names: asked.GroupNames, withMembers: asked.WithMembers, partitions: true, leastCost: 1}
 	q.choice.Most, q.choice.MostIdle = reportedOffsets, reportedOffsets
 	if asked.SkipIdle {
 		q.choice.MostIdle = idleOffsets

@@ -22,11 +22,12 @@ type Activity struct {
 	// Rank is higher for a group that should be preferred. It is the wall time in ms at which the
 	// grace period ends. Groups with members are above all others, the oldest first.
 	Rank int64
-	// Topics and Partitions count committed offsets, or the states of a share group.
+	// Topics and Partitions count committed offsets that are not negative, or the states of a share
+	// group.
 	Topics, Partitions int
 }
 
-// Activity returns the activity of a group without visiting its offsets.
+// Activity returns the activity of a group.
 func (s *Shard) Activity(now int64, groupID string) (a Activity) {
 	if g := s.groups[groupID]; g != nil {
 		a = g.activity(s.wall(now))
@@ -45,13 +46,23 @@ func (s *Shard) ActivityFrom(now, leastRank int64, from string, visit func(Listi
 			g.addSize(&a)
 		}
 		visit(g.membership.listing(), a)
-		return a.Topics
+		return a.Partitions
 	})
 }
 
 func (g *group) addSize(a *Activity) {
 	g.applyRemovals()
-	a.Topics, a.Partitions = len(g.offsets), g.offsetCount()
+	for _, partitions := range g.offsets {
+		before := a.Partitions
+		for _, c := range partitions {
+			if c.offset >= 0 {
+				a.Partitions++
+			}
+		}
+		if a.Partitions > before {
+			a.Topics++
+		}
+	}
 	g.shard.SharePartitions(g.id, func(_ *meta.Topic, partitions []int32) {
 		a.Topics++
 		a.Partitions += len(partitions)

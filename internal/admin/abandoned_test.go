@@ -106,6 +106,30 @@ func TestWorkingGroupsDoNotDisplaceALagThatFits(t *testing.T) {
 	}
 }
 
+// A negative offset has no lag, so these groups have no offsets, and more series than the limit.
+func TestGroupsWithoutALagDisplaceNone(t *testing.T) {
+	t.Parallel()
+	const series = 2 * seriesOfGroupPartition
+	s := show(t, Options{Series: series}, noInitialDelay)
+	s.create("t", 1)
+	s.produce("t", 3)
+	commit(s, "a-stopped", "t", 0, 0)
+	for i := range 3 * series {
+		commit(s, fmt.Sprint("negative-", i), "t", 0, -1)
+	}
+	for path, lag := range map[string]string{
+		"/metrics":        `kafka_consumergroup_lag_sum{consumergroup="a-stopped",topic="t"}`,
+		"/metrics/detail": `kafka_consumergroup_lag{consumergroup="a-stopped",partition="0",topic="t"}`,
+	} {
+		wait.ForNoError(t, "the lag of the stopped group", func() error {
+			if m := s.scrape(path); m[lag] != 3 || m[`millrace_metrics_omitted{of="groups"}`] != 2*series {
+				return fmt.Errorf("%s has the lag %v, and omits %v groups", path, m[lag], m[`millrace_metrics_omitted{of="groups"}`])
+			}
+			return nil
+		})
+	}
+}
+
 func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
 	t.Parallel()
 	s := show(t, Options{Series: 2 * (seriesOfTopic + seriesOfPartition)})

@@ -161,8 +161,8 @@ func (s *scrape) groups(out *sink, detail bool) *broker.GroupList {
 
 // shareSeries divides the series among groups, in the order of their ranks. If all lags fit, ages and
 // rates get the rest. Otherwise the ages and rates of active groups come before the lags of idle ones.
-// Groups without offsets have one series each, and a room of their own. timed has the same groups in
-// the same order.
+// Groups without offsets have one series each, and the limit applies to them separately. timed has the
+// same groups in the same order.
 func shareSeries(list *broker.GroupList, timed []observe.Group, partitions bool, room int) (shown []*broker.GroupStats, withTimes []observe.Group) {
 	groups := list.Groups
 	order := make([]int, len(groups))

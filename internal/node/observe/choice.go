@@ -21,7 +21,6 @@ type Candidate struct {
 type Choice struct {
 	Most     int // the cost of all chosen groups
 	MostIdle int // the cost of the chosen groups that are not active
-	MostFree int // the number of chosen groups with the cost 0
 	// The numbers of groups without room are complete after Finish.
 	OmittedActive, OmittedIdle int
 	// LeastRank rises when the room is used up. The caller may count an idle group below it in
@@ -55,16 +54,10 @@ func (c *Choice) trim() {
 		return strings.Compare(a.Name, b.Name)
 	})
 	room, idleRoom := c.Most, c.MostIdle
-	free := 0
 	fitting := c.kept[:0]
 	for _, g := range c.kept {
-		fits := g.Cost <= room && (g.Active || g.Cost <= idleRoom)
-		if g.Cost == 0 {
-			free++
-			fits = free <= c.MostFree
-		}
 		switch {
-		case fits:
+		case g.Cost <= room && (g.Active || g.Cost <= idleRoom):
 			fitting = append(fitting, g)
 			room -= g.Cost
 			if !g.Active {
@@ -77,8 +70,8 @@ func (c *Choice) trim() {
 		}
 	}
 	c.kept, c.chosen = fitting, len(fitting)
-	// The last percent may stay unused, because groups rarely fill the room exactly.
-	if len(fitting) > 0 && min(room, idleRoom) <= c.MostIdle/100 {
+	// Once a group is omitted, the last percent may stay unused. Groups rarely fill the room exactly.
+	if c.OmittedActive+c.OmittedIdle > 0 && len(fitting) > 0 && min(room, idleRoom) <= c.MostIdle/100 {
 		c.LeastRank = fitting[len(fitting)-1].Rank
 	}
 }

@@ -28,3 +28,16 @@ func TestChoiceKeepsTheHighestRanksThatFit(t *testing.T) {
 		t.Errorf("chosen: %q, omitted: %d active, %d idle", names, c.OmittedActive, c.OmittedIdle)
 	}
 }
+
+func TestChoicePassesOverNothingWhileAllGroupsFit(t *testing.T) {
+	c := Choice{Most: 5000, MostIdle: 5000}
+	for i := range 4990 {
+		c.Add(Candidate{Name: fmt.Sprint(i), Rank: 10, Cost: 1}) // leaves less than a percent
+	}
+	for i := range 20_000 {
+		c.Add(Candidate{Name: fmt.Sprint("free-", i), Rank: 10})
+	}
+	if chosen := len(c.Finish()); c.LeastRank != 0 || chosen != 24_990 {
+		t.Errorf("%d groups are chosen, and the caller may pass over those below the rank %d", chosen, c.LeastRank)
+	}
+}
