@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/base/concurrent"
 	"github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/certtest"
@@ -186,6 +187,21 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 		time.AfterFunc(14*time.Second, func() { _ = member.Process.Signal(os.Interrupt) }) // fails if the member has ended
 		member.read(-1)
 		member.wantEnd(c.T, 130, "")
+	})
+	run("the ages of many groups", "PLAINTEXT", func(c *proxiedCluster) {
+		c.direct.Succeed("unread\n", "produce", "t", "-p", "0")
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, 0, -1)
+		admin := kadm.NewClient(c.Client())
+		commit := func(i int) error { return admin.CommitAllOffsets(c.T.Context(), fmt.Sprint(i), offsets) }
+		wait.ForNoError(c.T, "the first commit", func() error { return commit(0) })
+		if err := concurrent.Each(9000, 64, commit); err != nil {
+			c.T.Fatal(err)
+		}
+		c.paths[0].rate.Store(300_000) // each report arrives within the timeout, but not all of them
+		if out := c.proxied.Must(0, "group lag -o json --timeout 4s"); strings.Contains(out, `"age_ms": null`) {
+			c.T.Errorf("%d ages are missing", strings.Count(out, `"age_ms": null`))
+		}
 	})
 	run("one large record", "PLAINTEXT", func(c *proxiedCluster) {
 		c.direct.Must(0, "topic create large -p 1 -c max.message.bytes=4000000")

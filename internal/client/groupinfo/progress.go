@@ -55,20 +55,7 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 	}
 	now := time.Now()
 	t.lags.Update(own, now, now, 0)
-	// The groups are asked for in batches, because a report of all groups can be too large. Each report
-	// may wait for a silent node, so all of them share one limit of time.
-	ctx, cancel := context.WithTimeout(ctx, TimeFor(t.cl, len(groups)))
-	defer cancel()
-	reported := make(map[string][]observe.GroupTopic, len(groups))
-	err := t.cl.InBatches(ctx, append(withMembers, others...), client.NamesPerRequest, func(batch []string) error {
-		report, err := t.observer.Ask(ctx, observe.Query{Groups: true, Ages: true, GroupNames: batch})
-		if err == nil {
-			for _, g := range report.Groups {
-				reported[g.Name] = g.Topics
-			}
-		}
-		return err
-	})
+	reported, err := t.askAges(ctx, append(withMembers, others...))
 	for i := range groups {
 		groups[i].setProgress(&own[i], reported[groups[i].Name])
 	}
@@ -78,11 +65,29 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 	return err
 }
 
-// TimeFor returns the time for a series of requests about the given number of groups. It grows with
-// their number, because the time-out of the user is meant for one request.
-func TimeFor(cl *client.Cluster, groups int) time.Duration {
-	const groupsPerTimeout = 20_000
-	return cl.Timeout * time.Duration(1+groups/groupsPerTimeout)
+// askAges returns the reported topics of groups. It asks in batches, because a report of all groups can
+// be too large. An incomplete report may have waited for a silent node, so such reports share one timeout.
+func (t *Timer) askAges(ctx context.Context, names []string) (map[string][]observe.GroupTopic, error) {
+	reported := make(map[string][]observe.GroupTopic, len(names))
+	var waited time.Duration
+	err := t.cl.InBatches(ctx, names, client.NamesPerRequest, func(batch []string) error {
+		if waited >= t.cl.Timeout {
+			return context.DeadlineExceeded
+		}
+		began := time.Now()
+		report, err := t.observer.Ask(ctx, observe.Query{Groups: true, Ages: true, GroupNames: batch})
+		if err != nil {
+			return err
+		}
+		if len(report.Silent) > 0 || report.GroupsMissing {
+			waited += time.Since(began)
+		}
+		for _, g := range report.Groups {
+			reported[g.Name] = g.Topics
+		}
+		return nil
+	})
+	return reported, err
 }
 
 // observed returns the partitions with a lag, in their order.

@@ -13,6 +13,10 @@ import (
 	"github.com/millrace/millrace/internal/ops/problem"
 )
 
+// groupsPerTimeout is the number of groups for which the check gets one more timeout. The timeout is
+// meant for one request, and many groups need many requests.
+const groupsPerTimeout = 2 * client.NamesPerRequest
+
 // idleGroups returns the lag of each group that has a lag and no members. unread is the gap if a
 // group is missing or incomplete. before is an earlier result, or nil. The ages of a group are not
 // requested again if its lag has not changed since.
@@ -24,7 +28,7 @@ func idleGroups(ctx context.Context, cl *client.Cluster, before map[string]int64
 	if unread != nil && !client.IsPartial(unread) {
 		return nil, nil, unread
 	}
-	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout+groupinfo.TimeFor(cl, len(listed))))
+	ctx, cancel = context.WithDeadline(ctx, began.Add(cl.Timeout*time.Duration(2+len(listed)/groupsPerTimeout)))
 	defer cancel()
 	groupinfo.NoteOffline(ctx, cl)
 	groups := groupinfo.DescribeActive(ctx, cl, listed)
