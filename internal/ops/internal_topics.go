@@ -45,10 +45,11 @@ func (s *Snapshot) FindBlockedTopics(ctx context.Context, cl *client.Cluster, as
 	}
 	const (
 		onlyInMillrace = "millrace.durability"
+		sinceTieRule   = config.Rescue // as old as the rule for tiebreakers in config.MostInternalReplicas
 		fixed          = "controller.quorum.voters"
 		dynamic        = "controller.quorum.bootstrap.servers"
 	)
-	names := []string{onlyInMillrace, fixed, dynamic}
+	names := []string{onlyInMillrace, sinceTieRule, fixed, dynamic}
 	for _, t := range missing {
 		names = append(names, t.factor)
 		if t.minISR != "" {
@@ -74,12 +75,16 @@ func (s *Snapshot) FindBlockedTopics(ctx context.Context, cl *client.Cluster, as
 		if strings.TrimSpace(voters) == "" {
 			voters = values[dynamic]
 		}
+		controllers := 0 // up to 0.10.0 a broker takes each named node for a broker
+		if _, ok := values[sinceTieRule]; ok {
+			controllers = max(len(s.Controllers), len(s.ControllerIDs))
+		}
 		for _, t := range missing {
 			factor, _ := strconv.Atoi(values[t.factor]) // a broker without the setting has no such topic
 			least, _ := strconv.Atoi(values[t.minISR])
 			if values[onlyInMillrace] != "" {
 				named := 1 + strings.Count(strings.Trim(voters, ", "), ",")
-				factor = min(factor, config.MostInternalReplicas(named, max(len(s.Controllers), len(s.ControllerIDs)), brokers))
+				factor = min(factor, config.MostInternalReplicas(named, controllers, brokers))
 			}
 			most[t.factor], most[t.minISR] = max(most[t.factor], factor), max(most[t.minISR], least)
 		}

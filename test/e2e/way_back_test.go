@@ -256,6 +256,13 @@ func TestInternalTopicsOfTwoBrokers(t *testing.T) {
 			t.Errorf("a false alarm:\n%s", out)
 		}
 	})
+	t.Run("doctor knows that 0.10.0 cannot create them", func(t *testing.T) {
+		t.Parallel()
+		c := brokertest.NewCluster(t, binary.Release(t, "0.10.0"), make([]string, 3))
+		c.Nodes[2].Set("process.roles=controller", "listeners=CONTROLLER://"+c.At.Controllers[2])
+		c.Start(0, 1, 2)
+		commands(t, "-b", c.At.Clients[0]).Until(0, "doctor --only cluster", "__consumer_offsets with 3 replicas")
+	})
 	t.Run("with three controllers health says why not", func(t *testing.T) {
 		t.Parallel()
 		c := brokertest.NewSeparateCluster(t, millrace, 2, 3, "default.replication.factor=2")
