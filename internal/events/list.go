@@ -207,9 +207,9 @@ func (h *history) trim() {
 		counts[x.Object]++
 	}
 	excess := len(h.entries) - keptPerKind
-	for _, spared := range [...]int{trimAt, keptPerObject, 0} {
+	remove := func(chosen func(*entry) bool) {
 		h.entries = slices.DeleteFunc(h.entries, func(x *entry) bool {
-			if excess == 0 || (counts[x.Object] <= spared && x.Cause != WithTheirTopic) {
+			if excess == 0 || !chosen(x) {
 				return false
 			}
 			excess--
@@ -218,6 +218,9 @@ func (h *history) trim() {
 			return true
 		})
 	}
+	remove(func(x *entry) bool { return x.Cause == WithTheirTopic })
+	remove(func(x *entry) bool { return counts[x.Object] > keptPerObject })
+	remove(func(*entry) bool { return true })
 }
 
 func (h *history) noteDropped(x *entry) {

@@ -70,7 +70,7 @@ added later, from their start. The exit code is 1 if the topic is deleted, or if
 
 A slow link or a quota does not end the command. It exits with 5 if no broker responds for --timeout, and it names a leader that it cannot
 reach. With -e it gives up the partitions of that leader after --timeout, reads the others, and exits with 1. A member of a group waits for
-its coordinator, with -e or -n only for --timeout. Idle consumer and share members can miss a silent one.
+its coordinator, with -e or -n only for --timeout. With --protocol consumer or share, an idle member may not notice a frozen coordinator.
 
 With -g the command joins a consumer group. The members share the partitions, and each partition continues at the committed offset of the
 group. OFFSET applies only to partitions without one, and the group commits where it starts. Further offsets are committed after the records

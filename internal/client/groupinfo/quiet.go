@@ -22,7 +22,8 @@ import (
 // A partition is quiet if nothing has arrived in it since its member began. The evidence is that the
 // member has committed a newer record elsewhere, because a member that starts at the end reads only
 // later records. The commit of another member counts only if the partition is also older than the
-// join of its own, which Kafka does not report. After an error no partition is quiet.
+// join of its own. That time is unknown with Kafka, and if the events cannot be read. A partition whose
+// timestamps cannot be read is not quiet.
 func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wanted func(PartitionLag) bool) {
 	var affected []*Description
 	var topics kadm.TopicsSet
