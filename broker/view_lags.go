@@ -16,7 +16,7 @@ const (
 	// SkipIdle. It keeps the cost of reports and samples independent of the number of abandoned groups.
 	idleOffsets = 20_000
 	// omittedPerOffset is the number of groups that can be ranked in the time for sampling one offset.
-	omittedPerOffset = 20
+	omittedPerOffset = 5
 	// offsetsPerSample is the number of offsets for each observe.SampleEvery between two samples. A
 	// node with more of them samples less often, so that the cost stays below 0.1 % of a core.
 	offsetsPerSample = 5000
