@@ -64,6 +64,7 @@ type entry struct {
 	Event
 	loggedCount, loggedRecords int64
 	isDropped                  bool // the history has removed it, but it may still be merged
+	isBulk                     bool // it is beyond windowPerKind, or has the cause WithTheirTopic
 }
 
 // NewList returns the empty list of a node.
@@ -89,7 +90,7 @@ func (l *List) Add(e Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e.Kind.isAudited() {
-		l.logLocked(l.keepLocked(&e))
+		l.logLocked(l.keepLocked(&e, false))
 		return
 	}
 	if !now.Before(l.windowEnd) {
@@ -112,7 +113,7 @@ func (l *List) Add(e Event) {
 		l.repeatLocked(x, &e, now)
 		return
 	}
-	x = l.keepLocked(&e)
+	x = l.keepLocked(&e, e.Cause == WithTheirTopic || (l.perKind[e.class()] >= windowPerKind && !e.Omitted))
 	l.mergeable[x.identity()] = x
 	l.perKind[x.class()]++
 	l.perObject[identity{kind: x.Kind, object: x.Object}]++
@@ -183,9 +184,9 @@ func (l *List) endWindowLocked() {
 }
 
 // keepLocked stores a copy of a new event.
-func (l *List) keepLocked(e *Event) *entry {
+func (l *List) keepLocked(e *Event, isBulk bool) *entry {
 	l.sequence++
-	x := &entry{Event: e.Clone()}
+	x := &entry{Event: e.Clone(), isBulk: isBulk}
 	x.Node, x.Sequence = l.node, l.sequence
 	h := l.kept[x.Kind]
 	if h == nil {
@@ -199,8 +200,8 @@ func (l *List) keepLocked(e *Event) *entry {
 	return x
 }
 
-// trim removes the oldest events, first those with the cause WithTheirTopic, and then those of the
-// objects that have many.
+// trim removes the oldest events, first those of bulk deletions, and then those of the objects that
+// have many.
 func (h *history) trim() {
 	counts := make(map[Object]int, len(h.entries))
 	for _, x := range h.entries {
@@ -218,7 +219,7 @@ func (h *history) trim() {
 			return true
 		})
 	}
-	remove(func(x *entry) bool { return x.Cause == WithTheirTopic })
+	remove(func(x *entry) bool { return x.isBulk })
 	remove(func(x *entry) bool { return counts[x.Object] > keptPerObject })
 	remove(func(*entry) bool { return true })
 }

@@ -197,6 +197,20 @@ func TestTheOffsetsOfADeletedTopicHideNoDeletionOfAClient(t *testing.T) {
 	})
 }
 
+func TestABulkDeletionLeavesEarlierDeletionsInTheList(t *testing.T) {
+	withList(t, func(t *testing.T, l *List, _ *testLog) {
+		l.Add(Event{Kind: GroupDeleted, Object: Object{Group: "earlier"}, Cause: "deleted"})
+		for i := range windowPerLoss + 2*keptPerKind {
+			l.Add(Event{Kind: GroupDeleted, Object: Object{Group: fmt.Sprint("report-", i)}, Cause: "deleted"})
+		}
+		l.Flush()
+		listed, _ := l.Select(&Filter{Group: "earlier"})
+		if !slices.ContainsFunc(listed, func(e Event) bool { return e.Group == "earlier" }) {
+			t.Errorf("the list has %v", listed)
+		}
+	})
+}
+
 func TestAStalledLogDelaysNoCaller(t *testing.T) {
 	withList(t, func(t *testing.T, l *List, log *testLog) {
 		log.stalled = make(chan struct{})
