@@ -5,13 +5,18 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/node/observe"
+	releases "github.com/millrace/millrace/internal/testing/binary"
 	"github.com/millrace/millrace/internal/testing/brokertest"
+	"github.com/millrace/millrace/internal/testing/effort"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/kafkatest"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestDoctorAndTopMeasureEachLogDirectory(t *testing.T) {
@@ -55,4 +60,22 @@ func TestDoctorAndTopMeasureEachLogDirectory(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// Each of these requests takes a whole timeout while one broker is silent.
+func TestDoctorAsksForSettingsNoMoreOftenThanAnEarlierRelease(t *testing.T) {
+	effort.Costly(t)
+	t.Parallel()
+	k := kafkatest.Start(t)
+	requests := func(program string) int {
+		counted := k.Fail(kafkatest.API(kmsg.DescribeConfigs), "")
+		defer counted.Stop()
+		if out, said, _ := (brokertest.Tool{T: t, Program: program}).Run("", "doctor", "--only", "cluster", "-b", k.Addr()); !strings.Contains(out, "unclean elections") {
+			t.Fatalf("%s%s", out, said)
+		}
+		return counted.Hits()
+	}
+	if before, now := requests(releases.Release(t, "0.10.0")), requests(binary); now > before {
+		t.Errorf("%d requests instead of %d", now, before)
+	}
 }

@@ -187,18 +187,28 @@ func apiCheck(ctx context.Context, cl *client.Cluster) Check {
 // neededAPIs are the APIs that the commands of this program use.
 var neededAPIs = []int16{0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 18, 19, 20, 21, 22, 32, 35, 37, 42, 44, 47, 60}
 
-// brokerSettings warns if a setting has the value bad on any broker.
-func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.BrokerDetails, key, bad, name, why, fix string) Check {
+// brokerSettings has the settings of those brokers that have responded.
+type brokerSettings struct {
+	asked     int
+	described kadm.ResourceConfigs
+	err       error
+}
+
+func readBrokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.BrokerDetails) brokerSettings {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
-	ids := brokers.NodeIDs()
-	all, err := cl.DescribeBrokerConfigs(ctx, ids...)
-	if err != nil && !client.IsPartial(err) {
-		return Check{name, Skip, problem.Explain(err).Message, ""}
+	described, err := cl.DescribeBrokerConfigs(ctx, brokers.NodeIDs()...)
+	return brokerSettings{len(brokers), described, err}
+}
+
+// check warns if a setting has the value bad on any broker.
+func (s brokerSettings) check(key, bad, name, why, fix string) Check {
+	if s.err != nil && !client.IsPartial(s.err) {
+		return Check{name, Skip, problem.Explain(s.err).Message, ""}
 	}
 	var on []string
 	seen := 0
-	for _, r := range all {
+	for _, r := range s.described {
 		for _, c := range r.Configs {
 			if c.Key == key {
 				seen++
@@ -214,8 +224,8 @@ func brokerSettings(ctx context.Context, cl *client.Cluster, brokers kadm.Broker
 	case len(on) > 0:
 		slices.Sort(on)
 		return Check{name, Warn, fmt.Sprintf("%s is %s (broker %s): %s", key, bad, strings.Join(on, ", "), why), fix}
-	case seen < len(ids):
-		return Check{name, Skip, fmt.Sprintf("only %d of %d brokers returned %s", seen, len(ids), key), ""}
+	case seen < s.asked:
+		return Check{name, Skip, fmt.Sprintf("only %d of %d brokers returned %s", seen, s.asked, key), ""}
 	}
 	return Check{name, OK, "off", ""}
 }

@@ -134,11 +134,12 @@ func (e *examination) examineBrokers(ctx context.Context, s *ops.Snapshot, m kad
 	if c, found := oldClientsCheck(s.Reported); found {
 		e.Report(c)
 	}
-	e.Report(brokerSettings(ctx, e.cl, m.Brokers, "auto.create.topics.enable", "true", "automatic topics",
+	settings := readBrokerSettings(ctx, e.cl, m.Brokers)
+	e.Report(settings.check("auto.create.topics.enable", "true", "automatic topics",
 		"a typing error in a name creates a topic", "set auto.create.topics.enable=false in server.properties, and use millrace topic create"))
-	e.Report(brokerSettings(ctx, e.cl, m.Brokers, "unclean.leader.election.enable", "true", "unclean elections",
+	e.Report(settings.check("unclean.leader.election.enable", "true", "unclean elections",
 		"a replica without the latest records can become leader, and these records are lost", "set unclean.leader.election.enable=false"))
-	if c := brokerSettings(ctx, e.cl, m.Brokers, config.Rescue, "true", "rescue mode",
+	if c := settings.check(config.Rescue, "true", "rescue mode",
 		"stored quotas, connection limits and security settings are not in force", "restart without "+config.Rescue); c.Status == Warn {
 		e.Report(c)
 	}
