@@ -31,8 +31,9 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it once after a failed dial. The client library sends some lookups of
-// coordinators to a seed, which may be down, and the next one to a broker that the cluster lists.
+// of a broker. It also repeats it once after a failed dial, or if a new connection ends at once, as
+// that to a proxy of a stopped broker does. The client library sends some lookups of coordinators to a
+// seed, which may be down, and the next one to a broker that the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
@@ -40,7 +41,8 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, err
 	for hasRedialed := false; ; {
 		response, err := ask()
 		var kafka *kerr.Error
-		if err != nil && !hasRedialed && Is(err, Unreachable) {
+		_, hasEnded := errors.AsType[*kgo.ErrFirstReadEOF](err)
+		if !hasRedialed && (hasEnded || Is(err, Unreachable)) {
 			hasRedialed = true
 		} else if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
 			return response, err

@@ -30,6 +30,7 @@ type Observer struct {
 	// unsupported is set when all brokers have said that they do not know the request.
 	unsupported bool
 	avoided     []int32 // brokers that connect passes over; see Events
+	listed      []int32 // the brokers in the metadata when conn was opened
 }
 
 // Observer returns an observer, which the caller closes.
@@ -51,6 +52,10 @@ func (o *Observer) Broker() kmsg.Requestor {
 	}
 	return o.cl.Raw.Broker(int(o.node))
 }
+
+// IsListed reports whether the metadata had a broker when the observer connected. Fenced brokers are
+// not listed.
+func (o *Observer) IsListed(broker int32) bool { return slices.Contains(o.listed, broker) }
 
 // reportWithin is the time after which the observer tries another broker. A broker waits three
 // seconds for the others.
@@ -118,7 +123,9 @@ func (o *Observer) connect(ctx context.Context) error {
 		err     error
 	}
 	responses := make(chan response, len(cluster.Brokers))
+	o.listed = nil
 	for _, b := range cluster.Brokers {
+		o.listed = append(o.listed, b.NodeID)
 		go func() {
 			responses <- response{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), o.knowsRequest(ctx, b.NodeID)}
 		}()

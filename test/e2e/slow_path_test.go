@@ -188,7 +188,9 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 		member.read(-1)
 		member.wantEnd(c.T, 130, "")
 	})
-	run("the ages of many groups", "PLAINTEXT", func(c *proxiedCluster) {
+	t.Run("the ages of many groups beside a stopped broker", func(t *testing.T) {
+		t.Parallel()
+		c := startProxiedCluster(t, 3, 1, "PLAINTEXT", "offsets.topic.num.partitions=2")
 		c.direct.Succeed("unread\n", "produce", "t", "-p", "0")
 		var offsets kadm.Offsets
 		offsets.AddOffset("t", 0, 0, -1)
@@ -198,7 +200,11 @@ func TestSlowPathsAreNoTimeouts(t *testing.T) {
 		if err := concurrent.Each(9000, 64, commit); err != nil {
 			c.T.Fatal(err)
 		}
-		c.paths[0].rate.Store(300_000) // each report arrives within the timeout, but not all of them
+		c.Nodes[2].Stop() // its proxy stays among the seeds, and closes each connection
+		c.direct.Until(0, "group lag 8998 8999 --max-lag 1")
+		for _, path := range c.paths {
+			path.rate.Store(300_000) // each report arrives within the timeout, but not all of them
+		}
 		if out := c.proxied.Must(0, "group lag -o json --timeout 4s"); strings.Contains(out, `"age_ms": null`) {
 			c.T.Errorf("%d ages are missing", strings.Count(out, `"age_ms": null`))
 		}

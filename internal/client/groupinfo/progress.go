@@ -66,7 +66,8 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 }
 
 // askAges returns the reported topics of groups. It asks in batches, because a report of all groups can
-// be too large. An incomplete report may have waited for a silent node, so such reports share one timeout.
+// be too large. Each report may wait for a silent coordinator or broker, so such reports share one
+// timeout. No report waits for a fenced broker.
 func (t *Timer) askAges(ctx context.Context, names []string) (map[string][]observe.GroupTopic, error) {
 	reported := make(map[string][]observe.GroupTopic, len(names))
 	var waited time.Duration
@@ -79,7 +80,7 @@ func (t *Timer) askAges(ctx context.Context, names []string) (map[string][]obser
 		if err != nil {
 			return err
 		}
-		if len(report.Silent) > 0 || report.GroupsMissing {
+		if report.GroupsMissing || slices.ContainsFunc(report.Silent, t.observer.IsListed) {
 			waited += time.Since(began)
 		}
 		for _, g := range report.Groups {
