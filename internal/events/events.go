@@ -66,7 +66,7 @@ type Event struct {
 
 // LastMember has the facts that tell the end of a scheduled job from the failure of a consumer.
 type LastMember struct {
-	Topics       []string      // some of the subscribed topics
+	Topics       []string      // the subscribed topics; with more than MostMentions, only some
 	PollInterval time.Duration // the rebalance timeout, which clients set to max.poll.interval.ms
 	// SilentSession is the session timeout of a member that sends no leave request when it is
 	// closed, such as a static member or Kafka Streams. It is 0 for other members.

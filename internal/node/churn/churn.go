@@ -120,8 +120,10 @@ func (w *Watch) changeMembersLocked(h *history, now time.Duration, e *events.Eve
 	}
 	// A consumer that misses its poll timeout leaves, too. Java gives that reason, and the others are
 	// recognised by their early return, or because the group is stuck.
+	// An expired session passes for the end of a job only if all subscribed topics can be checked.
 	last := e.LastMember
-	h.isEmptied = last != nil && (e.Kind == events.Left || last.SilentSession > 0) && !observe.MissedPoll(e)
+	isSilentJob := last != nil && last.SilentSession > 0 && len(last.Topics) <= events.MostMentions
+	h.isEmptied = last != nil && (e.Kind == events.Left || isSilentJob) && !observe.MissedPoll(e)
 	h.emptiedAt = now
 	if h.isEmptied {
 		h.ended = &run{topics: last.Topics, mayHaveFailed: e.Kind == events.SessionExpired || now-h.joinedAt >= last.PollInterval}

@@ -3,6 +3,7 @@ package churn
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -133,6 +134,7 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 		expires    bool
 		silent     time.Duration
 		isLong     bool // the member stays for longer than its poll interval
+		isWide     bool // it subscribes to more topics than an event names
 		warns      bool
 	}{
 		"records wait without a commit":  {isLong: true, warns: true},
@@ -147,10 +149,14 @@ func TestAJobIsToldFromAStuckConsumer(t *testing.T) {
 		"a static job expires":           {topic: "t", lag: 9, moves: 1, expires: true, silent: 45 * time.Second},
 		"a stuck static member expires":  {topic: "t", lag: 9, expires: true, silent: 45 * time.Second, warns: true},
 		"a static member never commits":  {expires: true, silent: 45 * time.Second, warns: true},
+		"its stuck topic is not named":   {isWide: true, expires: true, silent: 45 * time.Second, warns: true},
 		"a member crashes after commits": {topic: "t", moves: 1, expires: true, warns: true},
 	} {
 		s := newStage(0)
 		s.last = events.LastMember{Topics: []string{"t"}, PollInterval: 5 * time.Minute, SilentSession: test.silent}
+		if test.isWide {
+			s.last.Topics = slices.Repeat([]string{"other"}, events.MostMentions+1)
+		}
 		if test.isLong {
 			s.last.PollInterval = 10 * time.Second
 		}
