@@ -311,7 +311,7 @@ func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
 			interrupted.read(299)
 			wait.For(t, "a failed commit", func() bool { return strings.Contains(interrupted.said(), "waiting for it") })
 			_ = interrupted.Process.Signal(os.Interrupt) // fails if the member has ended, which wantEnd reports
-			interrupted.wantEnd(t, 130, "has had no coordinator for 4s")
+			interrupted.wantEnd(t, 130, `the commit has failed: group "interrupted" has had no coordinator for 4s`)
 			counting.wantEnd(t, 5, "has had no coordinator for 4s")
 			c.direct.Run("", "consume", "t", "-g", "late", "-e", "--timeout", "4s") // the outage lasts for another timeout
 			c.Start(away...)

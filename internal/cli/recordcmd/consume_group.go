@@ -263,7 +263,10 @@ func (r *reading) commit(offsets client.Partitions[kgo.EpochOffset]) error {
 			r.lostAt.Store(nil)
 			break
 		}
-		if err = cmp.Or(r.awaitCoordinator(err, began), r.flushing.Err()); err != nil {
+		err = cmp.Or(r.awaitCoordinator(err, began), r.flushing.Err())
+		if f, ok := errors.AsType[*cli.Failure](err); ok { // it is printed without the errors around it
+			return cli.NewFailure(f.Exit, f.Code, "the commit has failed: "+f.Message, f.Hint)
+		} else if err != nil {
 			return fmt.Errorf("commit of group %q: %w", r.flags.group, err)
 		}
 	}
