@@ -308,9 +308,8 @@ func TestMaxLagFailsBeforeTheFirstCommit(t *testing.T) {
 	commands.Must(0, "group lag g")
 }
 
-// librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
-// On a distant cluster each request of a group costs a round trip.
-func TestMaxLagNeedsOneRequestForEachGroupWithAQuietPartition(t *testing.T) {
+// On a distant cluster each request costs a round trip, and with a quota it is throttled.
+func TestMaxLagSharesTheRequestsOfGroupsWithTheSameQuietPartition(t *testing.T) {
 	t.Parallel()
 	k := kafkatest.Start(t)
 	k.CreateTopic("t", 1)
@@ -339,13 +338,14 @@ func TestMaxLagNeedsOneRequestForEachGroupWithAQuietPartition(t *testing.T) {
 		return counted.Hits()
 	}
 	wait.ForNoError(t, "a count without requests of the members", func() error {
-		if one, three := requests("a"), requests("a b c"); three != one+2 {
+		if one, three := requests("a"), requests("a b c"); three != one {
 			return fmt.Errorf("one group needs %d requests, and three need %d", one, three)
 		}
 		return nil
 	})
 }
 
+// librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
 func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	t.Parallel()
 	k := kafkatest.Start(t)

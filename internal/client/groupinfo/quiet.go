@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,29 +47,61 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wa
 	}
 	newest, _ := cl.ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
 	joins := joinEvents(ctx, cl, affected)
-	const atOnce = 100 // each group needs a request of its own, because it has its own timestamp
-	_ = concurrent.Each(len(affected), atOnce, func(i int) error {
-		g := affected[i]
-		markQuiet(ctx, cl, g, candidates[g], newest, joinTimes(g, joins[events.Shorten(g.Name)]))
-		return nil
-	})
-}
-
-func markQuiet(ctx context.Context, cl *client.Cluster, g *Description, candidates []*PartitionLag, newest kadm.ListedOffsets, joined map[string]time.Time) {
-	var quiet []*PartitionLag
-	var latest int64
-	for _, p := range candidates {
-		record, ok := newest.Lookup(p.Topic, p.Partition)
-		began, isKnown := joined[p.MemberID]
-		if ok && record.Err == nil && record.Timestamp >= 0 && (!isKnown || record.Timestamp < began.UnixMilli()) {
-			quiet = append(quiet, p)
-			latest = max(latest, record.Timestamp)
+	choices := make([]maybeQuiet, len(affected))
+	lookups := map[int64]*lookup{} // groups with the same quiet partitions share a timestamp
+	for i, g := range affected {
+		q := &choices[i]
+		q.choose(candidates[g], newest, joinTimes(g, joins[events.Shorten(g.Name)]))
+		if lookups[q.latest] == nil {
+			lookups[q.latest] = new(lookup)
+		}
+		for _, p := range g.Partitions {
+			if len(q.olderThanMember) > 0 && hasCommittedRecords(p) {
+				lookups[q.latest].topics.Add(p.Topic)
+			}
 		}
 	}
-	committers := membersWithCommitsAfter(ctx, cl, g, latest)
-	for _, p := range quiet {
-		_, isKnown := joined[p.MemberID]
-		p.Quiet = committers[p.MemberID] || (isKnown && len(committers) > 0)
+	const atOnce = 100
+	timestamps := slices.Collect(maps.Keys(lookups))
+	_ = concurrent.Each(len(timestamps), atOnce, func(i int) error {
+		if l := lookups[timestamps[i]]; l.topics != nil { // the client would ask for all topics
+			l.firsts, _ = cl.ListOffsetsAfterMilli(ctx, timestamps[i]+1, l.topics.Topics()...) // a failed partition is missing or has an error
+		}
+		return nil
+	})
+	for i, g := range affected {
+		committers := membersWithCommitsBeyond(g, lookups[choices[i].latest].firsts)
+		for p, isOlder := range choices[i].olderThanMember {
+			p.Quiet = committers[p.MemberID] || (isOlder && len(committers) > 0)
+		}
+	}
+}
+
+// lookup finds the first record after a timestamp in each partition of some topics.
+type lookup struct {
+	topics kadm.TopicsSet
+	firsts kadm.ListedOffsets
+}
+
+// maybeQuiet has the partitions of a group that are quiet if it has committed a record after latest.
+type maybeQuiet struct {
+	olderThanMember map[*PartitionLag]bool // false if that is unknown
+	latest          int64                  // the newest timestamp in these partitions
+}
+
+// choose leaves out the candidates that are known to have a record from after the join of their member.
+func (q *maybeQuiet) choose(candidates []*PartitionLag, newest kadm.ListedOffsets, joined map[string]joinTime) {
+	q.olderThanMember = map[*PartitionLag]bool{}
+	for _, p := range candidates {
+		record, ok := newest.Lookup(p.Topic, p.Partition)
+		if !ok || record.Err != nil || record.Timestamp < 0 {
+			continue
+		}
+		join := joined[p.MemberID]
+		if isOlder := record.Timestamp < join.earliest.UnixMilli(); isOlder || !join.isExact {
+			q.olderThanMember[p] = isOlder
+			q.latest = max(q.latest, record.Timestamp)
+		}
 	}
 }
 
@@ -90,8 +124,14 @@ func joinEvents(ctx context.Context, cl *client.Cluster, groups []*Description) 
 	return byGroup
 }
 
+// joinTime is the earliest time at which a member may have joined. It is zero if nothing is known.
+type joinTime struct {
+	earliest time.Time
+	isExact  bool
+}
+
 // joinTimes returns the times at which the members of a group have joined, by their IDs.
-func joinTimes(g *Description, joins []events.Event) map[string]time.Time {
+func joinTimes(g *Description, joins []events.Event) map[string]joinTime {
 	// The joins of equal clients within a short time are one event, which names only the last member.
 	ofMember, ofClient := map[string]time.Time{}, map[string]time.Time{}
 	for _, e := range joins {
@@ -100,32 +140,24 @@ func joinTimes(g *Description, joins []events.Event) map[string]time.Time {
 			ofClient[e.ClientID] = e.At
 		}
 	}
-	joined := map[string]time.Time{}
+	joined := map[string]joinTime{}
 	for _, m := range g.Members {
-		if at := cmp.Or(ofMember[m.ID], ofClient[m.ClientID]); !at.IsZero() {
-			joined[m.ID] = at
-		}
+		at, isNamed := ofMember[m.ID]
+		joined[m.ID] = joinTime{cmp.Or(at, ofClient[m.ClientID]), isNamed}
 	}
 	return joined
 }
 
-// membersWithCommitsAfter returns the IDs of the members that have a partition with a committed
-// record that is newer than timestamp.
-func membersWithCommitsAfter(ctx context.Context, cl *client.Cluster, g *Description, timestamp int64) map[string]bool {
-	var topics kadm.TopicsSet
-	for _, p := range g.Partitions {
-		if p.Member != "" && p.Committed != nil && p.Start != nil && *p.Committed > *p.Start {
-			topics.Add(p.Topic, p.Partition)
-		}
-	}
-	if topics == nil { // the client would ask for all topics
-		return nil
-	}
-	firsts, _ := cl.ListOffsetsAfterMilli(ctx, timestamp+1, topics.Topics()...) // a failed partition is missing or has an error
+func hasCommittedRecords(p PartitionLag) bool {
+	return p.Member != "" && p.Committed != nil && p.Start != nil && *p.Committed > *p.Start
+}
+
+// membersWithCommitsBeyond returns the IDs of the members that have committed one of some records.
+func membersWithCommitsBeyond(g *Description, records kadm.ListedOffsets) map[string]bool {
 	members := map[string]bool{}
 	for _, p := range g.Partitions {
-		first, ok := firsts.Lookup(p.Topic, p.Partition)
-		if ok && topics.Lookup(p.Topic, p.Partition) && first.Err == nil && first.Timestamp >= 0 && first.Offset < *p.Committed {
+		record, ok := records.Lookup(p.Topic, p.Partition)
+		if ok && hasCommittedRecords(p) && record.Err == nil && record.Timestamp >= 0 && record.Offset < *p.Committed {
 			members[p.MemberID] = true
 		}
 	}
