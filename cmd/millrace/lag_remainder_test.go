@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
+	"github.com/millrace/millrace/kafkatest"
 )
 
 // transactor writes transactions to partition 0 of a topic.
@@ -134,5 +137,19 @@ func TestAShareGroupWithARecordBeforeAMarkerHasAnAge(t *testing.T) {
 	newTransactor(t, server.Kafka, "writer", "jobs").begin("aborted").end(kgo.TryAbort, 4)
 	if out, said, exit := millrace(t, "group", "lag", "workers", "--max-lag", "0", "-b", server.Kafka); exit != cli.ExitUnhealthy || strings.Contains(out, "caught up") {
 		t.Errorf("exit code %d\n%s%s", exit, out, said)
+	}
+}
+
+func TestOneSilentShareGroupHidesNoOtherLag(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 1)
+	commands := tool(t, "-b", k.Addr())
+	for _, group := range []string{"a", "b", "c"} {
+		commands.Must(0, "consume t -e --protocol share -g "+group)
+	}
+	k.Fail(kafkatest.API(kmsg.DescribeShareGroupOffsets), "").Delay(time.Minute).Once()
+	if out, said, _ := commands.Run("", "group", "lag", "-o", "json", "--timeout", "3s"); strings.Count(out, `"error"`) != 1 {
+		t.Errorf("only one group should lack its lag:\n%s%s", out, said)
 	}
 }

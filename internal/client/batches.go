@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// NamesPerRequest is the usual size of a batch. A broker closes the connection if a request has more
+// NamesPerRequest is the size of a batch. A broker closes the connection if a request has more
 // than 65,536 names, or its response more than 64 MiB.
 const NamesPerRequest = 1000
 
@@ -20,14 +20,14 @@ const bytesPerRequest = 48_000
 // InBatches calls ask for successive parts of names, and returns the first error. It continues
 // after a failed batch, because the failure may concern one coordinator only. It stops when ctx
 // ends, or when the failed batches together have taken cl.Timeout.
-func (cl *Cluster) InBatches(ctx context.Context, names []string, size int, ask func(batch []string) error) (first error) {
+func (cl *Cluster) InBatches(ctx context.Context, names []string, ask func(batch []string) error) (first error) {
 	var lost time.Duration
 	for len(names) > 0 && (first == nil || lost < cl.Timeout) {
 		if ctx.Err() != nil {
 			return cmp.Or(first, ctx.Err())
 		}
 		n, bytes := 1, len(names[0])
-		for n < min(size, len(names)) && bytes+1+len(names[n]) <= bytesPerRequest {
+		for n < min(NamesPerRequest, len(names)) && bytes+1+len(names[n]) <= bytesPerRequest {
 			bytes += 1 + len(names[n])
 			n++
 		}

@@ -28,7 +28,7 @@ func TestBatchesAreBoundedInSizeAndInLostTime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var sizes []int
-			err := (&Cluster{Timeout: 15 * time.Second}).InBatches(t.Context(), c.names, NamesPerRequest, func(batch []string) error {
+			err := (&Cluster{Timeout: 15 * time.Second}).InBatches(t.Context(), c.names, func(batch []string) error {
 				time.Sleep(10 * time.Second)
 				sizes = append(sizes, len(batch))
 				return c.err

@@ -14,17 +14,16 @@ import (
 // describer describes one or more groups of one type. It returns the first error.
 type describer func(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error
 
-// describerOf returns the describer for a type, and the number of names that it takes at once.
-func describerOf(kind string) (describer, int) {
+func describerOf(kind string) describer {
 	switch kind {
 	case Consumer:
-		return describeConsumer, client.NamesPerRequest
+		return describeConsumer
 	case Share:
-		return describeShare, client.NamesPerRequest
+		return describeShare
 	case Streams:
-		return describeStreams, 1
+		return describeStreams
 	}
-	return describeClassic, client.NamesPerRequest
+	return describeClassic
 }
 
 // describeClassic describes groups with the classic protocol, in which a member assigns the

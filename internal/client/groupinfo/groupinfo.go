@@ -216,8 +216,8 @@ func DescribeListed(ctx context.Context, cl *client.Cluster, listed []Summary) (
 	described := make(map[string]Description, len(listed))
 	var reasons error
 	for _, kind := range slices.Sorted(maps.Keys(byType)) {
-		describe, size := describerOf(kind)
-		reasons = cmp.Or(reasons, cl.InBatches(ctx, byType[kind], size, func(batch []string) error { return describe(ctx, cl, batch, described) }))
+		describe := func(batch []string) error { return describerOf(kind)(ctx, cl, batch, described) }
+		reasons = cmp.Or(reasons, cl.InBatches(ctx, byType[kind], describe))
 	}
 	groups = slices.Grow(groups, len(listed))
 	for _, g := range listed {

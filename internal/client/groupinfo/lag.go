@@ -87,19 +87,15 @@ func AddLags(ctx context.Context, cl *client.Cluster, groups []Description) erro
 // lags, because only the broker knows which records behind the start offset are done.
 func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Description) (kadm.FetchOffsetsResponses, map[string]client.Partitions[int64]) {
 	positions, shareLags := make(kadm.FetchOffsetsResponses, len(groups)), map[string]client.Partitions[int64]{}
-	var names, shared []string
+	var names []string
 	for _, g := range groups {
 		if g.Type == Share {
-			shared = append(shared, g.Name)
+			positions[g.Name], shareLags[g.Name] = sharePositions(ctx, cl, g.Name)
 		} else {
 			names = append(names, g.Name)
 		}
 	}
-	shareErr := cl.InBatches(ctx, shared, 1, func(one []string) error {
-		positions[one[0]], shareLags[one[0]] = sharePositions(ctx, cl, one[0])
-		return positions[one[0]].Err
-	})
-	err := cl.InBatches(ctx, names, client.NamesPerRequest, func(batch []string) error {
+	err := cl.InBatches(ctx, names, func(batch []string) error {
 		fetched, err := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
 			fetched := cl.FetchManyOffsets(ctx, batch...)
 			return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
@@ -109,7 +105,7 @@ func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Descriptio
 	})
 	for _, g := range groups {
 		if _, asked := positions[g.Name]; !asked {
-			positions[g.Name] = kadm.FetchOffsetsResponse{Group: g.Name, Err: cmp.Or(err, shareErr)}
+			positions[g.Name] = kadm.FetchOffsetsResponse{Group: g.Name, Err: err}
 		}
 	}
 	return positions, shareLags

@@ -71,7 +71,7 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 func (t *Timer) askAges(ctx context.Context, names []string) (map[string][]observe.GroupTopic, error) {
 	reported := make(map[string][]observe.GroupTopic, len(names))
 	var waited time.Duration
-	err := t.cl.InBatches(ctx, names, client.NamesPerRequest, func(batch []string) error {
+	err := t.cl.InBatches(ctx, names, func(batch []string) error {
 		if waited >= t.cl.Timeout {
 			return context.DeadlineExceeded
 		}

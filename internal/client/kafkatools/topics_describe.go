@@ -36,7 +36,7 @@ func (a *arguments) describeTopics(ctx context.Context, cl *client.Cluster, out 
 		return err
 	}
 	var described kadm.ResourceConfigs
-	err = cl.InBatches(ctx, topics.Names(), client.NamesPerRequest, func(batch []string) error {
+	err = cl.InBatches(ctx, topics.Names(), func(batch []string) error {
 		some, err := cl.DescribeTopicConfigs(ctx, batch...)
 		described = append(described, some...)
 		return err

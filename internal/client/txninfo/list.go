@@ -56,7 +56,7 @@ func describeListed(ctx context.Context, cl *client.Cluster, listed []listing) (
 		ids[l.coordinator], places[l.coordinator] = append(ids[l.coordinator], l.id), append(places[l.coordinator], i)
 	}
 	for broker, rest := range places {
-		_ = cl.InBatches(ctx, ids[broker], client.NamesPerRequest, func(batch []string) error { // Describe reports the errors
+		_ = cl.InBatches(ctx, ids[broker], func(batch []string) error { // Describe reports the errors
 			into := rest[:len(batch)]
 			rest = rest[len(batch):]
 			ctx, cancel := context.WithTimeout(ctx, cl.Timeout)

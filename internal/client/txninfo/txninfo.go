@@ -142,7 +142,7 @@ func ListSome(
 // error of one id is in its row.
 func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transaction, error) {
 	var response kadm.DescribedTransactions
-	err := cl.InBatches(ctx, ids, client.NamesPerRequest, func(batch []string) error {
+	err := cl.InBatches(ctx, ids, func(batch []string) error {
 		some, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
 			some, err := cl.DescribeTransactions(ctx, batch...)
 			for _, id := range batch {

@@ -27,7 +27,7 @@ func (p *Plan) Apply(ctx context.Context, cl *client.Cluster, progress func(done
 		}
 	}
 	done := 0
-	stopped := cl.InBatches(ctx, found, client.NamesPerRequest, func(batch []string) (err error) {
+	stopped := cl.InBatches(ctx, found, func(batch []string) (err error) {
 		errs := make([]error, len(batch))
 		if p.onlyOffsets {
 			err = concurrent.Each(len(batch), offsetDeletionsAtOnce, func(i int) error {
