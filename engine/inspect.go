@@ -44,7 +44,7 @@ type Folder struct {
 	// unless Look was given the file system that WithJournal returns.
 	FlushedTo int64
 	// HighWatermark is the high watermark in the table of logs. A broker limits it to durable
-	// records if the log has no other replicas.
+	// records if the log has no other replicas. Without an ID it is that of Kafka's checkpoint.
 	HighWatermark int64
 	// EndedBelow means that all transactions which begin below it have ended below Durable. 0:
 	// unknown.
@@ -274,6 +274,7 @@ func (m marks) tell(f *Folder) {
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]
+	f.HighWatermark = m.kafka.highWatermarks[f.Name]
 }
 
 // tellStart applies the start in the manifest of a log.

@@ -164,7 +164,7 @@ func countHighWatermarks(files vfs.FS, list []engine.Folder) {
 	images := map[string]*meta.Image{} // by log directory
 	for i := range list {
 		f, dir := &list[i], filepath.Dir(list[i].Path)
-		if f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
+		if f.ID.IsZero() || f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
 			continue
 		}
 		if f.Topic == meta.MetadataTopic {

@@ -41,6 +41,9 @@ func (v *verifier) isLeftByCrash(d *Damage) bool {
 	if d.Class == BrokenLink || d.Class == LostTail || filepath.Ext(d.File) != ".log" || d.From < v.durableEnd() {
 		return false
 	}
+	if f.ID.IsZero() && d.From < f.HighWatermark {
+		return false // Kafka has acknowledged these records, so the first start reports their loss
+	}
 	v.isTruncated = v.isTruncated || d.Class == TornTail || d.Class == MissingSegment || isPartlyWritten(v.b, int(d.Position), d.Class)
 	return v.isTruncated
 }
