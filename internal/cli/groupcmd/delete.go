@@ -32,6 +32,7 @@ keeps the group. The broker allows that if no member is subscribed to the topics
 and loses its state of whole topics. The internal topics of a streams group are not deleted.
 
 GROUP is always a literal name. --match takes all groups without members whose whole name matches a regular expression.
+The variable MILLRACE_MATCH does not set it.
 
 ` + cli.ConsentHelp,
 		Example: `  millrace group delete payment
