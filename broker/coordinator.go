@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/group"
 	"github.com/millrace/millrace/internal/cluster/coord"
+	"github.com/millrace/millrace/internal/events"
 	"github.com/millrace/millrace/internal/node/churn"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/meta"
@@ -36,7 +38,14 @@ func (h *brokerHalf) newGroups() *coord.Groups {
 
 func (h *brokerHalf) onGroupEvent(e group.Event) {
 	h.churn.Observe(e)
-	h.events.Add(e)
+	if e.Kind != events.GroupDeleted && e.Kind != events.OffsetsDeleted {
+		h.events.Add(e)
+		return
+	}
+	// One request can delete thousands of groups or offsets, and heartbeats wait for this goroutine.
+	deletion := e
+	deletion.At = time.Now()
+	h.events.Later(func() { h.events.Add(deletion) })
 }
 
 func (h *brokerHalf) onLagSample(groups []observe.Group) {

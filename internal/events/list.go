@@ -264,7 +264,7 @@ func (l *List) write(e *Event) {
 }
 
 // Later runs a job that finds events on another goroutine, after the earlier jobs. It is for the
-// quorum's goroutine, which has no time to describe a large change.
+// goroutines of the quorum and of coordinators, which have no time to describe a large change.
 func (l *List) Later(job func()) { l.jobs.add(job) }
 
 // AfterLogged calls done on another goroutine when the events so far are in the log, including
