@@ -44,7 +44,7 @@ type Folder struct {
 	// unless Look was given the file system that WithJournal returns.
 	FlushedTo int64
 	// HighWatermark is the high watermark in the table of logs. A broker limits it to durable
-	// records if the log has no other replicas. Without an ID it is that of Kafka's checkpoint.
+	// records if the log has no other replicas.
 	HighWatermark int64
 	// EndedBelow means that all transactions which begin below it have ended below Durable. 0:
 	// unknown.
@@ -52,6 +52,9 @@ type Folder struct {
 	// Unclean means that the log was open when its broker crashed, or is open now. Its transaction
 	// indexes may lag behind the batches from Durable on, and the next start completes them.
 	Unclean bool
+	// HasTable means that the log directory has a table of logs that is as new as the logs. Without
+	// one, as in Kafka's directories and in partial copies, Durable may be far too low.
+	HasTable bool
 	// LostCache means that the page cache may not have survived since the log was open, so any
 	// unsynced part of its files may be missing.
 	LostCache bool
@@ -250,7 +253,7 @@ func (m marks) tell(f *Folder) {
 	_, cleaned := m.cleaned[f.Name]
 	f.Holes = cleaned || f.Swapping
 	f.Unclean, f.MarksErr = m.unclean, m.err
-	f.LostCache = m.unclean
+	f.HasTable, f.LostCache = m.ours, m.unclean
 	for j, ok := m.files.(*journaled); ok; j, ok = j.FS.(*journaled) {
 		f.FlushedTo = max(f.FlushedTo, j.ends[f.Path])
 	}
@@ -274,7 +277,6 @@ func (m marks) tell(f *Folder) {
 		return
 	}
 	f.LogStart, f.Durable = m.kafka.logStarts[f.Name], m.kafka.recoveryPoints[f.Name]
-	f.HighWatermark = m.kafka.highWatermarks[f.Name]
 }
 
 // tellStart applies the start in the manifest of a log.

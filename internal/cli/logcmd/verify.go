@@ -68,8 +68,8 @@ func newVerify() *cobra.Command {
 		Long: `The command checks checksums, records, and the order of offsets and leader epochs. It also compares indexes, producer snapshots,
 the leader-epoch-checkpoint and the end of the log with the batches. LOST are the offsets whose records cannot be read. "none"
 means that millrace log repair can repair the damage without a loss. Space that a broker has allocated after the last batch is
-not damage. After a crash the command checks the journal, too. Incomplete writes that the next start resolves without a loss of
-durable records only get a note. millrace log dump --all checks the other files of a log directory.
+not damage. After a crash the command checks the journal, too. Incomplete writes of Millrace that the next start resolves without
+a loss of durable records only get a note. millrace log dump --all checks the other files of a log directory.
 Offsets that were given up, by millrace log repair or millrace cluster accept-loss, are listed as accepted losses. They are not
 damage either.
 
@@ -164,7 +164,7 @@ func countHighWatermarks(files vfs.FS, list []engine.Folder) {
 	images := map[string]*meta.Image{} // by log directory
 	for i := range list {
 		f, dir := &list[i], filepath.Dir(list[i].Path)
-		if f.ID.IsZero() || f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
+		if f.HighWatermark <= max(f.Durable, f.FlushedTo, f.LogStart) || vfs.Locked(filepath.Join(dir, ".lock")) {
 			continue
 		}
 		if f.Topic == meta.MetadataTopic {

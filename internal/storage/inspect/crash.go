@@ -24,7 +24,7 @@ func (v *verifier) durableEnd() int64 {
 // isLeftByCrash reports whether a crash explains a finding.
 func (v *verifier) isLeftByCrash(d *Damage) bool {
 	f := &v.out.Folder
-	if !f.Unclean {
+	if !f.Unclean || !f.HasTable {
 		return false
 	}
 	switch d.Class {
@@ -40,9 +40,6 @@ func (v *verifier) isLeftByCrash(d *Damage) bool {
 	}
 	if d.Class == BrokenLink || d.Class == LostTail || filepath.Ext(d.File) != ".log" || d.From < v.durableEnd() {
 		return false
-	}
-	if f.ID.IsZero() && d.From < f.HighWatermark {
-		return false // Kafka has acknowledged these records, so the first start reports their loss
 	}
 	v.isTruncated = v.isTruncated || d.Class == TornTail || d.Class == MissingSegment || isPartlyWritten(v.b, int(d.Position), d.Class)
 	return v.isTruncated

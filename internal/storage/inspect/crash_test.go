@@ -126,24 +126,22 @@ func TestACrashDoesNotExplainTheIndexOfAClosedLog(t *testing.T) {
 	}
 }
 
-func TestATornBatchBelowKafkasHighWatermarkIsDamage(t *testing.T) {
+// Kafka's directories and partial copies do not tell which records were acknowledged.
+func TestATornBatchIsDamageWithoutATableOfLogs(t *testing.T) {
 	const first = "/logs/t-0/00000000000000000000.log"
-	for highWatermark, isDamage := range map[string]bool{"9": false, "10": true} {
-		x := newRunningLog(t, 1, 1<<20)
-		x.append(10)
-		x.must(x.dir.Close(true))
-		kafka := vfs.NewMem()
-		x.must(kafka.MkdirAll("/logs/t-0", 0o755))
-		for path, cut := range map[string]int{"/logs/meta.properties": 0, first: 50} {
-			b, err := readSmall(x.disk, path)
-			x.must(err)
-			x.must(write(kafka, path, b[:len(b)-cut]))
-		}
-		x.must(write(kafka, "/logs/replication-offset-checkpoint", []byte("0\n1\nt 0 "+highWatermark+"\n")))
-		damages, remains := x.findings(kafka, "after")
-		if slices.ContainsFunc(damages, func(d Damage) bool { return d.Class == TornTail }) != isDamage {
-			t.Errorf("high watermark %s: damages %+v, remains of the crash %+v", highWatermark, damages, remains)
-		}
+	x := newRunningLog(t, 1, 1<<20)
+	x.append(10)
+	x.must(x.dir.Close(true))
+	partial := vfs.NewMem()
+	x.must(partial.MkdirAll("/logs/t-0", 0o755))
+	for path, cut := range map[string]int{"/logs/meta.properties": 0, first: 50} {
+		b, err := readSmall(x.disk, path)
+		x.must(err)
+		x.must(write(partial, path, b[:len(b)-cut]))
+	}
+	damages, remains := x.findings(partial, "after")
+	if !slices.ContainsFunc(damages, func(d Damage) bool { return d.Class == TornTail }) || len(remains) > 0 {
+		t.Errorf("damages %+v, remains of the crash %+v", damages, remains)
 	}
 }
 
