@@ -61,8 +61,8 @@ use and stores its data in ./millrace-data. SIGTERM or Ctrl-C shuts it down and 
 next start then has to recover the logs.
 
 For a cluster, give every node its own node.id, and all nodes the same controller.quorum.voters, a list of id@host:port. Unless
-listeners is set, a node opens its controller listener at its own address in that list. The cluster is ready when a majority of
-the voters runs. With process.roles=controller a node only votes, and with process.roles=broker it only serves clients.
+listeners is set, a node opens its controller listener at its own address in that list. The first start waits for all voters, and
+later ones for a majority. With process.roles=controller a node only votes, and with process.roles=broker it only serves clients.
 
 Three nodes on this machine, with three replicas of each topic, to paste into a shell:
 

@@ -32,7 +32,7 @@ cases:
   log directory   it has failed, is full, or has a damaged partition
   partition       it is offline: it has no leader
                   it is under min ISR: it has too few in-sync replicas for acks=all
-                  it is under-replicated: a replica is not in sync
+                  it is under-replicated: a replica is not in sync, or its leader cannot send it the log
   bucket          it fails, or a node of a cluster with tiered topics lacks it or has another one
                   uploads have stalled for five minutes, a read has met a lost object, or the segments are at their limit
 
