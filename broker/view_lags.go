@@ -18,7 +18,7 @@ const (
 	// omittedPerOffset is the number of groups that can be ranked in the time for sampling one offset.
 	omittedPerOffset = 5
 	// offsetsPerSample is the number of offsets for each observe.SampleEvery between two samples. A
-	// node with more of them samples less often, so that the cost stays below 0.1 % of a core.
+	// node with more of them samples less often, so that its share of the CPU time does not grow.
 	offsetsPerSample = 5000
 )
 

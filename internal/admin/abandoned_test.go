@@ -106,7 +106,8 @@ func TestWorkingGroupsDoNotDisplaceALagThatFits(t *testing.T) {
 	}
 }
 
-// A negative offset has no lag, so these groups have no offsets, and more series than the limit.
+// A negative offset has no lag, so these groups count as having no offsets. There are more of
+// them than the limit allows.
 func TestGroupsWithoutALagDisplaceNone(t *testing.T) {
 	t.Parallel()
 	const series = 2 * seriesOfGroupPartition

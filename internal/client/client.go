@@ -31,9 +31,9 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it once after a failed dial, or if a new connection ends at once, as
-// that to a proxy of a stopped broker does. The client library sends some lookups of coordinators to a
-// seed, which may be down, and the next one to a broker that the cluster lists.
+// of a broker. It also repeats it once after a failed dial, or if a new connection ends at once. A
+// proxy in front of a stopped broker causes the latter. The client library sends some lookups of
+// coordinators to a seed, which may be down, and the next one to a broker that the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()

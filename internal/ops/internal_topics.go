@@ -45,7 +45,7 @@ func (s *Snapshot) FindBlockedTopics(ctx context.Context, cl *client.Cluster, as
 	}
 	const (
 		onlyInMillrace = "millrace.durability"
-		sinceTieRule   = config.Rescue // as old as the rule for tiebreakers in config.MostInternalReplicas
+		sinceTieRule   = config.Rescue // only releases that recognise a tiebreaker have this setting
 		fixed          = "controller.quorum.voters"
 		dynamic        = "controller.quorum.bootstrap.servers"
 	)

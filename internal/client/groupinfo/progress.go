@@ -66,8 +66,8 @@ func (t *Timer) Add(ctx context.Context, groups []Description) error {
 }
 
 // askAges returns the reported topics of groups. It asks in batches, because a report of all groups can
-// be too large. Each report may wait for a silent coordinator or broker, so such reports share one
-// timeout. No report waits for a fenced broker.
+// be too large. A report that lacks a coordinator or an unfenced broker has probably waited for it.
+// When such reports have together taken one timeout, the remaining batches are given up.
 func (t *Timer) askAges(ctx context.Context, names []string) (map[string][]observe.GroupTopic, error) {
 	reported := make(map[string][]observe.GroupTopic, len(names))
 	var waited time.Duration

@@ -152,7 +152,8 @@ func hasCommittedRecords(p PartitionLag) bool {
 	return p.Member != "" && p.Committed != nil && p.Start != nil && *p.Committed > *p.Start
 }
 
-// membersWithCommitsBeyond returns the IDs of the members that have committed one of some records.
+// membersWithCommitsBeyond returns the IDs of the members whose committed offset in a partition is
+// beyond the record that records lists for it.
 func membersWithCommitsBeyond(g *Description, records kadm.ListedOffsets) map[string]bool {
 	members := map[string]bool{}
 	for _, p := range g.Partitions {

@@ -16,8 +16,9 @@ type Candidate struct {
 }
 
 // Choice keeps the groups with the highest ranks that fit a limit, so that abandoned groups never
-// displace working ones. A group that is too large for the remaining room is passed over. Its sorts
-// are bounded by the limits, so its time grows linearly with the number of candidates.
+// displace working ones. A group that is too large for the remaining room is passed over, and one
+// with the cost 0 is always kept. Only kept and recently added groups are sorted, so the time for the
+// omitted ones grows linearly with their number.
 type Choice struct {
 	Most     int // the cost of all chosen groups
 	MostIdle int // the cost of the chosen groups that are not active
