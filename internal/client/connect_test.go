@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -45,6 +46,42 @@ func TestAFrozenSeedDelaysNoLaterRequest(t *testing.T) {
 	for range 8 { // the client sends every third request to the next seed
 		if _, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, kc); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
+	proxy, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	go func() {
+		for {
+			conn, err := proxy.Accept()
+			if err != nil {
+				return
+			}
+			_ = conn.(*net.TCPConn).CloseWrite() // Close could send a reset, which the client tolerates
+			_, _ = io.Copy(io.Discard, conn)
+			conn.Close()
+		}
+	}()
+	up, down := kafkatest.Start(t).Addrs()[0], proxy.Addr().String()
+	for _, seeds := range [][]string{{up, down}, {down, up}} {
+		kc, err := client.Target{Brokers: seeds, Timeout: time.Minute, Security: new(client.Security)}.Connect(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer kc.Close()
+		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
+		for i := range 4 {
+			if _, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), kc); err != nil {
+				t.Errorf("metadata with the seeds %v: %v", seeds, err)
+			}
+			if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
+				t.Errorf("offsets with the seeds %v: %v", seeds, err)
+			}
 		}
 	}
 }

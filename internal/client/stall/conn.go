@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"sync"
@@ -125,10 +126,25 @@ func (c *conn) limit(w *wait, deadline time.Time) error {
 func (c *conn) Read(p []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(p)
+		if errors.Is(err, io.EOF) && c.isDeadSeed() {
+			return n, &net.OpError{Op: "read", Net: "tcp", Addr: unresolved(c.address), Err: err}
+		}
 		if !c.continues(&c.read, n, err) {
 			return n, err
 		}
 	}
+}
+
+// isDeadSeed reports whether a connection that has ended belongs to a seed that may be skipped. A proxy
+// in front of a stopped broker closes each connection before the handshake. The client takes a plain
+// io.EOF for wrong security settings and fails the request, but after a net.OpError it asks the next
+// broker. A successful connection has proved the settings right.
+func (c *conn) isDeadSeed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.monitor.mu.Lock()
+	defer c.monitor.mu.Unlock()
+	return !c.established && c.monitor.slowestConnect > 0 && c.monitor.isSpareSeedLocked(c.address)
 }
 
 func (c *conn) Write(p []byte) (written int, _ error) {

@@ -284,11 +284,16 @@ func (m *Monitor) isStalled(address string, since time.Time, allowed time.Durati
 	if m.slowestConnect > 0 && !patient {
 		margin = min(margin, 2*m.slowestConnect)
 	}
-	// The client sends some requests to each seed in turn, also after it knows the brokers.
-	mayAskAnother := m.failover || (isNew && len(m.seeds) > 1 && slices.Contains(m.seeds, address))
+	mayAskAnother := m.failover || (isNew && m.isSpareSeedLocked(address))
 	if silent < allowed+margin && !(mayAskAnother && m.hasLeftLocked(address, silent)) {
 		return false
 	}
 	b.stalledAt = time.Now()
 	return true
+}
+
+// isSpareSeedLocked reports whether an address is one of several seeds. The client sends some requests
+// to each seed in turn, also after it knows the brokers.
+func (m *Monitor) isSpareSeedLocked(address string) bool {
+	return len(m.seeds) > 1 && slices.Contains(m.seeds, address)
 }
