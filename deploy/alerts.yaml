@@ -174,7 +174,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no series for {{ $value }} {{ $labels.of }}, so no alert can fire for them."
-          description: Delete abandoned groups with `millrace group delete --match`, or raise millrace.metrics.cardinality.limit.
+          description: Raise millrace.metrics.cardinality.limit, or delete unused {{ $labels.of }}. `millrace group delete --match` deletes many groups at once.
 
       - alert: MillraceGroupKeepsRebalancing
         expr: max by (job, consumergroup) (millrace_group_keeps_rebalancing) == 1

@@ -3,11 +3,15 @@ package admin
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
@@ -151,12 +155,55 @@ func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
 			t.Errorf("%v topics are omitted", got)
 		}
 	}
-	s.produce("x", 1)
-	s.produce("y", 20)
 	s.produce("z", 30)
-	expect(map[string]float64{"y": 20, "z": 30, "": 1})
+	expect(map[string]float64{"a": 0, "z": 30, "": 0})
+	s.produce("y", 20)
+	expect(map[string]float64{"y": 0, "z": 30, "": 20}) // the first sample of a series shows no increase
 	s.produce("y", 1)
-	expect(map[string]float64{"y": 21, "z": 30, "": 1})
 	s.produce("b", 2)
-	expect(map[string]float64{"y": 21, "b": 2, "": 1}) // the counter of the others does not jump
+	expect(map[string]float64{"y": 1, "z": 30, "": 22})
+}
+
+// Prometheus adds the differences between successive samples of each series.
+func TestIncreasesOfTopicsAddUpAboveTheLimit(t *testing.T) {
+	random, now := rand.New(rand.NewPCG(1, 2)), time.Now()
+	var choice topicChoice
+	all := make([]broker.TopicStats, 12)
+	var before map[string]int64
+	var written, seen int64
+	appearedAt := map[string]time.Time{}
+	returns := 0
+	for range 2000 {
+		for i := range all {
+			all[i].Name = fmt.Sprint(i)
+			if before != nil && random.IntN(30) == 0 {
+				all[i].Sum.Counts.RecordsIn++
+				all[i].Sum.Counts.Produces++
+				written++
+			}
+		}
+		now = now.Add(15 * time.Second)
+		shown, _ := choice.choose(slices.Clone(all), 4, now)
+		samples := map[string]int64{"": choice.rest.RecordsIn}
+		for i := range shown {
+			samples[shown[i].Name] = choice.trafficOf(&shown[i]).RecordsIn
+		}
+		for name, value := range samples {
+			if earlier, continues := before[name]; continues {
+				seen += value - earlier
+			} else if before != nil {
+				appearedAt[name] = choice.topics[name].lastUsed
+				returns++
+			}
+		}
+		for name := range before {
+			if _, stays := samples[name]; !stays && now.Sub(appearedAt[name]) < keepIdleTopics {
+				t.Fatalf("topic %s has lost its series %v after its traffic", name, now.Sub(appearedAt[name]))
+			}
+		}
+		before = samples
+	}
+	if seen != written || returns < 100 {
+		t.Errorf("the increases have %d of %d records, after %d returns of topics", seen, written, returns)
+	}
 }

@@ -100,10 +100,11 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, tiering backlogs, det
 		topics = append(topics, *t)
 		topics[len(topics)-1].Partitions = slices.Clone(t.Partitions)
 	})
-	shown, others := s.choice.choose(topics, s.series/(seriesOfTopic+perPartition))
+	shown, others := s.choice.choose(topics, s.series/(seriesOfTopic+perPartition), time.Now())
 	for i := range shown {
 		t := &shown[i]
 		topic(out, t)
+		traffic(out, t.Name, s.choice.trafficOf(t))
 		if show == byTopic {
 			partition(out, t.Name, "", &t.Sum)
 			tiering.partition(out, t.Name, "", &t.Sum)

@@ -10,10 +10,9 @@ const (
 	seriesOfPartition = 11
 )
 
-// topic writes the series of a topic itself.
+// topic writes the series of a topic itself, apart from those of traffic.
 func topic(out *sink, t *broker.TopicStats) {
 	out.gauge("millrace_topic_durability", "1, with the durability mode of the topic.", 1, "topic", t.Name, "mode", t.Durability)
-	traffic(out, t.Name, &t.Sum.Counts)
 	compatible(out, t.Name, &t.Sum.Counts)
 	if n := t.Sum.Led + t.Sum.Leaderless; n > 0 {
 		out.gauge("kafka_topic_partitions", "Partitions of the topic that this broker leads. The active controller adds those without a leader.",
