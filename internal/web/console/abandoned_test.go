@@ -34,7 +34,10 @@ func TestAbandonedGroupsDoNotHideWorkingOnes(t *testing.T) {
 		if l.Rows[0].Name != "working" || l.More != abandoned+1-listedRows || l.Problem != nil {
 			return fmt.Errorf("first %s, %d more, problem %v", l.Rows[0].Name, l.More, l.Problem)
 		}
-		for _, row := range l.Rows {
+		for i, row := range l.Rows {
+			if i > 0 && row.Name != fmt.Sprintf("abandoned-%03d", i-1) {
+				return fmt.Errorf("row %d has %s", i, row.Name)
+			}
 			if row.Progress == nil || row.Progress.Lag != 1 {
 				return fmt.Errorf("%+v has no lag", row)
 			}

@@ -38,7 +38,7 @@ func (c *call) groups() (any, error) {
 		}
 	}
 	if len(rows) > listedRows { // abandoned groups must not hide those that work
-		rank := func(g groupRow) int { return min(g.Members, 1) }
+		rank := func(g groupRow) int { return min(max(g.Members, 0), 1) }
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return rank(b) - rank(a) })
 	}
 	by := c.param("sort")
