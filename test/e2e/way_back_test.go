@@ -175,6 +175,21 @@ func TestThePlanOfADeletionAsksALeaderAboutTheProtection(t *testing.T) {
 	wait.For(t, "the leader to count a request for each plan", func() bool { return described() == before+plans })
 }
 
+func TestThePlanOfADeletionCausesNoDenial(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t, "--data-dir", t.TempDir()).Set("millrace.admin.listener=off", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true").StartAndAwait()
+	tool := commands(t, "-b", b.Kafka)
+	tool.Must(0, "topic create orders")
+	tool.Must(0, "topic create open -c "+protection+"=true")
+	tool.Must(0, "acl add --allow ANONYMOUS --operation delete --topic orders")
+	tool.Must(1, "topic delete orders open --dry-run", "would delete orders", "topic alter open -d "+protection)
+	b.Stop()
+	if strings.Contains(b.Log(), "denied") {
+		t.Errorf("the log has a denial:\n%s", b.Log())
+	}
+}
+
 func TestAProtectedTopicIsNotDeleted(t *testing.T) {
 	t.Parallel()
 	b := startAtFixedAddress(t)
@@ -188,6 +203,7 @@ func TestAProtectedTopicIsNotDeleted(t *testing.T) {
 	if out := tool.Must(1, "topic delete orders scratch --dry-run", "would delete scratch", lift); strings.Contains(out, "would delete orders") {
 		t.Errorf("the plan has the protected topic:\n%s", out)
 	}
+	tool.Must(2, "topic delete orders scratch", "would delete scratch", "orders is protected")
 	tool.Must(1, "topic delete orders scratch --yes", "deleted scratch", lift)
 
 	client := b.Client()

@@ -437,11 +437,9 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 }
 
 // refuseProtected marks the topics that the controller would refuse, so that the plan does not announce
-// their deletion. A user may delete topics without the right to read their settings, so an error leaves
-// the decision to the controller.
+// their deletion. If the settings of a topic cannot be read, the controller alone decides.
 func (p *topicDeletions) refuseProtected(ctx context.Context) {
-	resources := client.Resources(p.Topics, func(t topicDeletion) client.Resource { return client.TopicResource(t.Name) })
-	described, _ := client.DescribeSettings(ctx, p.responsive, resources, meta.DeletionProtectionSetting)
+	described, _ := client.DescribeSettings(ctx, p.responsive, p.readableSettings(ctx), meta.DeletionProtectionSetting)
 	protected := map[string]bool{}
 	for _, r := range described {
 		protected[r.ResourceName] = slices.ContainsFunc(r.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
@@ -455,6 +453,26 @@ func (p *topicDeletions) refuseProtected(ctx context.Context) {
 	}
 }
 
+// readableSettings returns the topics whose settings the user may read. The broker would log a denial
+// for the others.
+func (p *topicDeletions) readableSettings(ctx context.Context) (readable []client.Resource) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.IncludeTopicAuthorizedOperations = true
+	for _, t := range p.Topics {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &t.Name})
+	}
+	response, err := request.RequestWith(ctx, p.responsive)
+	if err != nil {
+		return nil
+	}
+	for _, t := range response.Topics {
+		if t.ErrorCode == 0 && t.AuthorizedOperations&(1<<meta.OpDescribeConfigs) != 0 {
+			readable = append(readable, client.TopicResource(client.OrEmpty(t.Topic)))
+		}
+	}
+	return readable
+}
+
 // carryOut prints the plan, asks for confirmation and deletes the topics.
 func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, output string, agreed *cli.Consent, lenient bool) error {
 	if agreed.DryRun || !agreed.Yes {
@@ -462,6 +480,9 @@ func (p *topicDeletions) carryOut(ctx context.Context, cl *client.Cluster, outpu
 	}
 	var found []string
 	for _, t := range p.Topics {
+		if t.Error != "" && output != "json" && !agreed.DryRun { // the user decides before the error at the end
+			cli.Tell("note: %s is protected from deletion, and will stay", cli.Printable(t.Name))
+		}
 		if !t.Found || t.Error != "" {
 			continue
 		}
