@@ -6,6 +6,7 @@ package client
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -31,24 +32,30 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it once after a failed dial, or if a new connection ends at once. A
-// proxy in front of a stopped broker causes the latter. The client library sends some lookups of
-// coordinators to a seed, which may be down, and the next one to a broker that the cluster lists.
+// of a broker. It also repeats it if a broker is down, but not twice in a row. The client library
+// sends some lookups of coordinators to a seed without a retry, and the next one to a broker that
+// the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
-	for hasRedialed := false; ; {
+	for wasDown := false; ; {
 		response, err := ask()
-		var kafka *kerr.Error
-		_, hasEnded := errors.AsType[*kgo.ErrFirstReadEOF](err)
-		if !hasRedialed && (hasEnded || Is(err, Unreachable)) {
-			hasRedialed = true
-		} else if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
+		kafka, ok := errors.AsType[*kerr.Error](err)
+		isRetriable := ok && kafka.Retriable && kafka != kerr.UnknownTopicOrPartition
+		if !isRetriable && (wasDown || !isDown(err)) {
 			return response, err
 		}
+		wasDown = !isRetriable
 		if pause.Sleep(ctx) != nil {
 			return response, err
 		}
 	}
+}
+
+// isDown reports whether a dial has failed, or a connection has ended. A proxy in front of a stopped
+// broker closes or resets each connection.
+func isDown(err error) bool {
+	_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
+	return isClosed || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || Is(err, Unreachable)
 }

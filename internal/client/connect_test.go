@@ -50,35 +50,46 @@ func TestAFrozenSeedDelaysNoLaterRequest(t *testing.T) {
 	}
 }
 
-func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
-	proxy, err := net.Listen("tcp", "127.0.0.1:0")
+// startDeadProxy returns the address of a proxy whose broker has stopped.
+func startDeadProxy(t *testing.T, resets bool) string {
+	proxy, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer proxy.Close()
+	t.Cleanup(func() { proxy.Close() })
 	go func() {
 		for {
-			conn, err := proxy.Accept()
+			conn, err := proxy.AcceptTCP()
 			if err != nil {
 				return
 			}
-			_ = conn.(*net.TCPConn).CloseWrite() // Close could send a reset, which the client tolerates
-			_, _ = io.Copy(io.Discard, conn)
+			if resets {
+				_, _ = conn.Read(make([]byte, 1)) // Close sends a reset, because the rest is unread
+			} else {
+				_ = conn.CloseWrite()
+				_, _ = io.Copy(io.Discard, conn)
+			}
 			conn.Close()
 		}
 	}()
-	up, down := kafkatest.Start(t).Addrs()[0], proxy.Addr().String()
-	for _, seeds := range [][]string{{up, down}, {down, up}} {
+	return proxy.Addr().String()
+}
+
+func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
+	up, closing, resetting := kafkatest.Start(t).Addrs()[0], startDeadProxy(t, false), startDeadProxy(t, true)
+	for _, seeds := range [][]string{{up, closing}, {closing, up}, {up, resetting}, {resetting, up}} {
 		kc, err := client.Target{Brokers: seeds, Timeout: time.Minute, Security: new(client.Security)}.Connect(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer kc.Close()
 		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
-		for i := range 4 {
+		for range 4 {
 			if _, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), kc); err != nil {
 				t.Errorf("metadata with the seeds %v: %v", seeds, err)
 			}
+		}
+		for i := range 4 {
 			if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
 				t.Errorf("offsets with the seeds %v: %v", seeds, err)
 			}
