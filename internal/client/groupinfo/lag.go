@@ -98,7 +98,10 @@ func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Descriptio
 	err := cl.InBatches(ctx, names, func(batch []string) error {
 		fetched, err := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
 			fetched := cl.FetchManyOffsets(ctx, batch...)
-			return fetched, groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
+			ofGroups := groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
+			// Partitions get UNKNOWN_TOPIC_ID if their topic is deleted before the client has found its name.
+			ofPartitions := groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Fetched.Error() })
+			return fetched, cmp.Or(ofGroups, ofPartitions)
 		})
 		maps.Copy(positions, fetched)
 		return err
