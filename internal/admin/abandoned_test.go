@@ -164,6 +164,25 @@ func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
 	expect(map[string]float64{"y": 1, "z": 30, "": 22})
 }
 
+func TestTheCounterOfATopicDoesNotJumpWhenAllFitAgain(t *testing.T) {
+	var choice topicChoice
+	now := time.Now()
+	scrape := func(records int64, others ...broker.TopicStats) int64 {
+		now = now.Add(time.Hour)
+		topic := broker.TopicStats{Name: "t"}
+		topic.Sum.Counts.RecordsIn = records
+		choice.choose(append(others, topic), 1, now)
+		return choice.trafficOf(&topic).RecordsIn
+	}
+	busy := broker.TopicStats{Name: "busy"}
+	busy.Sum.Counts.Produces = 1
+	scrape(1000)
+	scrape(1000, busy)
+	if got := scrape(1010); got != 10 {
+		t.Errorf("the topic returns with %d records, but has got 10 since the last scrape", got)
+	}
+}
+
 // Prometheus adds the differences between successive samples of each series.
 func TestIncreasesOfTopicsAddUpAboveTheLimit(t *testing.T) {
 	random, now := rand.New(rand.NewPCG(1, 2)), time.Now()

@@ -28,8 +28,8 @@ type topicHistory struct {
 	size           int64 // a follower counts no traffic, but its log grows
 	seen, lastUsed time.Time
 	shown          bool
-	// sinceReturn is the traffic since the topic has got its series above the limit. It is nil if the
-	// series have all its traffic.
+	// sinceReturn is the traffic since the topic has regained its series. It is nil if the topic has
+	// never been left out.
 	sinceReturn *broker.Counts
 }
 
@@ -58,13 +58,10 @@ func (c *topicChoice) choose(all []broker.TopicStats, most int, now time.Time) (
 	}
 	for i := range all {
 		h, counts := c.topics[all[i].Name], &all[i].Sum.Counts
-		switch continues := h.shown && i < most; {
-		case !continues && isOver:
+		if continues := h.shown && i < most; isOver && !continues {
 			addIncrease(&c.rest, &h.counts, counts)
 			h.sinceReturn = new(broker.Counts)
-		case !continues:
-			h.sinceReturn = nil
-		case h.sinceReturn != nil:
+		} else if h.sinceReturn != nil {
 			addIncrease(h.sinceReturn, &h.counts, counts)
 		}
 		h.shown, h.counts = i < most, *counts
