@@ -32,7 +32,7 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it if a broker is down, but not twice in a row. The client library
+// of a broker. It also repeats it if a seed may be down, but not twice in a row. The client library
 // sends some lookups of coordinators to a seed without a retry, and the next one to a broker that
 // the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
@@ -43,7 +43,7 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, err
 		response, err := ask()
 		kafka, ok := errors.AsType[*kerr.Error](err)
 		isRetriable := ok && kafka.Retriable && kafka != kerr.UnknownTopicOrPartition
-		if !isRetriable && (wasDown || !isDown(err)) {
+		if !isRetriable && (wasDown || !mayBeDeadSeed(err)) {
 			return response, err
 		}
 		wasDown = !isRetriable
@@ -53,9 +53,12 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, err
 	}
 }
 
-// isDown reports whether a dial has failed, or a connection has ended. A proxy in front of a stopped
-// broker closes or resets each connection.
-func isDown(err error) bool {
+// mayBeDeadSeed reports whether a dial has failed, or a connection has ended, and the error names no
+// listed broker. A proxy in front of a stopped broker closes or resets each connection.
+func mayBeDeadSeed(err error) bool {
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
+		return shards.Errs[0].Broker.NodeID < 0 && mayBeDeadSeed(shards.Errs[0].Err)
+	}
 	_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
 	return isClosed || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || Is(err, Unreachable)
 }
