@@ -65,6 +65,9 @@ const (
 	usualBatches = 1 << 17
 	// drawsPerKey is the number of records for each key that represents the distribution of the keys.
 	drawsPerKey = 256
+	// collectEvery is the payload after which the preparation collects its garbage. Otherwise the heap
+	// would grow to twice the size of the batches, which Needs counts once.
+	collectEvery = 4 << 20
 
 	// These limits apply if the keys or the lines of a file need more than the usual size.
 	mostPreparedBytes   = 3 * preparedBytes
@@ -178,7 +181,7 @@ func prepare(ctx context.Context, s Spec, w *workload, run uint64, n int) (*prep
 		}
 	}
 	p.batches = make([]preparedBatch, p.lists[len(p.lists)-1][1])
-	var next atomic.Int64
+	var next, payload atomic.Int64
 	var workers sync.WaitGroup
 	errs := make([]error, runtime.GOMAXPROCS(0))
 	for worker := range errs {
@@ -190,6 +193,9 @@ func prepare(ctx context.Context, s Spec, w *workload, run uint64, n int) (*prep
 					return
 				}
 				p.batches[i], errs[worker] = prepareBatch(s, w, &builder, run, i, p.keysOf(i, stock))
+				if size := p.batches[i].payload; payload.Add(size)%collectEvery < size {
+					runtime.GC()
+				}
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -224,6 +225,24 @@ func TestPreparedBatchesKeepTheDistributionOfKeys(t *testing.T) {
 		if !(math.Abs(got/want-1) < 0.2) {
 			t.Errorf("key %d has a share of %.4f, want %.4f", i, got, want)
 		}
+	}
+}
+
+func TestThePreparationLeavesLittleGarbage(t *testing.T) {
+	s := Spec{Codec: "lz4", BatchRecords: 16}.WithDefaults()
+	w, err := newWorkload(s, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	batches := int(5 * collectEvery / (w.sizes.Mean() * 16))
+	if _, err := prepare(t.Context(), s, w, 1, batches); err != nil {
+		t.Fatal(err)
+	}
+	runtime.ReadMemStats(&after)
+	if n := after.NumForcedGC - before.NumForcedGC; n < 2 { // simultaneous calls share a collection
+		t.Errorf("%d collections during %d batches", n, batches)
 	}
 }
 

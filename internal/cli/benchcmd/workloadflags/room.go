@@ -28,8 +28,11 @@ func (w *Flags) CheckRoom(s bench.Spec, targets ...bench.Target) error {
 		}
 	}
 	if err != nil {
-		return cli.NewFailure(cli.ExitUsage, "too_large", err.Error(),
-			"scale it down with --topics, --rate, --duration or --backlog; -c retention.bytes=N limits the disk, and --shard uses more machines")
+		hint := "scale it down with --topics, --rate, --duration or --backlog; -c retention.bytes=N limits the disk, and --shard uses more machines"
+		if s.WithDefaults().Codec != "none" && needs.Note == "" {
+			hint += "; compressed batches are prepared in memory, except with --mode kgo"
+		}
+		return cli.NewFailure(cli.ExitUsage, "too_large", err.Error(), hint)
 	}
 	return nil
 }
