@@ -76,7 +76,8 @@ func startDeadProxy(t *testing.T, resets bool) string {
 }
 
 func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
-	up, closing, resetting := kafkatest.Start(t).Addrs()[0], startDeadProxy(t, false), startDeadProxy(t, true)
+	up := kafkatest.Start(t).Addrs()[0]
+	closing, resetting := startDeadProxy(t, false), startDeadProxy(t, true)
 	for _, seeds := range [][]string{{up, closing}, {closing, up}, {up, resetting}, {resetting, up}} {
 		kc, err := client.Target{Brokers: seeds, Timeout: time.Minute, Security: new(client.Security)}.Connect(t.Context())
 		if err != nil {
