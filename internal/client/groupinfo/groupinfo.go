@@ -305,26 +305,6 @@ func Positions(ctx context.Context, cl *client.Cluster, g Summary) (client.Parti
 	return Committed(ctx, cl, g.Name)
 }
 
-// PartitionsOf returns the partitions in which groups have a position, by the names of the groups.
-// The error about a group is put into its description.
-func PartitionsOf(ctx context.Context, cl *client.Cluster, groups []Description) map[string]kadm.TopicsSet {
-	fetched, _ := fetchPositions(ctx, cl, groups)
-	all := make(map[string]kadm.TopicsSet, len(groups))
-	for i := range groups {
-		r, set := fetched[groups[i].Name], kadm.TopicsSet{}
-		if err := cmp.Or(r.Err, r.Fetched.Error()); err != nil {
-			groups[i].fail(err)
-		}
-		r.Fetched.Each(func(o kadm.OffsetResponse) {
-			if o.At >= 0 {
-				set.Add(o.Topic, o.Partition)
-			}
-		})
-		all[groups[i].Name] = set
-	}
-	return all
-}
-
 // Committed returns the committed offsets of a group.
 func Committed(ctx context.Context, cl *client.Cluster, group string) (client.Partitions[int64], error) {
 	offsets, err := client.RetryUntilReady(ctx, cl, func() (kadm.OffsetResponses, error) {
