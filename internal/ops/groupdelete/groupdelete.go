@@ -56,8 +56,7 @@ func (q *Query) Plan(ctx context.Context, cl *client.Cluster) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	groups := groupinfo.DescribeListed(ctx, cl, chosen)
-	partitions := groupinfo.PartitionsOf(ctx, cl, groups)
+	groups, partitions := groupinfo.DescribeWithPartitions(ctx, cl, chosen)
 	found := map[string]Group{}
 	for _, g := range groups {
 		if plan.matched && (errors.Is(g.Err, kerr.GroupIDNotFound) || g.State == "Dead") {
