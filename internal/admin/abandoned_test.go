@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -164,6 +163,32 @@ func TestIdleTopicsDoNotDisplaceThoseWithTraffic(t *testing.T) {
 	expect(map[string]float64{"y": 1, "z": 30, "": 22})
 }
 
+func visiting(all []broker.TopicStats) func(func(*broker.TopicStats)) {
+	return func(visit func(*broker.TopicStats)) {
+		for i := range all {
+			visit(&all[i])
+		}
+	}
+}
+
+func TestTheChoiceAmongManyTopicsCopiesFew(t *testing.T) {
+	all := make([]broker.TopicStats, 50_000)
+	for i := range all {
+		all[i].Name = fmt.Sprint(i)
+		all[i].Sum.Counts.Produces = int64(i * 7919 % len(all)) // each number once
+	}
+	var choice topicChoice
+	shown, _, _ := choice.choose(visiting(all), 100, time.Now())
+	for i, topic := range shown {
+		if got := topic.Sum.Counts.Produces; got != int64(len(all)-1-i) {
+			t.Errorf("place %d has a topic with %d requests", i, got)
+		}
+	}
+	if len(shown) != 100 || cap(shown) > 400 {
+		t.Errorf("%d topics are shown, in a slice for %d", len(shown), cap(shown))
+	}
+}
+
 func TestTheCounterOfATopicDoesNotJumpWhenAllFitAgain(t *testing.T) {
 	var choice topicChoice
 	now := time.Now()
@@ -171,8 +196,8 @@ func TestTheCounterOfATopicDoesNotJumpWhenAllFitAgain(t *testing.T) {
 		now = now.Add(time.Hour)
 		topic := broker.TopicStats{Name: "t"}
 		topic.Sum.Counts.RecordsIn = records
-		choice.choose(append(others, topic), 1, now)
-		return choice.trafficOf(&topic).RecordsIn
+		choice.choose(visiting(append(others, topic)), 1, now)
+		return choice.topics["t"].counted.recordsIn
 	}
 	busy := broker.TopicStats{Name: "busy"}
 	busy.Sum.Counts.Produces = 1
@@ -202,16 +227,19 @@ func TestIncreasesOfTopicsAddUpAboveTheLimit(t *testing.T) {
 			}
 		}
 		now = now.Add(15 * time.Second)
-		shown, _ := choice.choose(slices.Clone(all), 4, now)
-		samples := map[string]int64{"": choice.rest.RecordsIn}
+		shown, omitted, _ := choice.choose(visiting(all), 4, now)
+		if len(shown) != 4 || omitted != len(all)-4 {
+			t.Fatalf("%d topics are shown, and %d omitted", len(shown), omitted)
+		}
+		samples := map[string]int64{"": choice.rest.recordsIn}
 		for i := range shown {
-			samples[shown[i].Name] = choice.trafficOf(&shown[i]).RecordsIn
+			samples[shown[i].Name] = shown[i].counted.recordsIn
 		}
 		for name, value := range samples {
 			if earlier, continues := before[name]; continues {
 				seen += value - earlier
 			} else if before != nil {
-				appearedAt[name] = choice.topics[name].lastUsed
+				appearedAt[name] = choice.first.Add(choice.topics[name].lastUsed)
 				returns++
 			}
 		}

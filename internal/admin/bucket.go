@@ -77,17 +77,13 @@ func (all backlogs) partition(out *sink, topic, index string, p *broker.Partitio
 }
 
 // sumOf writes the sum of the topics without series of their own, with topic="".
-func (all backlogs) sumOf(out *sink, shown, others []broker.TopicStats) {
+func (all backlogs) sumOf(out *sink, shown []chosenTopic, others *broker.PartitionStats) {
 	if all == nil {
 		return
-	}
-	var sum broker.PartitionStats
-	for i := range others {
-		sum.Add(&others[i].Sum)
 	}
 	backlog := all[[2]string{}]
 	for i := range shown {
 		backlog -= all[[2]string{shown[i].Name}]
 	}
-	backlogs{{}: backlog}.partition(out, "", "", &sum)
+	backlogs{{}: backlog}.partition(out, "", "", others)
 }

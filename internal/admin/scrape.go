@@ -92,19 +92,19 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, tiering backlogs, det
 		show = byPartition
 	}
 	var all broker.PartitionStats
-	var topics []broker.TopicStats
 	// This comes first, so that a topic that is deleted in between is not counted twice.
 	unknown := s.view.UnknownPartitionCounts()
-	s.view.Topics(show == byPartition, func(t *broker.TopicStats) {
-		all.Add(&t.Sum)
-		topics = append(topics, *t)
-		topics[len(topics)-1].Partitions = slices.Clone(t.Partitions)
-	})
-	shown, others := s.choice.choose(topics, s.series/(seriesOfTopic+perPartition), time.Now())
+	each := func(visit func(*broker.TopicStats)) {
+		s.view.Topics(show == byPartition, func(t *broker.TopicStats) {
+			all.Add(&t.Sum)
+			visit(t)
+		})
+	}
+	shown, omitted, others := s.choice.choose(each, s.series/(seriesOfTopic+perPartition), time.Now())
 	for i := range shown {
-		t := &shown[i]
+		t := &shown[i].TopicStats
 		topic(out, t)
-		traffic(out, t.Name, s.choice.trafficOf(t))
+		traffic(out, t.Name, shown[i].counted)
 		if show == byTopic {
 			partition(out, t.Name, "", &t.Sum)
 			tiering.partition(out, t.Name, "", &t.Sum)
@@ -117,12 +117,12 @@ func (s *scrape) topics(out *sink, node *broker.NodeStats, tiering backlogs, det
 	all.Counts.Add(&unknown)
 	s.sum.hold(&all.Counts)
 	compatible(out, "", &all.Counts)
-	if len(others) > 0 {
+	if omitted > 0 {
 		show = together
-		traffic(out, "", &s.choice.rest)
-		tiering.sumOf(out, shown, others)
+		traffic(out, "", s.choice.rest)
+		tiering.sumOf(out, shown, &others)
 	}
-	s.leftOut(out, "topics", detail, show, len(others), "topics", node.Topics, "partitions", node.Partitions)
+	s.leftOut(out, "topics", detail, show, omitted, "topics", node.Topics, "partitions", node.Partitions)
 	return all
 }
 

@@ -20,78 +20,127 @@ const keepIdleTopics = 5 * time.Minute
 // scrapes counts for a topic only if both show it, and otherwise for the rest.
 type topicChoice struct {
 	topics map[string]*topicHistory
-	rest   broker.Counts
+	rest   flow
+	first  time.Time // of the first scrape
 }
 
+// flow has the counters that traffic writes.
+type flow struct{ bytesIn, bytesOut, recordsIn int64 }
+
+func flowOf(c *broker.Counts) flow { return flow{c.BytesIn, c.BytesOut, c.RecordsIn} }
+
+// addIncrease adds the traffic between two readings.
+func (f *flow) addIncrease(before, after flow) {
+	f.bytesIn += max(after.bytesIn-before.bytesIn, 0)
+	f.bytesOut += max(after.bytesOut-before.bytesOut, 0)
+	f.recordsIn += max(after.recordsIn-before.recordsIn, 0)
+}
+
+// topicHistory is small, because a broker may have 100,000 topics.
 type topicHistory struct {
-	counts         broker.Counts
-	size           int64 // a follower counts no traffic, but its log grows
-	seen, lastUsed time.Time
-	shown          bool
-	// sinceReturn is the traffic since the topic has regained its series. It is nil if the topic has
-	// never been left out.
-	sinceReturn *broker.Counts
+	last flow
+	// counted is what the series show: all traffic, or that since the topic was last left out.
+	counted           flow
+	volume            int64
+	size              int64         // a follower counts no traffic, but its log grows
+	seen, lastUsed    time.Duration // since the first scrape
+	shown, wasLeftOut bool
 }
 
-func volumeOf(c *broker.Counts) int64 { return c.BytesIn + c.BytesOut + c.Produces }
+// neverUsed is the lastUsed of a topic without any traffic.
+const neverUsed = -keepIdleTopics
 
-// addIncrease adds the traffic between two readings to a sum.
-func addIncrease(sum, before, after *broker.Counts) {
-	sum.BytesIn += max(after.BytesIn-before.BytesIn, 0)
-	sum.BytesOut += max(after.BytesOut-before.BytesOut, 0)
-	sum.RecordsIn += max(after.RecordsIn-before.RecordsIn, 0)
+// chosenTopic is a topic that gets series.
+type chosenTopic struct {
+	broker.TopicStats
+	*topicHistory
 }
 
-// choose reorders the topics of a scrape, and splits them into those that are shown and the
-// others. most limits the number of shown topics.
-func (c *topicChoice) choose(all []broker.TopicStats, most int, now time.Time) (shown, others []broker.TopicStats) {
-	c.noteActivity(all, now)
-	isOver := len(all) > most
-	if isOver {
-		stays := func(h *topicHistory) float64 { return truth(h.shown && now.Sub(h.lastUsed) < keepIdleTopics) }
-		// Among equals the topics of the last scrape stay, so that their series have no gaps.
-		slices.SortStableFunc(all, func(a, b broker.TopicStats) int {
-			x, y := c.topics[a.Name], c.topics[b.Name]
-			return cmp.Or(cmp.Compare(stays(y), stays(x)), y.lastUsed.Compare(x.lastUsed), cmp.Compare(truth(y.shown), truth(x.shown)),
-				cmp.Compare(volumeOf(&b.Sum.Counts), volumeOf(&a.Sum.Counts)))
-		})
-	}
-	for i := range all {
-		h, counts := c.topics[all[i].Name], &all[i].Sum.Counts
-		if continues := h.shown && i < most; isOver && !continues {
-			addIncrease(&c.rest, &h.counts, counts)
-			h.sinceReturn = new(broker.Counts)
-		} else if h.sinceReturn != nil {
-			addIncrease(h.sinceReturn, &h.counts, counts)
-		}
-		h.shown, h.counts = i < most, *counts
-	}
-	most = min(most, len(all))
-	return all[:most], all[most:]
-}
-
-// noteActivity updates the times of the topics, and forgets those that are gone.
-func (c *topicChoice) noteActivity(all []broker.TopicStats, now time.Time) {
+// choose returns the topics that a scrape shows, and the number and the sum of the others. each visits
+// all topics, of which choose holds at most twice as many as it may show.
+func (c *topicChoice) choose(each func(func(*broker.TopicStats)), most int, at time.Time) (shown []chosenTopic, omitted int, others broker.PartitionStats) {
 	isFirst := c.topics == nil
 	if isFirst {
-		c.topics = map[string]*topicHistory{}
+		c.topics, c.first = map[string]*topicHistory{}, at
 	}
-	for i := range all {
-		t := &all[i]
-		h := c.topics[t.Name]
-		if h == nil {
-			h = &topicHistory{size: t.Sum.Size, shown: isFirst}
-			c.topics[t.Name] = h
-		}
-		if volumeOf(&t.Sum.Counts) != volumeOf(&h.counts) || t.Sum.Size > h.size {
-			h.lastUsed = now
-		}
-		h.seen, h.size = now, t.Sum.Size
+	now := at.Sub(c.first)
+	leaveOut := func(t *broker.TopicStats, h *topicHistory) {
+		c.countForRest(t, h)
+		h.shown = false
+		others.Add(&t.Sum)
+		omitted++
 	}
-	maps.DeleteFunc(c.topics, func(_ string, h *topicHistory) bool { return !h.seen.Equal(now) })
+	trim := func() {
+		slices.SortStableFunc(shown, func(a, b chosenTopic) int { return a.compare(b.topicHistory, now) })
+		for i := most; i < len(shown); i++ {
+			leaveOut(&shown[i].TopicStats, shown[i].topicHistory)
+		}
+		shown = shown[:most]
+	}
+	each(func(t *broker.TopicStats) {
+		h := c.noteActivity(t, now, isFirst)
+		if most == 0 || (omitted > 0 && h.compare(shown[most-1].topicHistory, now) >= 0) {
+			leaveOut(t, h)
+			return
+		}
+		shown = append(shown, chosenTopic{*t, h})
+		shown[len(shown)-1].Partitions = slices.Clone(t.Partitions)
+		if len(shown)-most == most {
+			trim()
+		}
+	})
+	if len(shown) > most {
+		trim()
+	}
+	for i := range shown {
+		c.show(&shown[i], omitted > 0)
+	}
+	maps.DeleteFunc(c.topics, func(_ string, h *topicHistory) bool { return h.seen != now })
+	return shown, omitted, others
 }
 
-// trafficOf returns the counters of a topic that choose has shown.
-func (c *topicChoice) trafficOf(t *broker.TopicStats) *broker.Counts {
-	return cmp.Or(c.topics[t.Name].sinceReturn, &t.Sum.Counts)
+// noteActivity updates the times of a topic, and returns its history.
+func (c *topicChoice) noteActivity(t *broker.TopicStats, now time.Duration, isFirst bool) *topicHistory {
+	h := c.topics[t.Name]
+	if h == nil {
+		h = &topicHistory{size: t.Sum.Size, lastUsed: neverUsed, shown: isFirst}
+		c.topics[t.Name] = h
+	}
+	volume := t.Sum.Counts.BytesIn + t.Sum.Counts.BytesOut + t.Sum.Counts.Produces
+	if volume != h.volume || t.Sum.Size > h.size {
+		h.lastUsed = now
+	}
+	h.seen = now
+	h.size, h.volume = t.Sum.Size, volume
+	return h
+}
+
+// compare is negative if h has the better claim to series. Among equals the topics of the last scrape
+// stay, so that their series have no gaps.
+func (h *topicHistory) compare(other *topicHistory, now time.Duration) int {
+	stays := func(h *topicHistory) float64 { return truth(h.shown && now-h.lastUsed < keepIdleTopics) }
+	return cmp.Or(cmp.Compare(stays(other), stays(h)), cmp.Compare(other.lastUsed, h.lastUsed),
+		cmp.Compare(truth(other.shown), truth(h.shown)), cmp.Compare(other.volume, h.volume))
+}
+
+// countForRest gives the traffic of a topic since the last scrape to the rest.
+func (c *topicChoice) countForRest(t *broker.TopicStats, h *topicHistory) {
+	present := flowOf(&t.Sum.Counts)
+	c.rest.addIncrease(h.last, present)
+	h.last, h.counted = present, flow{}
+	h.wasLeftOut = true
+}
+
+// show updates the counters of a topic that gets series. hasRest means that others are left out.
+func (c *topicChoice) show(t *chosenTopic, hasRest bool) {
+	present := flowOf(&t.Sum.Counts)
+	switch {
+	case hasRest && !t.shown:
+		c.countForRest(&t.TopicStats, t.topicHistory)
+	case t.wasLeftOut:
+		t.counted.addIncrease(t.last, present)
+	default:
+		t.counted = present
+	}
+	t.last, t.shown = present, true
 }

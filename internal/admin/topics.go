@@ -22,11 +22,11 @@ func topic(out *sink, t *broker.TopicStats) {
 
 // traffic writes the bytes and records of a topic. The sum of the topics that are not shown has
 // topic="".
-func traffic(out *sink, topic string, c *broker.Counts) {
+func traffic(out *sink, topic string, f flow) {
 	const bytes, records = "Bytes of records that clients have written to a topic (in) and read from it (out).", "Records that clients have written to a topic."
-	out.counter("millrace_topic_bytes_total", bytes, float64(c.BytesIn), "topic", topic, "dir", "in")
-	out.counter("millrace_topic_bytes_total", bytes, float64(c.BytesOut), "topic", topic, "dir", "out")
-	out.counter("millrace_topic_records_total", records, float64(c.RecordsIn), "topic", topic, "dir", "in")
+	out.counter("millrace_topic_bytes_total", bytes, float64(f.bytesIn), "topic", topic, "dir", "in")
+	out.counter("millrace_topic_bytes_total", bytes, float64(f.bytesOut), "topic", topic, "dir", "out")
+	out.counter("millrace_topic_records_total", records, float64(f.recordsIn), "topic", topic, "dir", "in")
 }
 
 // compatible writes the counters of a topic under the names of Kafka's MBeans. As in Kafka,
