@@ -98,3 +98,39 @@ func TestAGapAfterAContiguousTailSurvivesAPowerCut(t *testing.T) {
 		t.Errorf("the log ends at %d, want 10: %v", l.LogEnd(), err)
 	}
 }
+
+// The mark is at the end of a batch that follows a gap. A power cut zeroes the base offset of the next
+// batch if it loses a sector that holds only those bytes, and the checksum stays right.
+func TestATornBaseOffsetAfterAGapEndsTheLog(t *testing.T) {
+	w := memWorld(t).open()
+	l := w.d.Log("t", testID, 0, Config{Compacted: true})
+	w.followAt(l, 0, 5)
+	w.flush(l)
+	must(t, w.d.syncTable())
+	w.followAt(l, 9)
+	w.kill()
+	w.spoil(offsetName(0, logSuffix), int64(2*len(batch(1, 10, w.now))), make([]byte, 8)...)
+	l = w.open().d.Log("t", testID, 0, Config{Compacted: true})
+	if err := w.ready(l); err != nil || l.LogEnd() != 6 {
+		t.Errorf("the log ends at %d, want 6: %v", l.LogEnd(), err)
+	}
+}
+
+// The batch at 1 seems to be at 5, and to end at the mark. The next one may begin anywhere in between.
+func TestTheNextBatchShowsABaseOffsetThatWasRaisedToTheMark(t *testing.T) {
+	for _, next := range []int64{2, 5} {
+		w := memWorld(t).open()
+		l := w.d.Log("t", testID, 0, Config{Compacted: true})
+		w.followAt(l, 0, 1, next)
+		if next < 5 {
+			w.followAt(l, 5)
+		}
+		w.flush(l)
+		must(t, w.d.syncTable())
+		w.kill()
+		w.spoil(offsetName(0, logSuffix), int64(len(batch(1, 10, w.now))+7), 5)
+		if err := w.ready(w.open().d.Log("t", testID, 0, Config{Compacted: true})); !isCorrupt(err) {
+			t.Errorf("the next batch is at %d, and the recovery returns %v", next, err)
+		}
+	}
+}

@@ -128,8 +128,8 @@ type recovery struct {
 
 	cachedFrom int64 // position from which the verified pages were not evicted
 
-	afterGap bool // a gap precedes the last batch below From
-	short    bool // the file ends inside a batch
+	gapBefore int64 // number of offsets that are missing before the last batch below From
+	short     bool  // the file ends inside a batch
 	// epochBefore is the leader epoch of the last batch below From, or MinEpoch if there is none.
 	epochBefore int32
 }
@@ -278,7 +278,10 @@ func (c *recovery) walk(position, next int64) (int64, int64, error) {
 		} else if t := stampOf(b); t > c.w.s.stamps.max {
 			c.w.s.stamps.max, c.w.s.stamps.offset = t, b.LastOffset()
 		}
-		first, c.afterGap = false, b.Magic() == 2 && b.BaseOffset() > next && next >= 0
+		first, c.gapBefore = false, 0
+		if b.Magic() == 2 && next >= 0 {
+			c.gapBefore = b.BaseOffset() - next
+		}
 		next, c.epochBefore = b.NextOffset(), b.LeaderEpoch()
 		if c.fn != nil && next > c.ro.Replay {
 			if b.Control() {
@@ -342,9 +345,11 @@ func (c *recovery) verify(position, next int64) (reason string, err error) {
 		case err != nil:
 			return "", err
 		}
-		// If an intact batch contradicts the gap before its predecessor, that gap is corruption.
+		// If an intact batch contradicts the gap before its predecessor, that gap is corruption. A base
+		// offset that is too low even without the gap proves nothing, because a power cut can zero it
+		// and leave the checksum right.
 		next = c.out.NextOffset
-		contradicts := (c.afterGap && c.out.Scanned == 0) || b.BaseOffset() == next-gap
+		contradicts := (c.out.Scanned == 0 && b.BaseOffset() >= next-c.gapBefore) || b.BaseOffset() == next-gap
 		if contradicts && b.BaseOffset() < next && batchcheck.Sum(sc.raw) == nil {
 			return "", &CorruptError{c.s.name(), c.out.Position, fmt.Errorf("offset %d follows a batch that ends at %d", b.BaseOffset(), next)}
 		}

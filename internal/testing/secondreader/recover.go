@@ -319,7 +319,7 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 		r.take(b, base)
 		rest, next = rest[min(len(b), len(rest)):], b.End()
 	}
-	trusted, afterGap := min(r.mark, limit), false
+	trusted, lastGap := min(r.mark, limit), int64(0)
 	for next < trusted && len(rest) > 0 {
 		b := WellFormed(rest, base)
 		if b == nil || !follows(b) {
@@ -334,10 +334,14 @@ func (r *recovery) takeSegment(base, limit int64, isLast bool) (next int64, torn
 		if b.End() == trusted && len(b) <= largestVerified && !b.ChecksumIsRight() {
 			return 0, false, damaged("the batch that ends at %d has a wrong checksum", trusted)
 		}
-		afterGap = b.Magic() == 2 && b.Base() > next
+		lastGap = 0
+		if b.Magic() == 2 {
+			lastGap = b.Base() - next
+		}
 		take(b)
 	}
-	if b := WellFormed(rest, math.MinInt64); afterGap && b != nil && b.Base() < next && b.ChecksumIsRight() && r.journalBatch(next, limit) == nil {
+	if b := WellFormed(rest, math.MinInt64); b != nil && b.Base() >= next-lastGap && b.Base() < next &&
+		b.ChecksumIsRight() && r.journalBatch(next, limit) == nil {
 		return 0, false, damaged("offset %d follows a batch that ends at %d, behind a gap", b.Base(), next)
 	}
 	if next < trusted && len(rest) == 0 && !allowsGaps() {
