@@ -1,7 +1,7 @@
 # The image of the broker: docker build -t millrace .
 # `make image` builds it without a Docker engine. There the stage `build` is a folder with the files
 # that make has built.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .
 RUN make build licenses OUT=/out && mv bin/millrace /out/ && packaging/layout.sh /out

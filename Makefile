@@ -1,4 +1,4 @@
-# `make` lists the targets. They need Linux and Go 1.26, and download everything else. Most need no C compiler.
+# `make` lists the targets. They need Linux and Go 1.27, and download everything else. Most need no C compiler.
 SHELL       := /bin/bash
 GO          ?= go
 BIN         := bin/millrace
@@ -28,7 +28,7 @@ WITH_BINARY := MILLRACE_TEST_BINARY=$(CURDIR)/$(BIN)
 
 GOTESTSUM   := $(GO) run gotest.tools/gotestsum@v1.13.0 --format pkgname --hide-summary skipped
 STATICCHECK := $(GO) run honnef.co/go/tools/cmd/staticcheck@v0.8.2
-GOVULNCHECK := $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0
+GOVULNCHECK := $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0
 ACTIONLINT  := $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
 .DEFAULT_GOAL := help
@@ -325,7 +325,7 @@ generate: ## generate the wire codec, and the pages of settings, metrics and com
 	$(GO) generate ./wire/...
 	$(GO) test ./internal/config ./internal/admin ./cmd/millrace -count=1 -run ^TestPageOf -rewrite
 
-docs: ## build the manual as a site with search in dist/docs, and check its links (needs Node 20); DOCS_BASE=/path/: for that path of a server
+docs: ## build the manual as a site with search in dist/docs, and check its links (needs Node 26); DOCS_BASE=/path/: for that path of a server
 	@packaging/site/build.sh
 
 figures: build ## measure start, idle costs, 10,000 partitions and the restart after kill -9

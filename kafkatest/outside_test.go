@@ -96,7 +96,7 @@ func TestAnotherModuleUsesThePublicNames(t *testing.T) {
 	dir := t.TempDir()
 	// In a workspace the other module has the same dependencies, and uses the packages that are
 	// already compiled. Go may have to download go.mod files that a build of this module never reads.
-	for name, text := range map[string]string{"go.mod": "module example.com/shop\n\ngo 1.26.0\n", "shop_test.go": outside} {
+	for name, text := range map[string]string{"go.mod": "module example.com/shop\n\ngo 1.27.0\n", "shop_test.go": outside} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       # A cache cannot be changed, so each run saves its own and restores the newest.
       - uses: actions/cache/restore@v4
         with:

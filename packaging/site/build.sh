@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Builds the manual as a site in dist/docs, and checks it. It needs Node 20 with npm.
+# Builds the manual as a site in dist/docs, and checks it. It needs Node 26 with npm.
 # DOCS_BASE is the path at which a server will have the site, such as /millrace/.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-command -v npm >/dev/null || { echo "the site needs Node 20 with npm: apt-get install nodejs npm" >&2; exit 1; }
+command -v npm >/dev/null || { echo "the site needs Node 26 with npm" >&2; exit 1; }
 export REPOSITORY=$PWD
 work=dist/docs-build
 rm -rf dist/docs "$work/pages"

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # setup.sh: installs the requirements of `make compat` besides Go: kcat, Java, Kafka's jars, the
-# clients in test/compat/clients with their build tools (a C compiler, Node 20 with npm, Python 3), and
+# clients in test/compat/clients with their build tools (a C compiler, Node 26 with npm, Python), and
 # Chromium for the console and the benchmark report. It skips the parts that are already installed.
+# .python-version stays at 3.14 until lz4, which kafka-python needs, has a wheel for 3.15.
 #
 # The jars come from Maven and are stored in $XDG_CACHE_HOME/millrace-compat (default ~/.cache), in
 # one directory for each release of Kafka. The server, the command line tools, Streams and Connect
@@ -79,8 +80,8 @@ build_go() { # CGO_ENABLED PACKAGE...
 }
 
 npm_packages() { # NAME PACKAGE.JSON
-  local want; package node nodejs; package npm npm
-  case $(node --version) in v1?.* | v[0-9].*) echo "compat: Node $(node --version) is too old: the clients need 20.19 or later" >&2; exit 1 ;; esac
+  local want
+  node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || { echo "compat: install Node 26 or later, with npm" >&2; exit 1; }
   want=$(stamp "$2"; node --version); same "$1" "$want" && return
   rm -rf "${cache:?}/$1"; mkdir -p "$cache/$1"; cp "$2" "$cache/$1/package.json"
   download "installing $1" timeout 300 npm --prefix "$cache/$1" install --no-audit --no-fund --no-package-lock --ignore-scripts
@@ -88,10 +89,11 @@ npm_packages() { # NAME PACKAGE.JSON
 }
 
 pip_packages() { # NAME REQUIREMENTS.TXT
-  local want; package python3 python3
-  python3 -c 'import ensurepip, venv' 2>/dev/null || package no-ensurepip python3-venv
-  want=$(stamp "$2"; python3 --version); same "$1" "$want" && return
-  rm -rf "${cache:?}/$1"; python3 -m venv "$cache/$1"
+  local want python
+  python=python$(<"$here/../../.python-version")
+  "$python" -c 'import ensurepip, venv' || { echo "compat: install $python, with its module venv" >&2; exit 1; }
+  want=$(stamp "$2"; "$python" --version); same "$1" "$want" && return
+  rm -rf "${cache:?}/$1"; "$python" -m venv "$cache/$1"
   download "installing $1" timeout 300 "$cache/$1/bin/pip" install -q --no-compile --only-binary :all: -r "$2"
   echo "$want" > "$cache/$1/.complete"
 }

@@ -6,7 +6,7 @@ runs:
   steps:
     - uses: actions/setup-go@v5
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache-dependency-path: |
           go.sum
           .ci/api/go.sum
@@ -15,13 +15,13 @@ runs:
     - uses: actions/setup-java@v4
       with:
         distribution: temurin
-        java-version: "17"
+        java-version: "25"
     - uses: actions/setup-node@v4
       with:
-        node-version: "20"
+        node-version: "26"
     - uses: actions/setup-python@v5
       with:
-        python-version: "3.11"
+        python-version-file: .python-version
     - uses: actions/cache@v4
       with:
         path: |

@@ -1,14 +1,6 @@
-// Drives @platformatic/kafka; see ../README.md. It takes zstd from node:zlib, where Node 20 has none.
-import zlib from 'node:zlib'
-import { ZstdCodec } from 'zstd-codec'
+// Drives @platformatic/kafka; see ../README.md.
+import { Admin, Consumer, Producer } from '@platformatic/kafka'
 import { Reading, fail, flush, login, main, readInput, say, sayAssigned, sayRecord, sayRefused, whenStopped } from './contract.mjs'
-
-if (!zlib.zstdCompressSync) {
-  const zstd = await new Promise(resolve => ZstdCodec.run(z => resolve(new z.Streaming())))
-  zlib.zstdCompressSync = b => Buffer.from(zstd.compress(b, 3))
-  zlib.zstdDecompressSync = b => Buffer.from(zstd.decompress(b))
-}
-const { Admin, Consumer, Producer } = await import('@platformatic/kafka')
 
 const security = login ? { tls: { ca: login.ca }, sasl: { mechanism: /** @type {any} */ (login.mechanism), username: login.username, password: login.password } } : {}
 const base = flags => ({ ...security, clientId: 'platformatic', bootstrapBrokers: [flags.bootstrap], timeout: 20_000, metadataMaxAge: 1000 })
