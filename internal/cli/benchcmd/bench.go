@@ -65,8 +65,8 @@ func asTyped(c *cobra.Command, args []string) []string {
 // withoutLogin removes user and password from a URL, because results are passed on.
 func withoutLogin(url string) string {
 	scheme, rest, _ := strings.Cut(url, "://")
-	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
-		return scheme + "://" + rest[at+1:]
+	if _, address, ok := strings.CutLast(rest, "@"); ok {
+		return scheme + "://" + address
 	}
 	return url
 }

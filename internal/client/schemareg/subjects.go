@@ -82,9 +82,9 @@ func ParseVersion(text string) (int, error) {
 
 // SplitVersion reads SUBJECT or SUBJECT:VERSION. A subject may have colons.
 func SplitVersion(text string) (subject string, version int) {
-	if at := strings.LastIndexByte(text, ':'); at >= 0 {
-		if version, err := ParseVersion(text[at+1:]); err == nil {
-			return text[:at], version
+	if subject, suffix, ok := strings.CutLast(text, ":"); ok {
+		if version, err := ParseVersion(suffix); err == nil {
+			return subject, version
 		}
 	}
 	return text, Latest

@@ -50,8 +50,8 @@ func (p *parser) parse(v *jsontree.Value, space string) (*node, error) {
 }
 
 func splitName(text, space string) name {
-	if dot := strings.LastIndexByte(text, '.'); dot >= 0 {
-		return name{text[:dot], text[dot+1:]}
+	if own, simple, ok := strings.CutLast(text, "."); ok {
+		return name{own, simple}
 	}
 	return name{space, text}
 }

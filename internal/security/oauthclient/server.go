@@ -51,8 +51,8 @@ func PlainURL(url string) string {
 	if !ok { // file:/path
 		return url
 	}
-	if at := strings.LastIndexByte(rest, '@'); at >= 0 {
-		rest = rest[at+1:]
+	if _, address, ok := strings.CutLast(rest, "@"); ok {
+		rest = address
 	}
 	return scheme + "://" + rest
 }

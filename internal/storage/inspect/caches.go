@@ -81,7 +81,7 @@ func (v *verifier) mendMetadata() {
 	}
 	others, _ := v.fs.ReadDir(filepath.Dir(f.Path)) // without other partitions the ID stays unknown
 	for _, e := range others {
-		if i := strings.LastIndexByte(e.Name(), '-'); i < 0 || f.Topic == "" || e.Name()[:i] != f.Topic {
+		if topic, _, ok := strings.CutLast(e.Name(), "-"); !ok || f.Topic == "" || topic != f.Topic {
 			continue
 		}
 		if b, err := readSmall(v.fs, filepath.Join(filepath.Dir(f.Path), e.Name(), "partition.metadata")); err == nil {
