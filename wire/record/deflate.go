@@ -103,7 +103,8 @@ func normalized(codec Codec, level int) int {
 		if level == DefaultLevel {
 			level = 3
 		}
-		return int(zstd.EncoderLevelFromZstd(level))
+		// The level above this one needs five to ten times the CPU time, while the producer waits.
+		return int(min(zstd.EncoderLevelFromZstd(level), zstd.SpeedBestCompression))
 	}
 	return DefaultLevel
 }

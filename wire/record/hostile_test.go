@@ -174,7 +174,7 @@ func lz4Block4MiB(block []byte) []byte {
 	return append(p, 0, 0, 0, 0)
 }
 
-// The Go clients cannot read a block whose last token has the length of a match. Whether a block is
+// The format ignores the length of a match in the last token, and so does Kafka. Whether a block is
 // decoded at once or in steps must not matter.
 func TestLZ4BlockWhoseLastTokenHasAMatch(t *testing.T) {
 	for _, count := range []int32{2, 20_000} {
@@ -182,7 +182,7 @@ func TestLZ4BlockWhoseLastTokenHasAMatch(t *testing.T) {
 		length := append(bytes.Repeat([]byte{255}, (len(plain)-15)/255), byte((len(plain)-15)%255))
 		for _, token := range []byte{0xf0, 0xf1} {
 			b := wrap(LZ4, count, lz4Block4MiB(slices.Concat([]byte{token}, length, plain)))
-			if err := b.Check(&CheckOptions{}); (err == nil) != (token == 0xf0) {
+			if err := b.Check(&CheckOptions{}); err != nil {
 				t.Errorf("%d records behind the token %#x: the error is %v", count, token, err)
 			}
 		}

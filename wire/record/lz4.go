@@ -27,7 +27,7 @@ import (
 //	  more literal length | literals | offset uint16 | more match length } ...
 //
 // A length of 15 in the token continues in bytes until one of them is not 255. The last sequence
-// ends after its literals, and the match length in its token is 0.
+// ends after its literals, and the match length in its token is ignored.
 const (
 	lz4Magic    = 0x184D2204
 	lz4Block    = 64 << 10 // raw bytes in a block that Builder writes
@@ -207,7 +207,7 @@ func (d *inflater) stepLZ4() []byte {
 			}
 			n, f.match = n+m, f.match-m
 		case len(src) == 0:
-			f.stepping = !f.inLiterals || f.token&15 != 0 // a block ends after literals
+			f.stepping = !f.inLiterals // a block ends after literals
 			if f.stepping {
 				d.err = errBadBlock
 				return nil

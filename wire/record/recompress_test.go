@@ -125,6 +125,9 @@ func TestRecompressLevels(t *testing.T) {
 	if fast, best := size(Zstd, 1), size(Zstd, 19); best >= fast {
 		t.Errorf("zstd: %d bytes at level 19, %d at level 1", best, fast)
 	}
+	if best, highest := size(Zstd, 17), size(Zstd, 22); highest != best {
+		t.Errorf("zstd: %d bytes at level 22 and %d at level 17, so it has used the slowest encoder", highest, best)
+	}
 	if fast, best := size(LZ4, DefaultLevel), size(LZ4, 17); best >= fast {
 		t.Errorf("lz4: %d bytes at level 17, %d at Kafka's default", best, fast)
 	}
