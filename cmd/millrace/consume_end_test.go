@@ -79,8 +79,9 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 	if _, err := log.WriteAt([]byte{9}, second+16); err != nil { // no batch has magic 9
 		t.Fatal(err)
 	}
-	out, said, exit := millrace(t, "consume", "damaged", "-o", "1", "-e", "--timeout", "1s", "-b", address)
-	if exit != cli.ExitFailed || out != "" || !strings.Contains(said, "damaged partition 0: broker 1 could not read from offset 1 on") {
+	tool(t).Succeed("a\nb\n", "produce", "healthy", "-b", address)
+	out, said, exit := millrace(t, "consume", "damaged", "healthy", "-o", "1", "-e", "--timeout", "1s", "-b", address)
+	if exit != cli.ExitFailed || out != "b\n" || !strings.Contains(said, "damaged partition 0: broker 1 could not read from offset 1 on") {
 		t.Errorf("exit code %d, %q\n%s", exit, out, said)
 	}
 }

@@ -414,6 +414,9 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 	poll, cancel := context.WithTimeout(ctx, wait)
 	r.wake.Store(&cancel)
 	fetches = r.take(poll)
+	for client.HasOnlyRetriedErrors(fetches) {
+		fetches = r.take(poll)
+	}
 	cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, false, err

@@ -1,0 +1,28 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// IsRetried reports whether the client keeps trying after an error that may end by itself. A replica
+// may repair a damaged batch, and a login may be refused only while a secret is rotated. Such a
+// refusal comes from the metadata loop, and so has neither a topic nor a session.
+func IsRetried(e kgo.FetchError) bool {
+	if e.Topic != "" {
+		return errors.Is(e.Err, kerr.CorruptMessage)
+	}
+	_, isOfSession := errors.AsType[*kgo.ErrGroupSession](e.Err)
+	hasEnded := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || errors.Is(e.Err, kgo.ErrClientClosed)
+	return !isOfSession && !hasEnded
+}
+
+// HasOnlyRetriedErrors reports whether a poll has returned early without a result.
+func HasOnlyRetriedErrors(fetches kgo.Fetches) bool {
+	failed := fetches.Errors()
+	return len(failed) > 0 && fetches.NumRecords() == 0 && len(slices.DeleteFunc(failed, IsRetried)) == 0
+}
