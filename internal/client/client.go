@@ -6,7 +6,6 @@ package client
 import (
 	"context"
 	"errors"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -32,33 +31,19 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it if a seed may be down, but not twice in a row. The client library
-// sends some lookups of coordinators to a seed without a retry, and the next one to a broker that
-// the cluster lists.
+// of a broker.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
-	for wasDown := false; ; {
+	for {
 		response, err := ask()
-		kafka, ok := errors.AsType[*kerr.Error](err)
-		isRetriable := ok && kafka.Retriable && kafka != kerr.UnknownTopicOrPartition
-		if !isRetriable && (wasDown || !mayBeDeadSeed(err)) {
+		var kafka *kerr.Error
+		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
 			return response, err
 		}
-		wasDown = !isRetriable
 		if pause.Sleep(ctx) != nil {
 			return response, err
 		}
 	}
-}
-
-// mayBeDeadSeed reports whether a dial has failed, or a connection has ended, and the error names no
-// listed broker. A proxy in front of a stopped broker closes or resets each connection.
-func mayBeDeadSeed(err error) bool {
-	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
-		return shards.Errs[0].Broker.NodeID < 0 && mayBeDeadSeed(shards.Errs[0].Err)
-	}
-	_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
-	return isClosed || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || Is(err, Unreachable)
 }

@@ -98,21 +98,6 @@ func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
 	}
 }
 
-// Each dial to an unreachable host takes seconds.
-func TestOnlyARequestToASeedIsRepeatedAfterAFailedDial(t *testing.T) {
-	for broker, want := range map[int32]int{-1: 2, 3: 1} {
-		failed := kadm.ShardError{Broker: kgo.BrokerMetadata{NodeID: broker}, Err: &net.OpError{Op: "dial", Err: io.ErrClosedPipe}}
-		attempts := 0
-		_, err := client.RetryUntilReady(t.Context(), &client.Cluster{Timeout: time.Minute}, func() (bool, error) {
-			attempts++
-			return false, &kadm.ShardErrors{Errs: []kadm.ShardError{failed}}
-		})
-		if err == nil || attempts != want {
-			t.Errorf("broker %d: %d attempts, error %v", broker, attempts, err)
-		}
-	}
-}
-
 // The client library sends every second lookup of a coordinator to the next seed.
 func TestASeedThatIsDownFailsNoLaterRequest(t *testing.T) {
 	up := kafkatest.Start(t).Addrs()[0]
