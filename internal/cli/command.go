@@ -6,10 +6,10 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"math/big"
 	"os"
 	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -34,11 +34,6 @@ func RequireArgs(c *cobra.Command) {
 	}
 }
 
-// parsing matches the part of an error from strconv that does not help a user.
-var parsing = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`strconv\.\w+: parsing ".*": `)
-})
-
 // FlagError turns an error about a flag into a usage error, with the most similar flag as a hint.
 func FlagError(c *cobra.Command, err error) error {
 	if c.HasSubCommands() && c.ValidateArgs(c.Flags().Args()) != nil { // backup also takes a directory
@@ -47,7 +42,12 @@ func FlagError(c *cobra.Command, err error) error {
 		}
 	}
 	f := Usage(c, err)
-	f.Message = parsing().ReplaceAllString(f.Message, "")
+	f.Message = regexp.MustCompile(`strconv\.\w+: parsing ".*": `).ReplaceAllString(f.Message, "") // that part helps no user
+	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		if _, isInteger := new(big.Int).SetString(invalid.GetValue(), 0); isInteger { // pflag has one text for both causes
+			f.Message = strings.Replace(f.Message, "must be an integer", "value out of range", 1)
+		}
+	}
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && len(unknown.GetSpecifiedName()) > 1 {
 		var names []string
 		c.Flags().VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })

@@ -139,7 +139,11 @@ func flagUsages(flags *pflag.FlagSet) (text string) {
 				order = append(order, name)
 			}
 		}
-		groups[name].AddFlag(f)
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // without IsBoolFlag, pflag appends no "[=true|false]"
+		}
+		groups[name].AddFlag(&shown)
 	})
 	// The flags of the command itself come before those for TLS and the login, which many commands
 	// have.

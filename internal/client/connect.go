@@ -49,7 +49,7 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 	}
 	client, err := kgo.NewClient(slices.Concat(t.Security.Options(), t.Monitor.Options(), own, options)...)
 	if err != nil {
-		return nil, err
+		return nil, NewError(Other, "failed", "a name or an option is not valid: %v", err)
 	}
 	if err := t.ping(ctx, client); err != nil {
 		client.Close()

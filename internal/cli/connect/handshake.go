@@ -165,8 +165,9 @@ func explainCertificate(at string, err error) *cli.Failure {
 func Unreachable(brokers []string, err error) error {
 	at := strings.Join(brokers, ",")
 	var dns *net.DNSError
+	_, isExplained := errors.AsType[*client.Error](err)
 	switch {
-	case errors.Is(err, context.Canceled):
+	case isExplained, errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at,
