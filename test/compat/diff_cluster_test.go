@@ -288,7 +288,7 @@ func (c *trio) deleted(ctx context.Context, r *reading) {
 			return r.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode
 		}))
 	}
-	l := kmsg.NewPtrListOffsetsRequest()
+	l := newListOffsets()
 	lt := kmsg.NewListOffsetsRequestTopic()
 	lp := kmsg.NewListOffsetsRequestTopicPartition()
 	lp.Timestamp = -1

@@ -238,7 +238,7 @@ func requestsOf(topic, group string, open *writer) (all []guardedRequest) {
 	pages.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}, {Topic: absent}}
 	add("", 0, meta.ACLTopic, false, pages)
 
-	offsets := kmsg.NewPtrListOffsetsRequest()
+	offsets := newListOffsets()
 	offsets.ReplicaID = -1
 	epochs := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	epochs.ReplicaID = -2

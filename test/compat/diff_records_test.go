@@ -359,7 +359,7 @@ func sessions(c *talk) {
 }
 
 func listOffsets(topic string, partitions int, at int64) *kmsg.ListOffsetsRequest {
-	r := kmsg.NewPtrListOffsetsRequest()
+	r := newListOffsets()
 	t := kmsg.NewListOffsetsRequestTopic()
 	t.Topic = topic
 	for i := range partitions {
@@ -405,7 +405,7 @@ func listings(c *talk) {
 		r = listOffsets(a, 1, -1)
 		r.ReplicaID = 5
 		c.ask("as a broker that is not there", v, r)
-		c.ask("nothing", v, kmsg.NewPtrListOffsetsRequest())
+		c.ask("nothing", v, newListOffsets())
 	})
 }
 
@@ -499,4 +499,11 @@ func initProducerID(c *talk) {
 		ask("with an epoch and no id", func(r *kmsg.InitProducerIDRequest) { r.ProducerEpoch = 5 })
 		ask("with id and epoch", func(r *kmsg.InitProducerIDRequest) { r.ProducerID, r.ProducerEpoch = 5, 5 })
 	})
+}
+
+// newListOffsets returns a request with the timeout of the stored answers, whatever kmsg's default is.
+func newListOffsets() *kmsg.ListOffsetsRequest {
+	r := kmsg.NewPtrListOffsetsRequest()
+	r.TimeoutMillis = 30_000
+	return r
 }

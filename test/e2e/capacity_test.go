@@ -20,7 +20,7 @@ import (
 // At 128 MiB, groups and transactional ids may use 8 MiB each. Long names fill that with few requests.
 const (
 	smallLimit   = 8 << 20
-	longNameSize = 30_000
+	longNameSize = 16_000 // franz-go joins no group with a name above 16 KiB
 )
 
 func longName(i int) string { return fmt.Sprintf("careless-%0*d", longNameSize-len("careless-"), i) }

@@ -20,7 +20,8 @@ import (
 // time goes into page faults, so the test counts the bytes that it allocates.
 func TestPackagesAllocateLittleBeforeMain(t *testing.T) {
 	// The libraries of Protobuf take 250 KB of the total, and the messages of OpenTelemetry 29 KB.
-	const ourLimit, totalLimit = 48 << 10, 624 << 10
+	// Protobuf's use of reflection makes the runtime build its list of types, which takes 157 KB.
+	const ourLimit, totalLimit = 48 << 10, 800 << 10
 	// On a busy machine Protobuf sometimes allocates 10 KB more, so the smallest of five runs counts.
 	ours, total, out := allocatedBeforeMain(t)
 	for range 4 {
