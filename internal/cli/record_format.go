@@ -55,9 +55,12 @@ func (f *RecordFormat) layout(out io.Writer) (func(*kgo.Record, Decoding) error,
 	}
 	switch {
 	case f.JSON:
+		var document bytes.Buffer
+		encoder := json.NewEncoder(&document)
+		encoder.SetEscapeHTML(false)
 		return func(r *kgo.Record, d Decoding) error {
-			var document bytes.Buffer
-			if err := writeEnvelope(&document, r, d); err != nil {
+			document.Reset()
+			if err := encoder.Encode(newEnvelope(r, d)); err != nil {
 				return err
 			}
 			return flush(document.Bytes())
@@ -134,7 +137,7 @@ type envelope struct {
 	PayloadError    string `json:"payload_error,omitempty"`
 }
 
-func writeEnvelope(out io.Writer, r *kgo.Record, d Decoding) error {
+func newEnvelope(r *kgo.Record, d Decoding) *envelope {
 	content := func(b []byte, how PartDecoding) any {
 		if b == nil {
 			return nil
@@ -153,9 +156,7 @@ func writeEnvelope(out io.Writer, r *kgo.Record, d Decoding) error {
 	for _, h := range r.Headers {
 		e.Headers = append(e.Headers, h.Key, content(h.Value, PartDecoding{}))
 	}
-	encoder := json.NewEncoder(out)
-	encoder.SetEscapeHTML(false)
-	return encoder.Encode(e)
+	return &e
 }
 
 // RecordFormat says how consume and log dump print records.
