@@ -158,7 +158,9 @@ func TestDumpTellsDamage(t *testing.T) {
 	broker := startMillrace(t, dir)
 	s := shelf{topic: "damage", codec: "none"}
 	create(t, broker.Kafka, s.topic, map[string]string{"segment.bytes": "1048576"})
-	fill(t, broker.Kafka, s)
+	for range 2 { // the lines of Go's sources may be too short to fill a segment at once
+		fill(t, broker.Kafka, s)
+	}
 	broker.Stop()
 	folder := filepath.Join(dir, "damage-0")
 	logs, indexes := segments(t, folder)

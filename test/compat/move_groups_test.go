@@ -89,8 +89,10 @@ func describedGroups(t *testing.T, addr string) (groups []map[string]any, settle
 		slices.SortFunc(g["members"].([]any), func(a, b any) int {
 			return strings.Compare(a.(map[string]any)["id"].(string), b.(map[string]any)["id"].(string))
 		})
-		// The age of a lag grows, and Kafka does not report it.
-		delete(g, "age_ms")
+		// The age of a lag grows, the rates appear after some time, and Kafka reports neither.
+		for _, field := range []string{"age_ms", "in_per_second", "out_per_second"} {
+			delete(g, field)
+		}
 		for _, p := range g["partitions"].([]any) {
 			delete(p.(map[string]any), "age_ms")
 		}
