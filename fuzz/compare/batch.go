@@ -228,7 +228,9 @@ func compareLimits(t T, b record.Batch, records []secondreader.Record) {
 		stamped := slices.Clone(b)
 		err := stamped.Check(&record.CheckOptions{Now: brokerNow, LogAppendTime: true, HeaderOnly: headerOnly})
 		if b.LogAppendTime() {
-			mustRefuse(t, "Check of a producer's log append time", err, codeInvalidTimestamp)
+			if len(records) > 0 { // the refusal concerns a record, and no producer may send an empty batch
+				mustRefuse(t, "Check of a producer's log append time", err, codeInvalidTimestamp)
+			}
 			continue
 		}
 		must(t, errors.Join(err, stamped.CheckSum()))
