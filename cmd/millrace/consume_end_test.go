@@ -72,7 +72,7 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 	}
 	for _, group := range [][]string{nil, {"-g", "damaged"}} {
 		out, said, exit := millrace(t, append([]string{"consume", "damaged", "-e", "-b", address}, group...)...)
-		if exit != cli.ExitFailed || out != "1\n" || !strings.Contains(said, "damaged partition 0 cannot be read from offset 1 on") {
+		if exit != cli.ExitFailed || out != "1\n" || !strings.Contains(said, "damaged partition 0 cannot be read from offset 1 on: encoded crc") {
 			t.Errorf("%v: exit code %d, %q\n%s", group, exit, out, said)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,4 +26,13 @@ func IsRetried(e kgo.FetchError) bool {
 func HasOnlyRetriedErrors(fetches kgo.Fetches) bool {
 	failed := fetches.Errors()
 	return len(failed) > 0 && fetches.NumRecords() == 0 && len(slices.DeleteFunc(failed, IsRetried)) == 0
+}
+
+// WithoutAdvice returns the cause of an undecodable batch without the client's advice for programmers.
+func WithoutAdvice(err error) error {
+	// The client has no exported error for this.
+	if cause := errors.Unwrap(err); cause != nil && strings.HasSuffix(err.Error(), "use SetOffsets to move past it") {
+		return cause
+	}
+	return err
 }

@@ -56,7 +56,8 @@ func (r *reading) handleFetchError(ctx context.Context, e kgo.FetchError) error 
 		return cli.NewFailure(cli.ExitFailed, "lost_records", readrange.DescribeLoss(p, loss.ConsumedTo),
 			fmt.Sprintf("to read the records that replace them, use -p %d -o %d", loss.Partition, loss.ResetTo))
 	case rest.Next > 0 && !fromBroker:
-		return cli.NewFailure(cli.ExitFailed, "damaged_records", fmt.Sprintf("%s cannot be read from offset %d on: %v", p, rest.Next, e.Err),
+		return cli.NewFailure(cli.ExitFailed, "damaged_records",
+			fmt.Sprintf("%s cannot be read from offset %d on: %v", p, rest.Next, client.WithoutAdvice(e.Err)),
 			"to read the records after the damage, use -o with a later offset")
 	}
 	return fmt.Errorf("%s: %w", p, e.Err)
