@@ -19,7 +19,8 @@ func IsRetried(e kgo.FetchError) bool {
 	}
 	_, isOfSession := errors.AsType[*kgo.ErrGroupSession](e.Err)
 	hasEnded := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || errors.Is(e.Err, kgo.ErrClientClosed)
-	return !isOfSession && !hasEnded
+	isTooLarge := strings.Contains(e.Err.Error(), "invalid large response size") // the client has no exported error for this
+	return !isOfSession && !hasEnded && !isTooLarge
 }
 
 // HasOnlyRetriedErrors reports whether a poll has returned early without a result.
