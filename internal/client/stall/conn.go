@@ -27,7 +27,8 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 	var lookup atomic.Int64 // duration of the lookup, or 0 until its end
 	result, returned := make(chan error), make(chan struct{})
 	defer close(returned)
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel, detach := detachable(ctx)
+	defer detach() // the client cancels its context as soon as Dial returns
 	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error {
 		if took := time.Since(began); lookup.CompareAndSwap(0, int64(took)) {
 			m.noteLookup(address, took)
@@ -67,6 +68,21 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 			return c, nil
 		}
 	}
+}
+
+// detachable returns a context with the deadline of its parent. It is cancelled with the parent only
+// until detach is called.
+func detachable(parent context.Context) (ctx context.Context, cancel context.CancelFunc, detach func() bool) {
+	if deadline, ok := parent.Deadline(); ok {
+		ctx, cancel = context.WithDeadline(context.WithoutCancel(parent), deadline)
+	} else {
+		ctx, cancel = context.WithCancel(context.WithoutCancel(parent))
+	}
+	return ctx, cancel, context.AfterFunc(parent, func() {
+		if errors.Is(parent.Err(), context.Canceled) {
+			cancel()
+		}
+	})
 }
 
 // unresolved is a net.Addr whose host may be a name.

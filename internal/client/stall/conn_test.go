@@ -59,9 +59,14 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 	m.silence = lookup / 4
 	m.noteLookup("127.0.0.1:0", time.Microsecond)
 	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
-	dial := func() (net.Conn, error) { return m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port)) }
+	dial := func() (net.Conn, error) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel() // as the client does
+		return m.Dial(ctx, "tcp", joinAddress(named.Host, named.Port))
+	}
 	first, err := dial()
 	for attempts := 1; errors.Is(err, os.ErrDeadlineExceeded) && attempts < 20; attempts++ { // they share the first lookup
+		time.Sleep(lookup / 20) // the client's backoff
 		first, err = dial()
 	}
 	if err != nil {
@@ -78,6 +83,15 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 	m.OnBrokerConnect(named, took, conn, nil)
 	if m.slowestConnect > max(took-lookup, time.Millisecond) {
 		t.Errorf("the lookup delays the failover: the connection has taken %s of %s", m.slowestConnect, took)
+	}
+}
+
+func TestALookupEndsWhenItsDialIsCancelled(t *testing.T) {
+	useSlowNameServer(t, time.Hour)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := NewMonitor(time.Hour, true).Dial(ctx, "tcp", "broker.test.:9092"); !errors.Is(err, context.Canceled) {
+		t.Error(err)
 	}
 }
 
