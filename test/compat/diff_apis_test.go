@@ -91,6 +91,9 @@ func cluster(c *talk) {
 func frames(c *talk) {
 	for _, key := range []int16{0, 1, 2, 3, 8, 10, 19, 23, 32, 43, 45, 46, 47, 64, 75} {
 		r := kmsg.RequestForKey(key)
+		if key == kmsg.ListOffsets.Int16() {
+			r = newListOffsets()
+		}
 		if min := c.side.versions[key][0]; min > 0 {
 			c.ask("a version that is gone", min-1, r)
 		}
