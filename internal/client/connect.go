@@ -58,6 +58,17 @@ func (t Target) open(ctx context.Context, options []kgo.Opt) (*kgo.Client, error
 	return client, nil
 }
 
+// PollingLogEnds is an option for a caller that polls the log ends, and has other work to do beside an
+// unreachable leader. Without it the client retries that request for the whole timeout.
+func PollingLogEnds(timeout time.Duration) kgo.Opt {
+	return kgo.RetryTimeoutFn(func(key int16) time.Duration {
+		if key == kmsg.OffsetForLeaderEpoch.Int16() {
+			return min(timeout/10, time.Second)
+		}
+		return timeout
+	})
+}
+
 func (t Target) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := t.Monitor.Dial(ctx, network, address)
 	if err != nil {

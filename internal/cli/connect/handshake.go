@@ -165,9 +165,8 @@ func explainCertificate(at string, err error) *cli.Failure {
 func Unreachable(brokers []string, err error) error {
 	at := strings.Join(brokers, ",")
 	var dns *net.DNSError
-	_, isExplained := errors.AsType[*client.Error](err)
 	switch {
-	case isExplained, errors.Is(err, context.Canceled):
+	case errors.As(err, new(*client.Error)), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return cli.NewFailure(cli.ExitFailed, "unreachable", "no broker listens on "+at,

@@ -89,7 +89,7 @@ func (o *options) withSession(ctx context.Context, link string, run func(*links.
 func (o *options) dialSource(ctx context.Context, from []string, timeout time.Duration) (*client.Cluster, error) {
 	// With a flag that is not set, bootstrap.servers of the file takes precedence.
 	flags := connect.Flags{Brokers: from, BrokersFlag: new(pflag.Flag), Timeout: timeout, Security: connect.SecurityFlags{File: o.sourceConfig}}
-	cl, err := flags.Dial(ctx, links.SourceRetries(timeout))
+	cl, err := flags.Dial(ctx, client.PollingLogEnds(timeout))
 	if err == nil || ctx.Err() != nil {
 		return cl, err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/tools/migrate"
 )
 
@@ -56,7 +57,7 @@ old cluster any more.`,
 		if *dir == "" {
 			return cli.Usage(c, errors.New("--data-dir is missing: set the directory of the copy"))
 		}
-		cl, err := flags.Dial(c.Context())
+		cl, err := flags.Dial(c.Context(), client.PollingLogEnds(flags.Timeout))
 		if err != nil {
 			return err
 		}

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/client"
@@ -22,17 +20,6 @@ import (
 type source struct {
 	*client.Cluster
 	link meta.ClusterLink
-}
-
-// SourceRetries is an option for the client of Session.DialSource. A promotion polls the log ends and
-// reports each failure, so the client must not retry that request for the whole timeout.
-func SourceRetries(timeout time.Duration) kgo.Opt {
-	return kgo.RetryTimeoutFn(func(key int16) time.Duration {
-		if key == kmsg.OffsetForLeaderEpoch.Int16() {
-			return min(timeout, time.Second)
-		}
-		return timeout
-	})
 }
 
 func (s *Session) connect(ctx context.Context, link *linkapi.Link) error {

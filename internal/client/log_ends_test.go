@@ -1,4 +1,4 @@
-package links
+package client_test
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/fetch"
 	"github.com/millrace/millrace/internal/testing/wait"
 	"github.com/millrace/millrace/kafkatest"
@@ -38,7 +39,7 @@ func TestALeaderThatRefusesConnectionsDoesNotUseUpTheTimeout(t *testing.T) {
 	if _, err := kadm.NewClient(connect(kgo.SeedBrokers(broker))).CreateTopic(ctx, 1, 1, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
-	source := connect(kgo.SeedBrokers(seed), kgo.Dialer(onlyTheSeed), kgo.RequestRetries(1<<30), SourceRetries(time.Hour))
+	source := connect(kgo.SeedBrokers(seed), kgo.Dialer(onlyTheSeed), kgo.RequestRetries(1<<30), client.PollingLogEnds(time.Hour))
 	end := fetch.LogEnds(ctx, source, []fetch.Epoch{{Topic: "t"}})[0]
 	if !errors.Is(end.Err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 		t.Errorf("the log end has the error %v, and the context %v", end.Err, ctx.Err())
