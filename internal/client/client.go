@@ -6,6 +6,8 @@ package client
 import (
 	"context"
 	"errors"
+	"net"
+	"os"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -31,19 +33,32 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker.
+// of a broker. It also repeats it if a seed may be down, but not twice in a row. The client library
+// sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
 	defer cancel()
 	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
-	for {
+	for wasDown := false; ; {
 		response, err := ask()
-		var kafka *kerr.Error
-		if err == nil || !errors.As(err, &kafka) || !kafka.Retriable || kafka == kerr.UnknownTopicOrPartition {
+		kafka, ok := errors.AsType[*kerr.Error](err)
+		isRetriable := ok && kafka.Retriable && kafka != kerr.UnknownTopicOrPartition
+		if !isRetriable && (wasDown || !mayBeDeadSeed(err)) {
 			return response, err
 		}
+		wasDown = !isRetriable
 		if pause.Sleep(ctx) != nil {
 			return response, err
 		}
 	}
+}
+
+// mayBeDeadSeed reports whether a dial has failed for an unknown name or a firewall's rule, and the error
+// names no listed broker. After other failed dials the client library asks another broker by itself.
+func mayBeDeadSeed(err error) bool {
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
+		return shards.Errs[0].Broker.NodeID < 0 && mayBeDeadSeed(shards.Errs[0].Err)
+	}
+	dns, ok := errors.AsType[*net.DNSError](err)
+	return Is(err, Unreachable) && ((ok && dns.IsNotFound) || errors.Is(err, os.ErrPermission))
 }

@@ -98,6 +98,43 @@ func TestAProxyWithoutItsBrokerFailsNoLaterRequest(t *testing.T) {
 	}
 }
 
+func TestOnlyARequestToASeedIsRepeatedAfterAFailedDial(t *testing.T) {
+	for broker, want := range map[int32]int{-1: 2, 3: 1} {
+		failed := kadm.ShardError{Broker: kgo.BrokerMetadata{NodeID: broker}, Err: &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}}
+		attempts := 0
+		_, err := client.RetryUntilReady(t.Context(), &client.Cluster{Timeout: time.Minute}, func() (bool, error) {
+			attempts++
+			return false, &kadm.ShardErrors{Errs: []kadm.ShardError{failed}}
+		})
+		if err == nil || attempts != want {
+			t.Errorf("broker %d: %d attempts, error %v", broker, attempts, err)
+		}
+	}
+}
+
+// The name of a stopped container no longer resolves, and the client library does not retry such a dial.
+func TestASeedWithAnUnknownNameFailsNoLaterRequest(t *testing.T) {
+	const gone = "gone.test:9092"
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == gone {
+			return nil, &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	target := client.Target{Brokers: []string{gone, kafkatest.Start(t).Addrs()[0]}, Timeout: time.Minute, Security: new(client.Security)}
+	kc, err := target.Connect(t.Context(), kgo.Dialer(dial))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kc.Close()
+	cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
+	for i := range 8 {
+		if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // The client library sends every second lookup of a coordinator to the next seed.
 func TestASeedThatIsDownFailsNoLaterRequest(t *testing.T) {
 	up := kafkatest.Start(t).Addrs()[0]
