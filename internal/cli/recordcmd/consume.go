@@ -316,11 +316,7 @@ func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []k
 	if r.flags.group != "" {
 		limit = min(r.timeout, longestGroupWait)
 	}
-	return func() {
-		defer abort()
-		defer time.AfterFunc(limit, abort).Stop()
-		kc.CloseAllowingRebalance()
-	}, nil
+	return func() { membership.Close(kc, r.monitor, limit, abort) }, nil
 }
 
 // counted reports whether --count was reached.
