@@ -127,10 +127,15 @@ func TestASeedWithAnUnknownNameFailsNoLaterRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer kc.Close()
+	askEightCoordinators(t, kc, target.Brokers)
+}
+
+func askEightCoordinators(t *testing.T, kc *kgo.Client, seeds []string) {
+	t.Helper()
 	cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
 	for i := range 8 {
 		if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
-			t.Error(err)
+			t.Errorf("with the seeds %v: %v", seeds, err)
 		}
 	}
 }
@@ -150,11 +155,6 @@ func TestASeedThatIsDownFailsNoLaterRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer kc.Close()
-		cl := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: time.Minute}
-		for i := range 8 {
-			if _, err := groupinfo.Committed(t.Context(), cl, fmt.Sprint("group-", i)); err != nil {
-				t.Errorf("with the seeds %v: %v", seeds, err)
-			}
-		}
+		askEightCoordinators(t, kc, seeds)
 	}
 }

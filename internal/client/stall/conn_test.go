@@ -7,21 +7,30 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	testwait "github.com/millrace/millrace/internal/testing/wait"
 )
+
+var nameServerDelay atomic.Int64
+
+// The resolver is replaced only once, because an abandoned dial outlives its test and may still read it.
+func init() {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		time.AfterFunc(time.Duration(nameServerDelay.Load()), func() { respondToQuery(server) })
+		return client, nil
+	}}
+}
 
 // useSlowNameServer resolves each name to 127.0.0.1 after a delay.
 func useSlowNameServer(t *testing.T, delay time.Duration) {
-	system := net.DefaultResolver
-	t.Cleanup(func() { net.DefaultResolver = system })
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
-		time.AfterFunc(delay, func() { respondToQuery(server) })
-		return client, nil
-	}}
+	nameServerDelay.Store(int64(delay))
+	t.Cleanup(func() { nameServerDelay.Store(0) })
 }
 
 // respondToQuery responds to one DNS query in the framing of TCP.
@@ -54,19 +63,14 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	named := kgo.BrokerMetadata{Host: "broker.test.", Port: int32(listener.Addr().(*net.TCPAddr).Port)}
+	named := kgo.BrokerMetadata{Host: "slow.test.", Port: int32(listener.Addr().(*net.TCPAddr).Port)}
 	m := NewMonitor(time.Minute, true)
 	m.silence = lookup / 4
 	m.noteLookup("127.0.0.1:0", time.Microsecond)
 	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
-	dial := func() (net.Conn, error) {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel() // as the client does
-		return m.Dial(ctx, "tcp", joinAddress(named.Host, named.Port))
-	}
+	dial := func() (net.Conn, error) { return m.Dial(t.Context(), "tcp", joinAddress(named.Host, named.Port)) }
 	first, err := dial()
 	for attempts := 1; errors.Is(err, os.ErrDeadlineExceeded) && attempts < 20; attempts++ { // they share the first lookup
-		time.Sleep(lookup / 20) // the client's backoff
 		first, err = dial()
 	}
 	if err != nil {
@@ -84,6 +88,23 @@ func TestASlowLookupIsNoSilenceOfTheBroker(t *testing.T) {
 	if m.slowestConnect > max(took-lookup, time.Millisecond) {
 		t.Errorf("the lookup delays the failover: the connection has taken %s of %s", m.slowestConnect, took)
 	}
+}
+
+// The client cancels the context of a dial as soon as Dial has returned.
+func TestASlowLookupOutlastsItsDial(t *testing.T) {
+	useSlowNameServer(t, time.Second)
+	m := NewMonitor(time.Minute, true)
+	m.silence = 100 * time.Millisecond
+	m.noteLookup("127.0.0.1:0", time.Microsecond)
+	m.OnBrokerConnect(kgo.BrokerMetadata{Host: "127.0.0.1"}, time.Millisecond, nil, nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	_, _ = m.Dial(ctx, "tcp", "abandoned.test.:0") // it gives up, or fails at port 0
+	cancel()
+	testwait.For(t, "the end of the lookup", func() bool {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return m.slowestLookup > 0
+	})
 }
 
 func TestALookupEndsWhenItsDialIsCancelled(t *testing.T) {
