@@ -42,9 +42,9 @@ func FlagError(c *cobra.Command, err error) error {
 		}
 	}
 	f := Usage(c, err)
-	f.Message = regexp.MustCompile(`strconv\.\w+: parsing ".*": `).ReplaceAllString(f.Message, "") // that part helps no user
+	f.Message = regexp.MustCompile(`strconv\.\w+: parsing ".*": `).ReplaceAllString(f.Message, "") // strconv's prefix helps no user
 	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		if _, isInteger := new(big.Int).SetString(invalid.GetValue(), 0); isInteger { // pflag has one text for both causes
+		if _, isInteger := new(big.Int).SetString(invalid.GetValue(), 0); isInteger { // pflag reports an overflow as a syntax error
 			f.Message = strings.Replace(f.Message, "must be an integer", "value out of range", 1)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // IsRetried reports whether the client keeps trying after an error that may end by itself. A replica
-// may repair a damaged batch, and a login may be refused only while a secret is rotated. Such a
-// refusal comes from the metadata loop, and so has neither a topic nor a session.
+// may repair a damaged batch, and a login that fails during the rotation of a secret may work again.
+// The client's metadata loop reports such a login, so its error has no topic and is no ErrGroupSession.
 func IsRetried(e kgo.FetchError) bool {
 	if e.Topic != "" {
 		return errors.Is(e.Err, kerr.CorruptMessage)

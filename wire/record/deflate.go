@@ -103,7 +103,7 @@ func normalized(codec Codec, level int) int {
 		if level == DefaultLevel {
 			level = 3
 		}
-		// The level above this one needs five to ten times the CPU time, while the producer waits.
+		// SpeedUltraCompression is left out, because it needs five to ten times the CPU time.
 		return int(min(zstd.EncoderLevelFromZstd(level), zstd.SpeedBestCompression))
 	}
 	return DefaultLevel

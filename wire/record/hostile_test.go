@@ -174,7 +174,7 @@ func lz4Block4MiB(block []byte) []byte {
 	return append(p, 0, 0, 0, 0)
 }
 
-// The format ignores the length of a match in the last token, and so does Kafka. Whether a block is
+// The format ignores the length of a match in the last token, and so does liblz4. Whether a block is
 // decoded at once or in steps must not matter.
 func TestLZ4BlockWhoseLastTokenHasAMatch(t *testing.T) {
 	for _, count := range []int32{2, 20_000} {
