@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -387,22 +386,16 @@ func (m *Mirror) reposition(ctx context.Context, p *copied) error {
 	return errSourceChanged
 }
 
-// bounds returns the start and end offset of a partition in the source.
+// bounds returns the start and end offset of a partition in the source. It asks only the leader, because
+// a request for the whole topic would wait for the unreachable leader of another partition.
 func (m *Mirror) bounds(ctx context.Context, p *copied) (start, end int64, err error) {
-	for offset, list := range map[*int64]func(context.Context, ...string) (kadm.ListedOffsets, error){&start: m.source.ListStartOffsets,
-		&end: m.source.ListEndOffsets} {
-		all, err := list(ctx, p.topic.Name)
-		if err != nil {
-			return 0, 0, err
-		}
-		one, ok := all.Lookup(p.topic.Name, p.number)
-		if !ok {
-			return 0, 0, errors.New("the response has no offsets for it")
-		}
-		if one.Err != nil {
-			return 0, 0, one.Err
-		}
-		*offset = one.Offset
+	const earliest, latest = -2, -1
+	leader := m.options.Source.Broker(int(p.leader))
+	list := []fetch.Epoch{{Topic: p.topic.Name, Partition: p.number, LeaderEpoch: -1}}
+	first := fetch.ListOffsets(ctx, leader, list, earliest)[0]
+	if first.Err != nil {
+		return 0, 0, first.Err
 	}
-	return start, end, nil
+	last := fetch.ListOffsets(ctx, leader, list, latest)[0]
+	return first.Offset, last.Offset, last.Err
 }
