@@ -7,9 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/membership"
-	monitoring "github.com/millrace/millrace/internal/client/stall"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -20,10 +18,8 @@ func TestCloseDoesNotWaitForAStoppedCluster(t *testing.T) {
 	brokertest.Produce(t, node.Client(kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "t"})
 	lifetime, abort := context.WithTimeout(t.Context(), wait.Limit)
 	defer abort()
-	monitor := monitoring.NewMonitor(time.Hour, true)
-	target := client.Target{Brokers: []string{node.Kafka}, Timeout: time.Hour, Security: new(client.Security), Monitor: monitor}
-	kc, err := target.Connect(lifetime, kgo.WithContext(lifetime), kgo.RequestRetries(1<<30), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
-		kgo.DisableAutoCommit())
+	kc, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.WithContext(lifetime), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+		kgo.DisableAutoCommit(), kgo.RequestRetries(1<<30), kgo.RetryTimeout(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +27,7 @@ func TestCloseDoesNotWaitForAStoppedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.Stop()
-	membership.Close(kc, monitor, time.Hour, abort)
+	membership.Close(kc, time.Hour, abort)
 	if lifetime.Err() != context.Canceled {
 		t.Errorf("Close has waited for the end of the client's context: %v", lifetime.Err())
 	}

@@ -316,7 +316,7 @@ func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []k
 	if r.flags.group != "" {
 		limit = min(r.timeout, longestGroupWait)
 	}
-	return func() { membership.Close(kc, r.monitor, limit, abort) }, nil
+	return func() { membership.Close(kc, limit, abort) }, nil
 }
 
 // counted reports whether --count was reached.

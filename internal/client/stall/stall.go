@@ -121,18 +121,6 @@ func (m *Monitor) Activity(id int32) Activity {
 	return a
 }
 
-// AllFailing reports whether each broker that the client has used has a network error.
-func (m *Monitor) AllFailing() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, b := range m.brokers {
-		if b.err == nil {
-			return false
-		}
-	}
-	return true
-}
-
 // BusyUntil returns the latest Activity.BusyUntil of all brokers.
 func (m *Monitor) BusyUntil() (until time.Time) {
 	m.mu.Lock()
