@@ -85,6 +85,9 @@ func (r *reading) consumeShare(ctx context.Context, flags *connect.Flags) error 
 	}
 	defer disconnect() // leaves the group, and releases the records that were not acknowledged
 	member := membership.Share{Client: r.client, Monitor: r.monitor, Group: r.flags.group, Timeout: min(r.timeout, longestGroupWait)}
+	if !r.hasEnd() {
+		member.Pulse = &r.pulse
+	}
 	var ends client.Partitions[client.Bounds]
 	if r.flags.exit {
 		if ends, err = r.cluster.Bounds(ctx, r.topics...); err != nil {

@@ -18,6 +18,9 @@ type Share struct {
 	Monitor *stall.Monitor // watches Client
 	Group   string
 	Timeout time.Duration // the longest wait for an acknowledgement without progress
+	// With a Pulse, each response of any broker counts as progress. A leader holds an acknowledgement
+	// while the share coordinator stalls, which a member without an end should outlast.
+	Pulse *stall.Pulse
 
 	lockTime time.Duration // the time for which the group locks a record, as far as known
 }
@@ -82,7 +85,11 @@ func (s *Share) flushAcks(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || time.Since(s.Monitor.BusyUntil()) >= s.Timeout {
+		silence := time.Since(s.Monitor.BusyUntil())
+		if s.Pulse != nil {
+			silence = min(silence, s.Pulse.Silence())
+		}
+		if ctx.Err() != nil || silence >= s.Timeout {
 			return fmt.Errorf("acknowledgement in group %q: %w", s.Group, err)
 		}
 	}
