@@ -3,7 +3,7 @@
 # Each gets an archive. Those of Linux also get a .deb, an .rpm and the images.
 PLATFORMS ?= linux/amd64 linux/arm64
 
-NFPM := $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM := $(GO) run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 OUT  ?= dist
 HERE := dist/linux-$(shell $(GO) env GOHOSTARCH)/millrace
 
