@@ -76,6 +76,16 @@ func TestConsumeEndsAtDamage(t *testing.T) {
 			t.Errorf("%v: exit code %d, %q\n%s", group, exit, out, said)
 		}
 	}
+	_, shared, _ := millrace(t, "consume", "damaged", "-g", "shared", "--protocol", "share", "-b", address)
+	if _, err := log.WriteAt([]byte{0}, second-2); err != nil {
+		t.Fatal(err)
+	}
+	_, atZero, _ := millrace(t, "consume", "damaged", "-e", "-b", address)
+	for _, said := range []string{shared, atZero} {
+		if !strings.Contains(said, "millrace: damaged partition 0: encoded crc") {
+			t.Errorf("the message does not begin with the cause:\n%s", said)
+		}
+	}
 	if _, err := log.WriteAt([]byte{9}, second+16); err != nil { // no batch has magic 9
 		t.Fatal(err)
 	}

@@ -19,7 +19,8 @@ func IsRetried(e kgo.FetchError) bool {
 	}
 	_, isOfSession := errors.AsType[*kgo.ErrGroupSession](e.Err)
 	hasEnded := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || errors.Is(e.Err, kgo.ErrClientClosed)
-	isTooLarge := strings.Contains(e.Err.Error(), "invalid large response size") // the client has no exported error for this
+	// The client has no exported error for this. Its text differs for a proxy that responds with HTTP or TLS.
+	isTooLarge := strings.Contains(e.Err.Error(), "response exceeds BrokerMaxReadBytes")
 	return !isOfSession && !hasEnded && !isTooLarge
 }
 
@@ -32,7 +33,7 @@ func HasOnlyRetriedErrors(fetches kgo.Fetches) bool {
 // WithoutAdvice returns the cause of an undecodable batch without the client's advice for programmers.
 func WithoutAdvice(err error) error {
 	// The client has no exported error for this.
-	if cause := errors.Unwrap(err); cause != nil && strings.HasSuffix(err.Error(), "use SetOffsets to move past it") {
+	if cause := errors.Unwrap(err); cause != nil && strings.Contains(err.Error(), ": unable to consume offset ") {
 		return cause
 	}
 	return err

@@ -2,8 +2,13 @@ package client_test
 
 import (
 	"context"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -28,5 +33,28 @@ func TestAResponseAboveTheLimitIsNotRetried(t *testing.T) {
 	fetches := kc.PollFetches(ctx)
 	if err := fetches.Err(); err == nil || !strings.Contains(err.Error(), "16384") || client.HasOnlyRetriedErrors(fetches) {
 		t.Errorf("the error %v counts as retried, or does not name the limit", err)
+	}
+}
+
+// A proxy may respond with HTTP while its broker restarts. The client takes that for a large size, too.
+func TestAnHTTPResponseIsRetried(t *testing.T) {
+	proxy := httptest.NewUnstartedServer(nil)
+	proxy.Config.ConnState = func(conn net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			_, _ = io.WriteString(conn, "HTTP/1.1 503 Service Unavailable\r\n\r\n")
+		}
+	}
+	proxy.Start()
+	defer proxy.Close()
+	kc, err := kgo.NewClient(kgo.SeedBrokers(proxy.Listener.Addr().String()), kgo.ConsumeTopics("t"), kgo.MetadataMinAge(10*time.Millisecond))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kc.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
+	defer cancel()
+	fetches := kc.PollFetches(ctx)
+	if err := fetches.Err(); err == nil || !strings.Contains(err.Error(), "HTTP") || !client.HasOnlyRetriedErrors(fetches) {
+		t.Errorf("the error %v does not count as retried", err)
 	}
 }

@@ -60,7 +60,7 @@ func (r *reading) handleFetchError(ctx context.Context, e kgo.FetchError) error 
 			fmt.Sprintf("%s cannot be read from offset %d on: %v", p, rest.Next, client.WithoutAdvice(e.Err)),
 			"to read the records after the damage, use -o with a later offset")
 	}
-	return fmt.Errorf("%s: %w", p, e.Err)
+	return fmt.Errorf("%s: %w", p, client.WithoutAdvice(e.Err))
 }
 
 // resumeInLog moves a group whose next offset is not in the log any more. Without a group that is

@@ -163,7 +163,7 @@ func (r *reading) shareFetchError(fetches kgo.Fetches) error {
 				return err
 			}
 		default:
-			return fmt.Errorf("%s: %w", partitionOf(e.Topic, e.Partition), e.Err)
+			return fmt.Errorf("%s: %w", partitionOf(e.Topic, e.Partition), client.WithoutAdvice(e.Err))
 		}
 	}
 	return nil
