@@ -35,21 +35,35 @@ type Cluster struct {
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
 // of a broker. It also repeats it if a seed may be down, but not twice in a row. The client library
 // sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
-func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func() (T, error)) (T, error) {
-	ctx, cancel := context.WithTimeout(ctx, cl.Timeout)
+//
+// An attempt has no deadline, because a transfer on a slow link may outlast the timeout. But the library
+// may itself repeat a request for almost that long, so an attempt that would end late gets the deadline.
+func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func(context.Context) (T, error)) (T, error) {
+	deadline := time.Now().Add(cl.Timeout)
+	limited, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	pause := clock.Backoff{First: 10 * time.Millisecond, Longest: 500 * time.Millisecond}
+	began := time.Now()
+	response, err := ask(ctx)
 	for wasDown := false; ; {
-		response, err := ask()
 		kafka, ok := errors.AsType[*kerr.Error](err)
 		isRetriable := ok && kafka.Retriable && kafka != kerr.UnknownTopicOrPartition
 		if !isRetriable && (wasDown || !mayBeDeadSeed(err)) {
 			return response, err
 		}
 		wasDown = !isRetriable
-		if pause.Sleep(ctx) != nil {
+		if time.Since(began) > time.Until(deadline) {
+			ctx = limited
+		}
+		if pause.Sleep(limited) != nil {
 			return response, err
 		}
+		began = time.Now()
+		next, failed := ask(ctx)
+		if failed != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return response, err // this error names the cause
+		}
+		response, err = next, failed
 	}
 }
 

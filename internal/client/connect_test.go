@@ -102,7 +102,7 @@ func TestOnlyARequestToASeedIsRepeatedAfterAFailedDial(t *testing.T) {
 	for broker, want := range map[int32]int{-1: 2, 3: 1} {
 		failed := kadm.ShardError{Broker: kgo.BrokerMetadata{NodeID: broker}, Err: &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}}
 		attempts := 0
-		_, err := client.RetryUntilReady(t.Context(), &client.Cluster{Timeout: time.Minute}, func() (bool, error) {
+		_, err := client.RetryUntilReady(t.Context(), &client.Cluster{Timeout: time.Minute}, func(ctx context.Context) (bool, error) {
 			attempts++
 			return false, &kadm.ShardErrors{Errs: []kadm.ShardError{failed}}
 		})

@@ -30,7 +30,7 @@ func locate(ctx context.Context, f *connect.Flags, t *bench.Target) error {
 				"give the URL of metrics in the format of Prometheus, such as http://HOST:9644/metrics")
 		}
 	}
-	all, err := client.RetryUntilReady(ctx, cl, func() (kadm.BrokerDetails, error) { return cl.ListBrokers(ctx) })
+	all, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.BrokerDetails, error) { return cl.ListBrokers(ctx) })
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func describerOf(kind string) describer {
 // describeClassic describes groups with the classic protocol, in which a member assigns the
 // partitions.
 func describeClassic(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedGroups, error) {
+	response, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.DescribedGroups, error) {
 		response, err := cl.DescribeGroups(ctx, names...)
 		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedGroup) (string, error) { return g.Group, g.Err }))
 	})
@@ -57,7 +57,7 @@ func describeClassic(ctx context.Context, cl *client.Cluster, names []string, in
 // describeConsumer describes groups with the protocol of KIP-848, in which the broker assigns the
 // partitions.
 func describeConsumer(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedConsumerGroups, error) {
+	response, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.DescribedConsumerGroups, error) {
 		response, err := cl.DescribeConsumerGroups(ctx, names...)
 		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedConsumerGroup) (string, error) { return g.Group, g.Err }))
 	})

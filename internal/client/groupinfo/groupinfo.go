@@ -43,7 +43,7 @@ var StatesWithMembers = []string{"PreparingRebalance", "CompletingRebalance", "S
 // List returns all groups, or those in some states, sorted by name. With a partial error it returns
 // the groups of the brokers that responded.
 func List(ctx context.Context, cl *client.Cluster, states ...string) ([]Summary, error) {
-	return client.RetryUntilReady(ctx, cl, func() ([]Summary, error) {
+	return client.RetryUntilReady(ctx, cl, func(ctx context.Context) ([]Summary, error) {
 		var groups []Summary
 		var failed kadm.ShardErrors
 		request := kmsg.NewPtrListGroupsRequest()
@@ -97,7 +97,7 @@ func PingCoordinator(ctx context.Context, cl *client.Cluster, group string) erro
 // TypeOf returns the type of a group, or "" if the group does not exist or its coordinator does not
 // tell. It needs no other broker than the coordinator.
 func TypeOf(ctx context.Context, cl *client.Cluster, group string) string {
-	kind, _ := client.RetryUntilReady(ctx, cl, func() (string, error) {
+	kind, _ := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (string, error) {
 		response, _, err := askCoordinator(ctx, cl, group, kmsg.NewPtrListGroupsRequest())
 		if err != nil {
 			return "", err
@@ -307,7 +307,7 @@ func Positions(ctx context.Context, cl *client.Cluster, g Summary) (client.Parti
 
 // Committed returns the committed offsets of a group.
 func Committed(ctx context.Context, cl *client.Cluster, group string) (client.Partitions[int64], error) {
-	offsets, err := client.RetryUntilReady(ctx, cl, func() (kadm.OffsetResponses, error) {
+	offsets, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.OffsetResponses, error) {
 		offsets, err := cl.FetchOffsets(ctx, group)
 		return offsets, errors.Join(err, offsets.Error())
 	})

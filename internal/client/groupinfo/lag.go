@@ -96,7 +96,7 @@ func fetchPositions(ctx context.Context, cl *client.Cluster, groups []Descriptio
 		}
 	}
 	err := cl.InBatches(ctx, names, func(batch []string) error {
-		fetched, err := client.RetryUntilReady(ctx, cl, func() (kadm.FetchOffsetsResponses, error) {
+		fetched, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
 			fetched := cl.FetchManyOffsets(ctx, batch...)
 			ofGroups := groupsError(fetched, func(r kadm.FetchOffsetsResponse) (string, error) { return r.Group, r.Err })
 			// Partitions get UNKNOWN_TOPIC_ID if their topic is deleted before the client has found its name.

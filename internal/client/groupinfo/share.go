@@ -11,7 +11,7 @@ import (
 
 // describeShare describes share groups. Several members may have the same partition.
 func describeShare(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) error {
-	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedShareGroups, error) {
+	response, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.DescribedShareGroups, error) {
 		response, err := cl.DescribeShareGroups(ctx, names...)
 		return response, errors.Join(err, groupsError(response, func(g kadm.DescribedShareGroup) (string, error) { return g.GroupID, g.Err }))
 	})
@@ -34,7 +34,7 @@ func describeShare(ctx context.Context, cl *client.Cluster, names []string, into
 // below the start offset are acknowledged or archived. The offset is -1 until a member has read the
 // partition. With an error of a partition it also returns the other partitions.
 func ShareOffsets(ctx context.Context, cl *client.Cluster, group string) (kadm.ShareOffsets, error) {
-	return client.RetryUntilReady(ctx, cl, func() (kadm.ShareOffsets, error) {
+	return client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.ShareOffsets, error) {
 		response, err := cl.DescribeShareGroupOffsets(ctx, group)
 		if err = errors.Join(err, response[group].Err); err != nil {
 			return nil, err
@@ -61,7 +61,7 @@ func StartOffsets(ctx context.Context, cl *client.Cluster, group string) (client
 // SetStartOffsets moves a share group without members, and creates it if it does not exist. The
 // group forgets which records behind the new offsets it has delivered.
 func SetStartOffsets(ctx context.Context, cl *client.Cluster, group string, offsets kadm.Offsets) (kadm.AlterShareGroupOffsetsResponses, error) {
-	response, err := client.RetryUntilReady(ctx, cl, func() (kadm.AlterShareGroupOffsetsResponses, error) {
+	response, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.AlterShareGroupOffsetsResponses, error) {
 		response, err := cl.AlterShareGroupOffsets(ctx, group, offsets)
 		return response, errors.Join(err, response.Error())
 	})

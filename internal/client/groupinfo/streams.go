@@ -41,7 +41,7 @@ type (
 // describeStreams describes streams groups, with one request for each.
 func describeStreams(ctx context.Context, cl *client.Cluster, names []string, into map[string]Description) (first error) {
 	for _, name := range names {
-		d, err := client.RetryUntilReady(ctx, cl, func() (Description, error) { return streamsGroup(ctx, cl, name) })
+		d, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (Description, error) { return streamsGroup(ctx, cl, name) })
 		if err != nil {
 			d = Description{Summary: Summary{Name: name, State: "Unknown", ProtocolType: Streams, Coordinator: -1}, Members: []Member{}}
 			d.fail(err)

@@ -107,7 +107,7 @@ func List(ctx context.Context, cl *client.Cluster, wanted func(state string) boo
 func ListSome(
 	ctx context.Context, cl *client.Cluster, wanted func(state string) bool, take func(id string, open bool) bool,
 ) (all []Transaction, missing, err error) {
-	listed, missing := client.RetryUntilReady(ctx, cl, func() ([]listing, error) { return listIDs(ctx, cl) })
+	listed, missing := client.RetryUntilReady(ctx, cl, func(ctx context.Context) ([]listing, error) { return listIDs(ctx, cl) })
 	if missing != nil && !client.IsPartial(missing) {
 		return nil, nil, missing
 	}
@@ -143,7 +143,7 @@ func ListSome(
 func Describe(ctx context.Context, cl *client.Cluster, ids []string) ([]Transaction, error) {
 	var response kadm.DescribedTransactions
 	err := cl.InBatches(ctx, ids, func(batch []string) error {
-		some, err := client.RetryUntilReady(ctx, cl, func() (kadm.DescribedTransactions, error) {
+		some, err := client.RetryUntilReady(ctx, cl, func(ctx context.Context) (kadm.DescribedTransactions, error) {
 			some, err := cl.DescribeTransactions(ctx, batch...)
 			for _, id := range batch {
 				if err == nil && kerr.IsRetriable(some[id].Err) {
