@@ -67,8 +67,8 @@ func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func(context.C
 	}
 }
 
-// mayBeDeadSeed reports whether a dial has failed for an unknown name or a firewall's rule, and the error
-// names no listed broker. After other failed dials the client library asks another broker by itself.
+// mayBeDeadSeed reports whether a dial has failed for an unknown name or a firewall's rule, and may have gone
+// to a seed. After other failed dials the client library asks another broker by itself.
 func mayBeDeadSeed(err error) bool {
 	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
 		return shards.Errs[0].Broker.NodeID < 0 && mayBeDeadSeed(shards.Errs[0].Err)

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// IsRetried reports whether the client keeps trying after an error that may end by itself. A replica
-// may repair a damaged batch, and a login that fails during the rotation of a secret may work again.
-// The client's metadata loop reports such a login, so its error has no topic and is no ErrGroupSession.
+// IsRetried reports whether an error of a poll is temporary, and the client keeps trying after it. A replica
+// may repair a damaged batch, and a login that fails during the rotation of a secret may work again. The
+// error of such a login comes from the client's metadata loop, so it concerns neither a topic nor the group.
 func IsRetried(e kgo.FetchError) bool {
 	if e.Topic != "" {
 		return errors.Is(e.Err, kerr.CorruptMessage)
