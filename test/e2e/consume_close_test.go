@@ -45,12 +45,16 @@ func TestCloseLeavesTheGroupAfterConnectionsWereReset(t *testing.T) {
 	brokertest.Produce(t, node.Client(kgo.AllowAutoTopicCreation()), &kgo.Record{Topic: "t"})
 	lifetime, abort := context.WithTimeout(t.Context(), wait.Limit)
 	defer abort()
+	const deadSeed = "dead.test:9092"
 	var resetUntil atomic.Int64
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == deadSeed {
+			return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+		}
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return resettable{conn, &resetUntil}, err
 	}
-	kc, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.WithContext(lifetime), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
+	kc, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka, deadSeed), kgo.WithContext(lifetime), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"),
 		kgo.DisableAutoCommit(), kgo.Dialer(dial))
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
 )
@@ -23,16 +24,25 @@ func Close(kc *kgo.Client, limit time.Duration, abort func()) {
 	closing, closed := context.WithCancel(context.Background())
 	go func() { kc.CloseAllowingRebalance(); closed() }()
 	for clock.Sleep(closing, pingInterval) == nil {
-		if hasStopped(kc.Ping(closing)) {
+		if haveStopped(closing, kc) {
 			abort()
 		}
 	}
 }
 
-// hasStopped takes the result of a ping, which fails only if no broker responds. A stopped broker refuses
-// connections, and a proxy in front of it closes them. A reset or a timeout may be a short fault of the network.
-func hasStopped(err error) bool {
-	_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
-	mayPass := kgo.IsRetryableBrokerErr(err) || errors.Is(err, syscall.ECONNRESET) // a dial can be reset, too
-	return isClosed || (err != nil && !mayPass)
+// haveStopped reports whether all brokers that the cluster has listed are stopped. The coordinator is one of
+// them, so other seeds do not matter. A stopped broker refuses connections, and a proxy in front of it closes
+// them. A reset or a timeout may be a short fault of the network.
+func haveStopped(ctx context.Context, kc *kgo.Client) bool {
+	for _, broker := range kc.DiscoveredBrokers() {
+		request := kmsg.NewPtrMetadataRequest()
+		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
+		_, err := broker.Request(ctx, request)
+		_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
+		mayPass := kgo.IsRetryableBrokerErr(err) || errors.Is(err, syscall.ECONNRESET) // a dial can be reset, too
+		if !isClosed && (err == nil || mayPass) {
+			return false
+		}
+	}
+	return true
 }
