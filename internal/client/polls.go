@@ -8,26 +8,27 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/internal/client/stall"
 )
 
 // IsRetried reports whether an error of a poll is temporary, and the client keeps trying after it. A replica
 // may repair a damaged batch, and a login that fails during the rotation of a secret may work again. The
 // error of such a login comes from the client's metadata loop, so it concerns neither a topic nor the group.
-func IsRetried(e kgo.FetchError) bool {
+func IsRetried(monitor *stall.Monitor, e kgo.FetchError) bool {
 	if e.Topic != "" {
 		return errors.Is(e.Err, kerr.CorruptMessage)
 	}
 	_, isOfSession := errors.AsType[*kgo.ErrGroupSession](e.Err)
 	hasEnded := errors.Is(e.Err, context.DeadlineExceeded) || errors.Is(e.Err, context.Canceled) || errors.Is(e.Err, kgo.ErrClientClosed)
-	// The client has no exported error for this. Its text differs for a proxy that responds with HTTP or TLS.
-	isTooLarge := strings.Contains(e.Err.Error(), "response exceeds BrokerMaxReadBytes")
-	return !isOfSession && !hasEnded && !isTooLarge
+	return !isOfSession && !hasEnded && !monitor.HasLargeFetch()
 }
 
 // HasOnlyRetriedErrors reports whether a poll has returned early without a result.
-func HasOnlyRetriedErrors(fetches kgo.Fetches) bool {
+func HasOnlyRetriedErrors(monitor *stall.Monitor, fetches kgo.Fetches) bool {
 	failed := fetches.Errors()
-	return len(failed) > 0 && fetches.NumRecords() == 0 && len(slices.DeleteFunc(failed, IsRetried)) == 0
+	isFinal := func(e kgo.FetchError) bool { return !IsRetried(monitor, e) }
+	return len(failed) > 0 && fetches.NumRecords() == 0 && !slices.ContainsFunc(failed, isFinal)
 }
 
 // WithoutAdvice returns the cause of an undecodable batch without the client's advice for programmers.

@@ -410,7 +410,7 @@ func (r *reading) poll(ctx context.Context) (fetches kgo.Fetches, idle bool, err
 	poll, cancel := context.WithTimeout(ctx, wait)
 	r.wake.Store(&cancel)
 	fetches = r.take(poll)
-	for client.HasOnlyRetriedErrors(fetches) {
+	for client.HasOnlyRetriedErrors(r.monitor, fetches) {
 		fetches = r.take(poll)
 	}
 	cancel()

@@ -35,7 +35,7 @@ func (r *reading) resumeAfterLoss(ctx context.Context, fetches kgo.Fetches) erro
 
 // handleFetchError returns the failure for an error of a poll, or nil if the command can go on.
 func (r *reading) handleFetchError(ctx context.Context, e kgo.FetchError) error {
-	if client.IsRetried(e) {
+	if client.IsRetried(r.monitor, e) {
 		return nil // skipEmptyEnds and checkPulse end the wait after the timeout
 	}
 	if e.Topic == "" {

@@ -157,7 +157,7 @@ func noteLostAcks(_ *kgo.Client, results kgo.ShareAckResults) {
 func (r *reading) shareFetchError(fetches kgo.Fetches) error {
 	for _, e := range fetches.Errors() {
 		switch {
-		case errors.Is(e.Err, context.DeadlineExceeded), kerr.IsRetriable(e.Err), client.IsRetried(e):
+		case errors.Is(e.Err, context.DeadlineExceeded), kerr.IsRetriable(e.Err), client.IsRetried(r.monitor, e):
 		case e.Topic == "":
 			if err := r.handleGroupError(e.Err); err != nil {
 				return err

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -62,6 +63,11 @@ func GroupChanged(err error) bool {
 // CoordinatorLost reports whether an error is due to a coordinator that is down, or that moves to
 // another broker.
 func CoordinatorLost(err error) bool {
+	// The lookup of the coordinator has reached an address with another protocol. The client has no
+	// exported error for this.
+	if _, ok := errors.AsType[*kgo.ErrGroupSession](err); ok && strings.Contains(err.Error(), "invalid large response size") {
+		return true
+	}
 	_, fromNetwork := errors.AsType[*net.OpError](err)
 	broken := fromNetwork || errors.Is(err, io.EOF) || kgo.IsRetryableBrokerErr(err) || client.Is(err, client.Timeout) || client.Is(err, client.Unreachable)
 	return broken || client.Is(err, client.NoCoordinator) || errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.RequestTimedOut)

@@ -21,6 +21,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -46,6 +47,7 @@ type Monitor struct {
 	slowestConnect time.Duration      // includes TLS and the login, but no DNS lookup; 0 before the first connection
 	slowestLookup  time.Duration      // 0 until a name was resolved
 	cluster        membership
+	hasLargeFetch  bool
 }
 
 // Activity is what a Monitor has seen of a broker.
@@ -119,6 +121,14 @@ func (m *Monitor) Activity(id int32) Activity {
 		a.FailingFor = max(time.Since(latest(b.failingSince, a.BusyUntil)), 0)
 	}
 	return a
+}
+
+// HasLargeFetch reports whether the response to a fetch has exceeded the limit of the client. The client's
+// error does not tell that, because it is the same for an address that speaks another protocol.
+func (m *Monitor) HasLargeFetch() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.hasLargeFetch
 }
 
 // BusyUntil returns the latest Activity.BusyUntil of all brokers.
@@ -200,6 +210,8 @@ func (m *Monitor) OnBrokerE2E(meta kgo.BrokerMetadata, key int16, e2e kgo.Broker
 		b.failures, b.err = 0, nil
 	case err != nil && hasRecords && !isCancellation(err):
 		b.failures++
+		// The client has no exported error for this.
+		m.hasLargeFetch = m.hasLargeFetch || strings.Contains(err.Error(), "response exceeds BrokerMaxReadBytes")
 		b.fail(err, e2e.DurationE2E())
 	}
 }
