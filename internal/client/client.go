@@ -37,7 +37,8 @@ type Cluster struct {
 // sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
 //
 // An attempt has no deadline, because a transfer on a slow link may outlast the timeout. But the library
-// may itself repeat a request for almost that long, so an attempt that would end late gets the deadline.
+// may itself repeat a request for almost that long. So if an attempt has taken more time than is left, the
+// next one ends with the timeout.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func(context.Context) (T, error)) (T, error) {
 	deadline := time.Now().Add(cl.Timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)

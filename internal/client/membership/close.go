@@ -39,8 +39,8 @@ func haveStopped(ctx context.Context, kc *kgo.Client) bool {
 		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
 		_, err := broker.Request(ctx, request)
 		_, isClosed := errors.AsType[*kgo.ErrFirstReadEOF](err)
-		mayPass := kgo.IsRetryableBrokerErr(err) || errors.Is(err, syscall.ECONNRESET) // a dial can be reset, too
-		if !isClosed && (err == nil || mayPass) {
+		isTemporary := kgo.IsRetryableBrokerErr(err) || errors.Is(err, syscall.ECONNRESET) // a dial can be reset, too
+		if !isClosed && (err == nil || isTemporary) {
 			return false
 		}
 	}
