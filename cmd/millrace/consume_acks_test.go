@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/kafkatest"
 )
 
-// A leader holds an acknowledgement while the share coordinator stalls. A job waits only 10 s for it.
+// A leader holds an acknowledgement while the share coordinator stalls. With -e or -n, consume waits
+// only 10 s for it.
 func TestAShareConsumerWithoutAnEndOutlastsAStalledAcknowledgement(t *testing.T) {
 	t.Parallel()
 	k := kafkatest.Start(t)

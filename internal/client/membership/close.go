@@ -22,7 +22,10 @@ func Close(kc *kgo.Client, limit time.Duration, abort func()) {
 	defer abort()
 	defer time.AfterFunc(limit, abort).Stop()
 	closing, closed := context.WithCancel(context.Background())
-	go func() { kc.CloseAllowingRebalance(); closed() }()
+	go func() {
+		defer closed()
+		kc.CloseAllowingRebalance()
+	}()
 	for clock.Sleep(closing, pingInterval) == nil {
 		if haveStopped(closing, kc) {
 			abort()
