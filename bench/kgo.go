@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/client/leave"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -61,7 +62,7 @@ func (d *kgoDriver) close() {
 	}
 	var closing sync.WaitGroup
 	for _, c := range d.consumers {
-		closing.Go(c.client.Close) // also leaves its group
+		closing.Go(func() { leave.Close(c.client, groupCleanupTimeout, c.abort) })
 	}
 	closing.Wait()
 	d.forgetGroups()

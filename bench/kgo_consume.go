@@ -16,6 +16,7 @@ import (
 type kgoConsumer struct {
 	*run
 	client    *kgo.Client
+	abort     context.CancelFunc // ends the requests of the client
 	topicName string
 	trackers  []*tracker // trackers of the group in this topic, by partition
 	meter     meter
@@ -26,6 +27,8 @@ type kgoConsumer struct {
 func newKgoConsumer(ctx context.Context, r *run, id consumer) (*kgoConsumer, error) {
 	c := &kgoConsumer{run: r, topicName: r.topic.names[id.topic], trackers: r.trackersOf(id),
 		rec: r.collect.recorder(endToEndKind, catchUpKind), meter: meter{api: wire.KeyFetch}}
+	var lifetime context.Context
+	lifetime, c.abort = context.WithCancel(context.Background())
 	opts := []kgo.Opt{
 		kgo.FetchMaxWait(r.spec.FetchMaxWait),
 		kgo.FetchMinBytes(int32(r.spec.FetchMinBytes)),
@@ -47,7 +50,7 @@ func newKgoConsumer(ctx context.Context, r *run, id consumer) (*kgoConsumer, err
 		opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{c.topicName: from}))
 	}
 	var err error
-	o := Options{Brokers: r.setup.Target.Brokers, Client: r.setup.Client}
+	o := Options{Brokers: r.setup.Target.Brokers, Client: append([]kgo.Opt{kgo.WithContext(lifetime)}, r.setup.Client...)}
 	if c.client, err = o.client(opts...); err != nil {
 		return nil, err
 	}
@@ -55,6 +58,7 @@ func newKgoConsumer(ctx context.Context, r *run, id consumer) (*kgoConsumer, err
 		c.client.PauseFetchTopics(c.topicName)
 	}
 	if err := c.client.Ping(ctx); err != nil {
+		c.abort()
 		c.client.Close()
 		return nil, err
 	}

@@ -12,10 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/clock"
+	"github.com/millrace/millrace/internal/client/leave"
 )
 
 // joinTimeout limits the time until every member has its partitions.
 const joinTimeout = 60 * time.Second
+
+// groupCleanupTimeout limits the time for leaving the groups after a run, and that for deleting them.
+const groupCleanupTimeout = 10 * time.Second
 
 // groupName returns the name of a consumer's group. Each topic has groups of its own.
 func (r *run) groupName(c consumer) string {
@@ -158,7 +162,7 @@ func (d *kgoDriver) forgetGroups() {
 	if !d.spec.GroupProtocol {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := leave.WhileClusterRuns(d.topic.client, groupCleanupTimeout)
 	defer cancel()
 	_, _ = d.topic.admin.DeleteGroups(ctx, d.groupNames()...)
 }

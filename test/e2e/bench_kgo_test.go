@@ -1,11 +1,18 @@
 package e2e
 
 import (
+	"context"
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/millrace/millrace/bench"
 	"github.com/millrace/millrace/internal/testing/effort"
+	"github.com/millrace/millrace/internal/testing/wait"
 )
 
 // Mode kgo fulfils the same requirements as mode raw: every record is acknowledged, read back and
@@ -63,6 +70,51 @@ func TestBenchRunOfARealClient(t *testing.T) {
 				if d := r.Latency[name]; (d == nil && want > 0) || (d != nil && d.Count != want) {
 					t.Errorf("%s: %+v, want %d records", name, d, want)
 				}
+			}
+		})
+	}
+}
+
+// The clients would repeat their requests to leave the group for an hour.
+func TestInterruptedBenchDoesNotWaitForAStoppedCluster(t *testing.T) {
+	t.Parallel()
+	for _, groupType := range []string{"classic", "consumer", "share"} {
+		t.Run(groupType, func(t *testing.T) {
+			t.Parallel()
+			node := start(t, t.TempDir(), 0, "group.initial.rebalance.delay.ms=0")
+			if _, err := kadm.NewClient(node.Client()).CreateTopic(bounded(t), 1, 1, nil, "t"); err != nil {
+				t.Fatal(err)
+			}
+			ctx, interrupt := context.WithCancel(t.Context())
+			defer interrupt()
+			running, ended := make(chan struct{}), make(chan error, 1)
+			begin := sync.OnceFunc(func() { close(running) })
+			onLive := func(live bench.Live) {
+				if live.Verified > 0 {
+					begin()
+				}
+			}
+			setup := bench.Setup{Target: bench.Target{Brokers: []string{node.Kafka}}, Live: onLive,
+				Client: []kgo.Opt{kgo.RequestRetries(1 << 30), kgo.RetryTimeout(time.Hour)}}
+			spec := bench.Spec{Mode: "kgo", GroupProtocol: true, GroupType: groupType, Topic: "t", Rate: 20, Duration: time.Minute}
+			go func() {
+				_, err := bench.Run(ctx, setup, spec)
+				ended <- err
+			}()
+			select {
+			case <-running:
+			case err := <-ended:
+				t.Fatal(err)
+			}
+			node.Stop()
+			interrupt()
+			select {
+			case err := <-ended:
+				if !errors.Is(err, context.Canceled) {
+					t.Error(err)
+				}
+			case <-time.After(wait.Limit):
+				t.Error("the run has not ended")
 			}
 		})
 	}

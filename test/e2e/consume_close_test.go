@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/internal/client/membership"
+	"github.com/millrace/millrace/internal/client/leave"
 	"github.com/millrace/millrace/internal/testing/brokertest"
 	"github.com/millrace/millrace/internal/testing/wait"
 )
@@ -32,7 +32,7 @@ func TestCloseDoesNotWaitForAStoppedCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	node.Stop()
-	membership.Close(kc, time.Hour, abort)
+	leave.Close(kc, time.Hour, abort)
 	if lifetime.Err() != context.Canceled {
 		t.Errorf("Close has waited for the end of the client's context: %v", lifetime.Err())
 	}
@@ -63,7 +63,7 @@ func TestCloseLeavesTheGroupAfterConnectionsWereReset(t *testing.T) {
 		t.Fatal(err)
 	}
 	resetUntil.Store(time.Now().Add(1200 * time.Millisecond).UnixNano()) // longer than two pings
-	membership.Close(kc, time.Hour, abort)
+	leave.Close(kc, time.Hour, abort)
 	groups, err := kadm.NewClient(node.Client()).DescribeGroups(bounded(t), "g")
 	if err != nil || groups["g"].State != "Empty" {
 		t.Errorf("the group is %s: %v", groups["g"].State, err)

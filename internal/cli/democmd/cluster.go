@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -126,9 +127,13 @@ func (m *clusterDemo) run(ctx context.Context) error {
 
 // close ends the clients.
 func (m *clusterDemo) close() {
+	var closing sync.WaitGroup
 	for _, g := range m.groups {
-		g.close()
+		for _, member := range g.members {
+			closing.Go(member.close)
+		}
 	}
+	closing.Wait()
 	m.stream.client.Close()
 	m.admin.Close()
 }

@@ -170,13 +170,7 @@ func (m *orderMember) die() {
 	<-m.ended
 }
 
-// close stops all members. Living members leave the group.
-func (g *orderGroup) close() {
-	for _, m := range g.members {
-		m.close()
-	}
-}
-
+// close stops the member. It leaves its group unless it was killed.
 func (m *orderMember) close() {
 	m.cancel()
 	<-m.ended

@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
 	"github.com/millrace/millrace/internal/client/groupinfo"
+	"github.com/millrace/millrace/internal/client/leave"
 	"github.com/millrace/millrace/internal/client/membership"
 	"github.com/millrace/millrace/internal/client/readrange"
 	"github.com/millrace/millrace/internal/client/stall"
@@ -316,7 +317,7 @@ func (r *reading) connect(ctx context.Context, flags *connect.Flags, options []k
 	if r.flags.group != "" {
 		limit = min(r.timeout, longestGroupWait)
 	}
-	return func() { membership.Close(kc, limit, abort) }, nil
+	return func() { leave.Close(kc, limit, abort) }, nil
 }
 
 // counted reports whether --count was reached.

@@ -75,6 +75,7 @@ var packages = []rule{
 	{7, "internal/client/membership", "internal/client internal/client/stall"},
 	{7, "internal/client/delivery", "internal/client/stall"},
 	{7, "internal/client/stall", ""},
+	{0, "internal/client/leave", ""}, // also for bench
 	{7, "internal/client/schemafile", "internal/client/schemareg internal/schemas/jsontree"},
 	{7, "internal/client/schemareg", "internal/client internal/schemas/format internal/schemas/types"},
 	{7, "internal/client/kafkatools", "internal/client"},

@@ -1,4 +1,5 @@
-package membership
+// Package leave closes the clients of group members without a long wait for a stopped cluster.
+package leave
 
 import (
 	"context"
@@ -12,25 +13,31 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 )
 
-// pingInterval is the time between two checks of the cluster while Close waits.
+// pingInterval is the time between two checks of the cluster.
 const pingInterval = 500 * time.Millisecond
 
 // Close leaves the group and closes the client. abort must cancel the context of the client. Close
-// gives up after the limit, or as soon as a ping finds that the cluster has stopped, because the client
-// would keep dialling it.
+// gives up after the limit, or as soon as the cluster has stopped.
 func Close(kc *kgo.Client, limit time.Duration, abort func()) {
 	defer abort()
-	defer time.AfterFunc(limit, abort).Stop()
-	closing, closed := context.WithCancel(context.Background())
+	ctx, cancel := WhileClusterRuns(kc, limit)
+	defer cancel()
+	context.AfterFunc(ctx, abort)
+	kc.CloseAllowingRebalance()
+}
+
+// WhileClusterRuns returns a context for the last requests to a coordinator. It ends after the limit,
+// or when a ping finds that the cluster has stopped, because the client would keep dialling it.
+func WhileClusterRuns(kc *kgo.Client, limit time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	go func() {
-		defer closed()
-		kc.CloseAllowingRebalance()
-	}()
-	for clock.Sleep(closing, pingInterval) == nil {
-		if haveStopped(closing, kc) {
-			abort()
+		for clock.Sleep(ctx, pingInterval) == nil {
+			if haveStopped(ctx, kc) {
+				cancel()
+			}
 		}
-	}
+	}()
+	return ctx, cancel
 }
 
 // haveStopped reports whether all brokers that the cluster has listed are stopped. The coordinator is one of
