@@ -33,12 +33,12 @@ type Cluster struct {
 }
 
 // RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. It also repeats it if a seed may be down, but not twice in a row. The client library
-// sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
+// of a broker. A failure that may be due to a dead seed is retried too, but not twice in a row. The client
+// library sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
 //
 // An attempt has no deadline, because a transfer on a slow link may outlast the timeout. But the library
 // may itself repeat a request for almost that long. So if an attempt has taken more time than is left, the
-// next one ends with the timeout.
+// next one is cancelled when the timeout expires.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func(context.Context) (T, error)) (T, error) {
 	deadline := time.Now().Add(cl.Timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)

@@ -15,7 +15,7 @@ import (
 // IsRetried reports whether an error of a poll is temporary, and the client keeps trying after it. A replica
 // may repair a damaged batch, and a login that fails during the rotation of a secret may work again. The
 // error of such a login comes from the client's metadata loop, so it concerns neither a topic nor the group.
-// The error of a fetch above the client's limit looks the same, but is final, and the monitor tells them apart.
+// A fetch above the client's limit also fails without a topic, but is final. The monitor tells the two apart.
 func IsRetried(monitor *stall.Monitor, e kgo.FetchError) bool {
 	if e.Topic != "" {
 		return errors.Is(e.Err, kerr.CorruptMessage)

@@ -252,7 +252,7 @@ func (r *reading) keepWaiting(err error, began time.Time) error {
 // interrupted the command.
 func (r *reading) commit(offsets client.Partitions[kgo.EpochOffset]) error {
 	for began := time.Now(); len(offsets) > 0; {
-		// The attempts share a timeout. A command that keeps waiting then begins the next one.
+		// The attempts share a timeout. If the command keeps waiting after it, a new timeout begins.
 		ctx, cancel := context.WithTimeout(r.flushing, r.timeout-time.Since(began)%r.timeout)
 		err := membership.Commit(ctx, r.client, offsets)
 		if membership.CoordinatorLost(err) {

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/internal/base/clock"
 )
 
-// pingInterval is the time between two checks of the cluster.
-const pingInterval = 500 * time.Millisecond
+// checkInterval is the time between two checks of the cluster.
+const checkInterval = 500 * time.Millisecond
 
 // Close leaves the group and closes the client. abort must cancel the context of the client. Close
 // gives up after the limit, or as soon as the cluster has stopped.
@@ -27,11 +27,11 @@ func Close(kc *kgo.Client, limit time.Duration, abort func()) {
 }
 
 // WhileClusterRuns returns a context for the last requests to a coordinator. It ends after the limit,
-// or when a ping finds that the cluster has stopped, because the client would keep dialling it.
+// or as soon as the cluster has stopped, because the client would keep dialling it.
 func WhileClusterRuns(kc *kgo.Client, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	go func() {
-		for clock.Sleep(ctx, pingInterval) == nil {
+		for clock.Sleep(ctx, checkInterval) == nil {
 			if haveStopped(ctx, kc) {
 				cancel()
 			}
