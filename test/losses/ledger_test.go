@@ -146,6 +146,10 @@ func (p *topic) compareReplicas(ctx context.Context) error {
 		return nil
 	}
 	var damage error
+	// The leader comes first, because its end decides which offsets are reused.
+	if i := slices.Index(at.ISR, at.Leader); i > 0 {
+		at.ISR[0], at.ISR[i] = at.ISR[i], at.ISR[0]
+	}
 	for _, node := range at.ISR {
 		v, err := read(ctx, c.tool.Raw, at, node)
 		if err != nil {
