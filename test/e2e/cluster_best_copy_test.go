@@ -244,7 +244,11 @@ func TestALateWitnessKeepsWhatItTruncates(t *testing.T) {
 				return client.ProduceSync(bounded(t), &kgo.Record{Topic: "t", Value: []byte("new")}).FirstErr()
 			}
 			wait.For(t, "a refusal of acks=1", func() bool { return errors.Is(produce(), kerr.NotEnoughReplicas) })
-			c.tool.Until(3, "cluster health", "start broker 2", "min.insync.replicas=1")
+			remedy := "min.insync.replicas=1"
+			if len(replicas) == 3 { // the third replica restores the minimum after the wait
+				remedy = "the running replicas go on by themselves"
+			}
+			c.tool.Until(3, "cluster health", "start broker 2", remedy)
 			wait.ForNoError(t, "the end of the wait", produce)
 			c.Start(1)
 			c.expectKept(1, "the last record")
