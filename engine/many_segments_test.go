@@ -119,6 +119,21 @@ func TestRollsBetweenTwoTicksKeepFewSegmentsOpen(t *testing.T) {
 	w.close()
 }
 
+func TestNoSpareIsPreparedWhileDescriptorsAreScarce(t *testing.T) {
+	for scarce, want := range map[bool]int{false: 2, true: 1} {
+		files := &descriptorCounter{FS: vfs.NewMem()}
+		w := newWorld(t, files, "/data").open()
+		l := w.d.Log("t", testID, 0, Config{})
+		w.mustAppend(l, batch(1, 10, 1000), 1)
+		w.d.o.MayOpenLog = func() bool { return !scarce }
+		l.spareJob()
+		if files.open != want {
+			t.Errorf("scarce %t: %d log files are open, want %d", scarce, files.open, want)
+		}
+		w.close()
+	}
+}
+
 func TestAnOldSegmentStaysOpenWhileASliceHoldsIt(t *testing.T) {
 	w := memWorld(t).open()
 	l := nineCommitted(w)

@@ -11,11 +11,12 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// spareJob prepares the files of the next segment.
+// spareJob prepares the files of the next segment. While descriptors are scarce it leaves that to the
+// roll, because spares would hold the descriptors that the rolls of other logs need.
 func (l *Log) spareJob() {
 	l.work.Lock()
 	var err error
-	if o := l.mu.current(); o != nil {
+	if o := l.mu.current(); o != nil && !l.files.dir.lacksDescriptors() {
 		err = o.roller.prepareSpare(o.list.expectedSize())
 	}
 	l.work.Unlock()
