@@ -145,18 +145,19 @@ func (p *controllerProxy) deliver(t *testing.T, frame []byte) {
 type proxied struct {
 	*fleet
 	*controllerProxy
-	roles string // roles of node 1
+	roles  string   // roles of node 1
+	shared []string // settings of all nodes
 }
 
-func newProxied(t *testing.T, roles string) *proxied {
+func newProxied(t *testing.T, roles string, shared ...string) *proxied {
 	f := newFleet(t, 4)
-	c := &proxied{f, newControllerProxy(t, f.controllerAt(1)), roles}
+	c := &proxied{f, newControllerProxy(t, f.controllerAt(1)), roles, shared}
 	c.startController()
 	return c
 }
 
 func (c *proxied) settings(more ...string) []string {
-	return slices.Concat([]string{"controller.quorum.bootstrap.servers=" + c.address, withTokens, "allow.everyone.if.no.acl.found=true"}, withAuthorizer, more)
+	return slices.Concat([]string{"controller.quorum.bootstrap.servers=" + c.address, withTokens, "allow.everyone.if.no.acl.found=true"}, withAuthorizer, c.shared, more)
 }
 
 func (c *proxied) startController() {
@@ -214,7 +215,8 @@ func remembersRequests(im *meta.Image) bool { return strings.Contains(im.String(
 // must get exactly the lost response, and the second change must stay.
 func TestForwardedRequestsTakeEffectOnce(t *testing.T) {
 	t.Parallel()
-	c := newProxied(t, "controller")
+	// After a pause of the machine the second voter could win an election, and requests would bypass the proxy.
+	c := newProxied(t, "controller", "controller.quorum.fetch.timeout.ms=60000")
 	two, three := c.startBrokers()
 	first, second := dialAs(t, two, "alice"), dialAs(t, three, "alice")
 	tested := map[int16]bool{wire.KeyDescribeQuorum: true} // It changes nothing.
