@@ -60,8 +60,8 @@ func (s *fetch) repeatPart(part *fetchPart) fetchStage {
 }
 
 // waitsForEachLog reports whether the pass pauses at a part whose files are closed. Usually a fetch
-// opens the files of all parts in parallel, and then begins a new pass. That may never end while
-// opening one old segment evicts another.
+// opens the files of all parts in parallel, and then begins a new pass. But while opening one old
+// segment evicts another, no pass might find all of them open.
 func (s *fetch) waitsForEachLog() bool {
 	return s.n.openLogs.Evictions() != s.evictionsBefore && !s.c.conn.Closed()
 }

@@ -22,9 +22,9 @@ import (
 // then syncs the volumes of the log directory and of the links in it. SyncTail searches the logs
 // that a crash has left open, and the other logs are not searched.
 
-// A search may wait mostDiskWaits times if it reads from a local disk. Otherwise its waits are for a
-// file server, or the runtime has parked its thread, which is frequent on a busy machine. Both
-// limits grow by one for every filesPerWait files.
+// A search may wait mostDiskWaits times if it reads from a local disk. Otherwise mostWaits applies,
+// because its waits are for a file server, or the runtime has parked its thread, which is frequent
+// on a busy machine. Both limits grow by one for every filesPerWait files.
 const (
 	mostDiskWaits = 64
 	mostWaits     = 400

@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/internal/client"
 )
 
-// offsetsPerResponse is the size at which DescribeWithPartitions aims. It keeps the memory small, and
-// lets a response pass a slow link within the timeout.
+// offsetsPerResponse is the number of offsets that DescribeWithPartitions tries to get in one response.
+// It keeps the memory small, and lets a response pass a slow link within the timeout.
 const offsetsPerResponse = 20_000
 
 // DescribeWithPartitions is DescribeListed with the partitions in which each group has a position, by

@@ -14,7 +14,7 @@ import (
 type progress struct {
 	isStuck bool // the last judged run has moved no offset, although records wait
 	// offsets is 1 plus the sum of the committed offsets after the last judged run, or at the first
-	// sample. It is 0 until the first sample.
+	// sample. The added 1 reserves 0 for the time before the first sample.
 	offsets int64
 	ended   *run // the run that the next sample judges, or nil
 }

@@ -20,7 +20,8 @@ const (
 	slower            = 2          // the longest commit of a span varies by less than this ratio
 	fewLogs, mostLogs = 128, 4096  // in a round; at a request each, 128 take 40 ms with 3,000 IOPS
 
-	// Trying the journal again costs a queue, so it soon becomes rare. So do failed attempts of the mode.
+	// Trying the journal again costs a queue, so it soon becomes rare. Attempts of the mode also become
+	// rarer after each failure.
 	firstTrust, leastTrust  = 2 * span, 2 * time.Minute
 	longest                 = 32 * time.Minute
 	doubt                   = 40 // trust expires so many times faster if the journal may carry the load
