@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -74,8 +75,8 @@ func CoordinatorLost(err error) bool {
 }
 
 // CoordinatorDown reports whether a group has no coordinator, or a dial to it was refused. Unlike
-// CoordinatorLost it leaves out timeouts and closed connections, which a slow link causes, too.
+// CoordinatorLost it leaves out timeouts, closed connections and failed DNS lookups, because the open
+// connection of a member may work in spite of them.
 func CoordinatorDown(err error) bool {
-	failed, fromNetwork := errors.AsType[*net.OpError](err)
-	return (fromNetwork && failed.Op == "dial" && !failed.Timeout()) || client.Is(err, client.NoCoordinator)
+	return errors.Is(err, syscall.ECONNREFUSED) || client.Is(err, client.NoCoordinator)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-func TestASlowLinkDoesNotMeanThatTheCoordinatorIsDown(t *testing.T) {
+func TestASlowLinkOrAFailedLookupDoesNotMeanThatTheCoordinatorIsDown(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -18,9 +18,11 @@ func TestASlowLinkDoesNotMeanThatTheCoordinatorIsDown(t *testing.T) {
 	listener.Close()
 	_, refused := net.Dial("tcp", listener.Addr().String())
 	_, timedOut := net.DialTimeout("tcp", listener.Addr().String(), time.Nanosecond)
+	unresolved := &net.OpError{Op: "dial", Err: &net.DNSError{Err: "server misbehaving"}}
 	for err, want := range map[error]bool{
 		refused:                      true,
 		kerr.CoordinatorNotAvailable: true,
+		unresolved:                   false,
 		timedOut:                     false,
 		context.DeadlineExceeded:     false,
 		io.EOF:                       false,
