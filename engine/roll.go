@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/wire/record"
 )
 
-// spareJob prepares the files of the next segment. While descriptors are scarce it leaves that to the
-// roll, because spares would hold the descriptors that the rolls of other logs need.
+// spareJob prepares the files of the next segment. While descriptors are scarce, the roll creates
+// them instead, because spares would hold the descriptors that the rolls of other logs need.
 func (l *Log) spareJob() {
 	l.work.Lock()
 	var err error

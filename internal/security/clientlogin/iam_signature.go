@@ -22,8 +22,8 @@ import (
 // userAgent appears in CloudTrail, and IAM policies can test it.
 const userAgent = "millrace"
 
-// regionOf returns the region of a broker by the rule of franz-go's mechanism: the label before
-// Amazon's domain, or else the region of the environment.
+// regionOf returns the region of a broker: the label before Amazon's domain, or else the
+// region of the environment.
 func regionOf(host string) (string, error) {
 	for _, domain := range []string{".amazonaws.com", ".amazonaws.com.cn", ".c2s.ic.gov", ".sc2s.sgov.gov"} {
 		if rest, ok := strings.CutSuffix(host, domain); ok && strings.Contains(rest, ".") {
