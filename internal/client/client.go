@@ -32,13 +32,13 @@ type Cluster struct {
 	source kmsg.Requestor // the broker for queries of the metadata; nil: any
 }
 
-// RetryUntilReady repeats a request while the error is retriable, as for a moment after the start
-// of a broker. A failure that may be due to a dead seed is retried too, but not twice in a row. The client
-// library sends some lookups of coordinators to a seed, and the next one to a broker that the cluster lists.
+// RetryUntilReady repeats a request while its error is retriable, as it is just after the start of a
+// broker. It also repeats a request once if it may have gone to a dead seed, because franz-go sends
+// the next lookup of a coordinator to a listed broker.
 //
-// An attempt has no deadline, because a transfer on a slow link may outlast the timeout. But the library
-// may itself repeat a request for almost that long. So if an attempt has taken more time than is left, the
-// next one is cancelled when the timeout expires.
+// Attempts normally have no deadline, so that a transfer on a slow link can outlast the timeout. The
+// exception is an attempt that is unlikely to end in time: if the previous one took longer than the
+// time that is left, it is cancelled at the timeout.
 func RetryUntilReady[T any](ctx context.Context, cl *Cluster, ask func(context.Context) (T, error)) (T, error) {
 	deadline := time.Now().Add(cl.Timeout)
 	limited, cancel := context.WithDeadline(ctx, deadline)

@@ -226,11 +226,11 @@ type reading struct {
 	out     *bufio.Writer
 	pulse   stall.Pulse
 	printed int64
-	watched bool       // a user at a terminal reads the output
-	told    string     // the last result of waitsFor that the user has seen
-	checked time.Time  // time of the last checkTopics
-	pinged  time.Time  // the start of the last ping of checkCoordinator
-	ping    chan error // gets the result of that ping; nil if none is expected
+	watched bool                // a user at a terminal reads the output
+	told    string              // the last result of waitsFor that the user has seen
+	checked time.Time           // time of the last checkTopics
+	pinged  time.Time           // the start of the last ping of checkCoordinator
+	ping    chan groupinfo.Ping // gets the result of that ping; nil if none is expected
 
 	running    context.Context           // ends with a signal
 	flushing   context.Context           // ends when the time for output and commits after a signal is over

@@ -200,24 +200,24 @@ func (r *reading) checkCoordinator(ctx context.Context) error {
 		return nil
 	}
 	if r.ping == nil && time.Since(r.pinged) >= r.checkInterval() {
-		result := make(chan error, 1)
+		member, result := r.client, make(chan groupinfo.Ping, 1)
 		r.ping, r.pinged = result, time.Now()
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, r.timeout)
 			defer cancel()
-			result <- groupinfo.PingCoordinator(ctx, r.cluster, r.flags.group)
+			result <- groupinfo.PingCoordinator(ctx, r.cluster, member, r.flags.group)
 		}()
 	}
 	if len(r.ping) == 0 {
 		return nil
 	}
-	err := <-r.ping
+	ping := <-r.ping
 	r.ping = nil
-	if err == nil {
+	if ping.Err == nil {
 		r.joined.Store(true)
 		r.lostAt.Store(nil)
-	} else if membership.CoordinatorDown(err) {
-		return r.keepWaiting(err, time.Now())
+	} else if ping.IsDown {
+		return r.keepWaiting(ping.Err, time.Now())
 	}
 	return nil
 }

@@ -86,14 +86,6 @@ func askCoordinator(ctx context.Context, cl *client.Cluster, group string, reque
 	return response, found.NodeID, err
 }
 
-// PingCoordinator returns nil if a group has a coordinator that responds.
-func PingCoordinator(ctx context.Context, cl *client.Cluster, group string) error {
-	request := kmsg.NewPtrApiVersionsRequest()
-	request.ClientSoftwareName, request.ClientSoftwareVersion = "millrace", "1"
-	_, _, err := askCoordinator(ctx, cl, group, request)
-	return err
-}
-
 // TypeOf returns the type of a group, or "" if the group does not exist or its coordinator does not
 // tell. It needs no other broker than the coordinator.
 func TypeOf(ctx context.Context, cl *client.Cluster, group string) string {

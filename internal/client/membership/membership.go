@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -72,11 +71,4 @@ func CoordinatorLost(err error) bool {
 	_, fromNetwork := errors.AsType[*net.OpError](err)
 	broken := fromNetwork || errors.Is(err, io.EOF) || kgo.IsRetryableBrokerErr(err) || client.Is(err, client.Timeout) || client.Is(err, client.Unreachable)
 	return broken || client.Is(err, client.NoCoordinator) || errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.RequestTimedOut)
-}
-
-// CoordinatorDown reports whether a group has no coordinator, or a dial to it was refused. Unlike
-// CoordinatorLost it leaves out timeouts, closed connections and failed DNS lookups, because the open
-// connection of a member may work in spite of them.
-func CoordinatorDown(err error) bool {
-	return errors.Is(err, syscall.ECONNREFUSED) || client.Is(err, client.NoCoordinator)
 }
