@@ -14,8 +14,8 @@ import (
 // Ping is the result of PingCoordinator.
 type Ping struct {
 	Err error // nil if the coordinator has responded
-	// IsDown means that the group has no coordinator, or that it refuses the member's connection. After
-	// other errors, such as a timeout or a failed DNS lookup, the member's heartbeats may still get through.
+	// IsDown means that the group has no coordinator, or that the coordinator refuses the member. After
+	// other errors, such as a timeout or a failed DNS lookup, heartbeats may still get through.
 	IsDown bool
 }
 
@@ -27,10 +27,10 @@ func PingCoordinator(ctx context.Context, cl *client.Cluster, member *kgo.Client
 	if id < 0 {
 		return Ping{err, client.Is(err, client.NoCoordinator)}
 	}
-	// A firewall or a draining proxy refuses only new connections, so try the one of the heartbeats. It is
-	// the second choice, because a cancelled request would close it.
+	// A firewall or a draining proxy refuses only new connections, so try the one that carries the
+	// heartbeats. Cancelling the request would close it, so only the member's own timeout applies.
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		_, err = member.Broker(int(id)).Request(ctx, request)
+		_, err = member.Broker(int(id)).Request(context.WithoutCancel(ctx), request)
 	}
 	return Ping{err, errors.Is(err, syscall.ECONNREFUSED)}
 }
