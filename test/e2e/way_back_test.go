@@ -175,10 +175,29 @@ func TestThePlanOfADeletionAsksALeaderAboutTheProtection(t *testing.T) {
 	wait.For(t, "the leader to count a request for each plan", func() bool { return described() == before+plans })
 }
 
+func TestThePlanOfADeletionAsksNoOtherBrokerInPlaceOfALeader(t *testing.T) {
+	t.Parallel()
+	lookups := func(flag string) float64 {
+		b := start(t, t.TempDir(), 0, "millrace.admin.listener=127.0.0.1:0")
+		count := func() float64 {
+			return b.Scrape("/metrics")[`kafka_network_requestmetrics_requests_total{request="Metadata"}`]
+		}
+		before := count()
+		for range 4 {
+			commands(t, "-b", b.Kafka).Must(0, "topic delete missing --if-exists "+flag)
+		}
+		return count() - before
+	}
+	// With --yes the protection is not checked. The broker may count the last request only after the scrape.
+	if checked, unchecked := lookups("--dry-run"), lookups("--yes"); unchecked == 0 || checked > unchecked+1 {
+		t.Errorf("the plans sent %v Metadata requests, and the deletions %v", checked, unchecked)
+	}
+}
+
 func TestThePlanOfADeletionCausesNoDenial(t *testing.T) {
 	t.Parallel()
-	b := newBroker(t, "--data-dir", t.TempDir()).Set("millrace.admin.listener=off", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"allow.everyone.if.no.acl.found=true").StartAndAwait()
+	b := start(t, t.TempDir(), 0, "millrace.admin.listener=off", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
 	tool := commands(t, "-b", b.Kafka)
 	tool.Must(0, "topic create orders")
 	tool.Must(0, "topic create open -c "+protection+"=true")

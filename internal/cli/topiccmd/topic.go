@@ -376,7 +376,7 @@ type (
 		Applied bool            `json:"applied"`
 		Topics  []topicDeletion `json:"topics"`
 
-		responsive kmsg.Requestor // a leader that has responded, or else any broker
+		responsive kmsg.Requestor // a leader that has responded, or nil
 	}
 )
 
@@ -384,7 +384,10 @@ func newDelete() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "delete NAME... [--yes]",
 		Short: "Delete topics with all their records",
-		Long:  cli.ConsentHelp,
+		Long: cli.ConsentHelp + `
+
+The cluster refuses to delete a topic with millrace.deletion.protection=true. The plan shows this only if you may read the settings of
+the topic, and if one of the leaders responds.`,
 		Example: `  millrace topic delete orders
   millrace topic delete orders payments --yes`,
 		Args:              cli.Needs("NAME..."),
@@ -415,7 +418,7 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 	if err != nil {
 		return nil, err
 	}
-	plan := &topicDeletions{Schema: "millrace.topic.delete/v1", Topics: []topicDeletion{}, responsive: cl.Raw}
+	plan := &topicDeletions{Schema: "millrace.topic.delete/v1", Topics: []topicDeletion{}}
 	for _, name := range names {
 		d := topicDeletion{Name: name, Found: topics.Has(name), Partitions: len(topics[name].Partitions)}
 		if !d.Found && !lenient {
@@ -439,6 +442,9 @@ func planTopicDeletions(ctx context.Context, cl *client.Cluster, names []string,
 // refuseProtected marks the topics that the controller would refuse, so that the plan does not announce
 // their deletion. If the settings of a topic cannot be read, the controller alone decides.
 func (p *topicDeletions) refuseProtected(ctx context.Context) {
+	if p.responsive == nil { // any other broker may be silent, which would delay the plan by timeouts
+		return
+	}
 	described, _ := client.DescribeSettings(ctx, p.responsive, p.readableSettings(ctx), meta.DeletionProtectionSetting)
 	protected := map[string]bool{}
 	for _, r := range described {
