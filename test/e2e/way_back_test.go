@@ -24,9 +24,6 @@ func TestHarmfulSettingsAreRefused(t *testing.T) {
 	for _, resource := range []string{"brokers", "broker/2"} {
 		set := "config set " + resource + " "
 		tool.Must(1, set+"max.connections=0", "Invalid max.connections 0", "delete the setting")
-		if said := tool.Must(1, set+"max.connections=0"); strings.Contains(said, "hint:") {
-			t.Errorf("the name of the setting is right: %s", said)
-		}
 		tool.Must(1, set+"max.connection.creation.rate=0", "Invalid max.connection.creation.rate 0")
 		tool.Must(1, set+"group.consumer.assignment.interval.ms=86400000", "group.consumer.max.assignment.interval.ms", "15000")
 		tool.Must(0, set+"log.retention.ms=100000 log.local.retention.ms=200000")

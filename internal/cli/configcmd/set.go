@@ -231,6 +231,16 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	if len(response.Resources) != 1 {
 		return done, fmt.Errorf("%s: the response of the broker does not contain it", r)
 	}
+	if err := kerr.ErrorForCode(response.Resources[0].ErrorCode); err != nil {
+		f := cli.Explain(cl.ResourceError(ctx, r, err, response.Resources[0].ErrorMessage))
+		for _, a := range changes {
+			var unknown *cli.Failure
+			if _, err := findSetting(r, before, a.name); errors.As(err, &unknown) && f.Hint == "" {
+				f.Hint = unknown.Hint
+			}
+		}
+		return done, f
+	}
 	known := before
 	if r.Name == "" { // brokers return the value for all brokers only for the resource that has it
 		if ids, _ := cl.BrokerIDs(ctx); len(ids) > 0 {
@@ -241,16 +251,6 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	}
 	// A broker also lists the unknown settings that it has stored, as sensitive and without a type.
 	known = slices.DeleteFunc(slices.Clone(known), func(s client.Setting) bool { return s.Sensitive && s.Type == "unknown" })
-	if err := kerr.ErrorForCode(response.Resources[0].ErrorCode); err != nil {
-		f := cli.Explain(cl.ResourceError(ctx, r, err, response.Resources[0].ErrorMessage))
-		for _, a := range changes {
-			var unknown *cli.Failure
-			if _, err := findSetting(r, known, a.name); errors.As(err, &unknown) && f.Hint == "" {
-				f.Hint = unknown.Hint
-			}
-		}
-		return done, f
-	}
 	after := before
 	if !dryRun {
 		after = takeEffect(ctx, cl, broker, r, before, changes)
