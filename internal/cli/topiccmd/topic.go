@@ -445,38 +445,16 @@ func (p *topicDeletions) refuseProtected(ctx context.Context) {
 	if p.responsive == nil { // any other broker may be silent, which would delay the plan by timeouts
 		return
 	}
-	described, _ := client.DescribeSettings(ctx, p.responsive, p.readableSettings(ctx), meta.DeletionProtectionSetting)
-	protected := map[string]bool{}
-	for _, r := range described {
-		protected[r.ResourceName] = slices.ContainsFunc(r.Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
-			return c.Name == meta.DeletionProtectionSetting && client.OrEmpty(c.Value) == "true"
-		})
+	var names []string
+	for _, t := range p.Topics {
+		names = append(names, t.Name)
 	}
+	protected := client.ProtectedTopics(ctx, p.responsive, names)
 	for i, t := range p.Topics {
 		if protected[t.Name] {
 			p.Topics[i].Error = client.KafkaError(kerr.PolicyViolation, meta.DeletionProtected(t.Name))
 		}
 	}
-}
-
-// readableSettings returns the topics whose settings the user may read. The broker would log a denial
-// for the others.
-func (p *topicDeletions) readableSettings(ctx context.Context) (readable []client.Resource) {
-	request := kmsg.NewPtrMetadataRequest()
-	request.IncludeTopicAuthorizedOperations = true
-	for _, t := range p.Topics {
-		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &t.Name})
-	}
-	response, err := request.RequestWith(ctx, p.responsive)
-	if err != nil {
-		return nil
-	}
-	for _, t := range response.Topics {
-		if t.ErrorCode == 0 && t.AuthorizedOperations&(1<<meta.OpDescribeConfigs) != 0 {
-			readable = append(readable, client.TopicResource(client.OrEmpty(t.Topic)))
-		}
-	}
-	return readable
 }
 
 // carryOut prints the plan, asks for confirmation and deletes the topics.
