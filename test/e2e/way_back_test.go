@@ -24,6 +24,9 @@ func TestHarmfulSettingsAreRefused(t *testing.T) {
 	for _, resource := range []string{"brokers", "broker/2"} {
 		set := "config set " + resource + " "
 		tool.Must(1, set+"max.connections=0", "Invalid max.connections 0", "delete the setting")
+		if said := tool.Must(1, set+"max.connections=0"); strings.Contains(said, "hint:") {
+			t.Errorf("the name of the setting is right: %s", said)
+		}
 		tool.Must(1, set+"max.connection.creation.rate=0", "Invalid max.connection.creation.rate 0")
 		tool.Must(1, set+"group.consumer.assignment.interval.ms=86400000", "group.consumer.max.assignment.interval.ms", "15000")
 		tool.Must(0, set+"log.retention.ms=100000 log.local.retention.ms=200000")
@@ -120,6 +123,20 @@ func TestRescueLetsTheAdministratorIn(t *testing.T) {
 			tool.Until(0, "config set broker/1 log.cleaner.backoff.ms=1000") // beside the stored interval of a day
 			tool.Until(0, "consume orders -o start -e", "kept")
 		})
+	}
+}
+
+// A further request could go to a silent broker, and delay the refusal by several timeouts.
+func TestARefusedSettingIsReportedWithoutFurtherRequests(t *testing.T) {
+	t.Parallel()
+	b := start(t, t.TempDir(), 0, "millrace.admin.listener=127.0.0.1:0")
+	const changes = 4
+	for range changes {
+		commands(t, "-b", b.Kafka).Must(1, "config set brokers log.retention.ms=x", "log.retention.ms")
+	}
+	// Each command reads the settings once, before its change.
+	if n := b.Scrape("/metrics")[`millrace_requests_total{api="DescribeConfigs",error="NONE"}`]; n == 0 || n > changes {
+		t.Errorf("%d changes sent %v DescribeConfigs requests", changes, n)
 	}
 }
 

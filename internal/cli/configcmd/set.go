@@ -234,6 +234,10 @@ func alter(ctx context.Context, cl *client.Cluster, r client.Resource, changes [
 	if err := kerr.ErrorForCode(response.Resources[0].ErrorCode); err != nil {
 		f := cli.Explain(cl.ResourceError(ctx, r, err, response.Resources[0].ErrorMessage))
 		for _, a := range changes {
+			// The resource of all brokers lists only the settings that are set.
+			if r.Name == "" && slices.ContainsFunc(config.Broker, func(s config.Setting) bool { return s.Name == a.name }) {
+				continue
+			}
 			var unknown *cli.Failure
 			if _, err := findSetting(r, before, a.name); errors.As(err, &unknown) && f.Hint == "" {
 				f.Hint = unknown.Hint
