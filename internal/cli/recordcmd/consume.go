@@ -236,6 +236,7 @@ type reading struct {
 	flushing   context.Context           // ends when the time for output and commits after a signal is over
 	joined     atomic.Bool               // the coordinator of the group has responded, so its address is right
 	lostAt     atomic.Pointer[time.Time] // time since which the coordinator is lost, or nil
+	joins      membership.Joins
 	leaders    readrange.Leaders
 	wake       atomic.Pointer[context.CancelFunc] // ends the current poll
 	leaderless map[readrange.Partition]time.Time  // time since which each of these partitions has had no leader

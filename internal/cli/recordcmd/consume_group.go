@@ -85,6 +85,7 @@ func (r *reading) memberOptions() []kgo.Opt {
 	return append(protocol,
 		kgo.ConsumerGroup(r.flags.group),
 		kgo.DisableAutoCommit(),
+		kgo.WithHooks(&r.joins),
 		kgo.BlockRebalanceOnPoll(),             // prevents a rebalance between printing and committing
 		kgo.MetadataMaxAge(topicCheckInterval), // the leader of a classic group assigns new partitions
 		kgo.OnPartitionsAssigned(func(_ context.Context, kc *kgo.Client, added map[string][]int32) {
@@ -196,6 +197,9 @@ func (r *reading) handleGroupError(err error) error {
 // that only for the classic protocol. With the others it retries its heartbeats without an error.
 // The ping runs in the background, so that it can have the whole timeout without delaying records.
 func (r *reading) checkCoordinator(ctx context.Context) error {
+	if failing := r.joins.FailingFor(); failing >= r.timeout {
+		return r.keepWaiting(errors.New("each attempt to join has failed"), time.Now().Add(-failing))
+	}
 	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic {
 		return nil
 	}
