@@ -193,8 +193,8 @@ func (r *reading) handleGroupError(err error) error {
 	return r.awaitCoordinator(err, time.Now())
 }
 
-// checkCoordinator lets an idle member notice that its coordinator is unreachable. franz-go reports
-// that only for the classic protocol. With the others it retries its heartbeats without an error.
+// checkCoordinator lets an idle member notice the failures that franz-go retries without an error:
+// refused joins with the classic protocol, and an unreachable coordinator with the other protocols.
 // The ping runs in the background, so that it can have the whole timeout without delaying records.
 func (r *reading) checkCoordinator(ctx context.Context) error {
 	if failing := r.joins.FailingFor(); failing >= r.timeout {

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Joins is a hook that detects the failing joins of a classic member. A coordinator that cannot write
-// refuses a join and forgets the member. franz-go then starts again with a new timeout, so it never
-// reports an error.
+// Joins is a hook that detects the failing joins of a classic member. A coordinator that cannot
+// write refuses a join and forgets the member. franz-go then starts again with a new timeout, so it
+// may never report an error.
 type Joins struct {
 	mu      sync.Mutex
 	ended   time.Time // the end of the last JoinGroup, or zero if a SyncGroup has followed it
