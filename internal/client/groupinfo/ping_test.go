@@ -53,3 +53,12 @@ func TestACoordinatorIsDownOnlyIfItRefusesTheMember(t *testing.T) {
 		}
 	}
 }
+
+func TestAMissingCoordinatorIsDown(t *testing.T) {
+	cluster := kafkatest.Start(t)
+	cluster.Fail(kafkatest.FindCoordinator, "COORDINATOR_NOT_AVAILABLE")
+	cl := connect(t, cluster.Addrs(), kgo.RequestRetries(0))
+	if ping := groupinfo.PingCoordinator(t.Context(), cl, cl.Raw, "g"); !ping.IsDown {
+		t.Errorf("got %+v", ping)
+	}
+}
