@@ -169,7 +169,7 @@ are not UTF-8.
 		}
 		defer d.summarize()
 		r := &reading{flags: &f, topics: topics, from: from, timeout: flags.Timeout, decoder: d, out: out, running: c.Context(), flushing: flushing,
-			ids: map[string][16]byte{}, leaderless: map[readrange.Partition]time.Time{}}
+			ids: map[string][16]byte{}, leaderless: map[readrange.Partition]time.Time{}, joins: membership.Joins{Timeout: flags.Timeout}}
 		return r.consume(c.Context(), flags)
 	}
 	return c

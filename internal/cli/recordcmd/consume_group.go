@@ -197,8 +197,8 @@ func (r *reading) handleGroupError(err error) error {
 // refused joins with the classic protocol, and an unreachable coordinator with the other protocols.
 // The ping runs in the background, so that it can have the whole timeout without delaying records.
 func (r *reading) checkCoordinator(ctx context.Context) error {
-	if failing := r.joins.FailingFor(); failing >= r.timeout {
-		return r.keepWaiting(errors.New("each attempt to join has failed"), time.Now().Add(-failing))
+	if r.joins.KeepFailing() {
+		return r.keepWaiting(errors.New("each attempt to join has failed"), time.Now().Add(-r.timeout))
 	}
 	if r.flags.group == "" || r.flags.protocol == groupinfo.Classic {
 		return nil

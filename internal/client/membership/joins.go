@@ -11,10 +11,15 @@ import (
 // Joins is a hook that detects the failing joins of a classic member. A coordinator that cannot
 // write refuses a join and forgets the member. franz-go then starts again with a new timeout, so it
 // may never report an error.
+//
+// A hook cannot see error codes, so Joins looks for a series of quick JoinGroup responses without a
+// SyncGroup. A healthy coordinator holds a join during a rebalance, and a stopped one causes a long
+// pause. Both end the series.
 type Joins struct {
-	mu      sync.Mutex
-	ended   time.Time // the end of the last JoinGroup, or zero if a SyncGroup has followed it
-	failing time.Duration
+	Timeout time.Duration
+
+	mu          sync.Mutex
+	first, last time.Time // the responses of the current series
 }
 
 var _ kgo.HookBrokerE2E = (*Joins)(nil)
@@ -25,23 +30,23 @@ func (j *Joins) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) 
 }
 
 func (j *Joins) note(key kmsg.Key, ended time.Time, took time.Duration) {
+	if key != kmsg.JoinGroup && key != kmsg.SyncGroup {
+		return
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	switch key {
-	case kmsg.SyncGroup:
-		j.ended, j.failing = time.Time{}, 0
-	case kmsg.JoinGroup:
-		if !j.ended.IsZero() {
-			j.failing += ended.Sub(j.ended) - took
-		}
-		j.ended = ended
+	if key == kmsg.SyncGroup || took > j.Timeout/10 || ended.Sub(j.last) > j.longestPause() {
+		j.first = ended
 	}
+	j.last = ended
 }
 
-// FailingFor returns the total time between the joins since the last successful one. The joins
-// themselves do not count, because a healthy coordinator holds them during a rebalance.
-func (j *Joins) FailingFor() time.Duration {
+func (j *Joins) longestPause() time.Duration { return j.Timeout / 2 }
+
+// KeepFailing reports whether the joins have failed for the whole timeout. It allows for one more
+// pause, because the coordinator may have recovered during the last one.
+func (j *Joins) KeepFailing() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.failing
+	return j.last.Sub(j.first) >= j.Timeout+j.longestPause()
 }
