@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -368,7 +369,11 @@ func crashAtEveryOperation(t *testing.T, v variant) {
 	}
 	every := v.stride(29, 2, 2)
 	var states, onlyInJournal atomic.Int64
-	forCrashSeeds(t, v.quickSeeds(), func(seed uint64) error {
+	seeds := sized(1, v.quickSeeds(), 4)
+	if v.direct { // odd seeds simulate a network volume, on which a history may have no direct write
+		seeds = max(seeds, 2)
+	}
+	forSeeds(t, cmp.Or(*crashSeeds, seeds), func(seed uint64) error {
 		for op := 0; ; op += every {
 			c := crashOnce(t, seed, op, v)
 			if c.onlyInJournal {
@@ -391,7 +396,7 @@ func crashAtEveryOperation(t *testing.T, v variant) {
 	if v.direct && directRuns.Load() == 0 {
 		t.Error("no run has written directly")
 	}
-	// Most flushes of an overloaded disk bypass the journal. The single history of the short level may
+	// Most flushes of an overloaded disk bypass the journal. The histories of the short level may
 	// lack the case with another seed.
 	expected := v.direct && v.overload == nil && (!testing.Short() || firstSeed(t, 1) == 0)
 	if expected && onlyInJournal.Load() == 0 {
