@@ -48,5 +48,5 @@ func (j *Joins) longestPause() time.Duration { return j.Timeout / 2 }
 func (j *Joins) KeepFailing() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.last.Sub(j.first) >= j.Timeout+j.longestPause()
+	return j.last.Sub(j.first)-j.longestPause() >= j.Timeout // a sum could overflow
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -37,5 +38,12 @@ func TestOnlyAnUnbrokenSeriesOfQuickJoinsIsAFailure(t *testing.T) {
 		if got := joins.KeepFailing(); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
+	}
+}
+
+// There is no value for an unlimited timeout, so users give a very large one.
+func TestTheLargestTimeoutDoesNotOverflow(t *testing.T) {
+	if joins := (Joins{Timeout: math.MaxInt64}); joins.KeepFailing() {
+		t.Error("the joins fail before the first one")
 	}
 }
