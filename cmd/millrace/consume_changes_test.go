@@ -345,6 +345,32 @@ func TestMaxLagSharesTheRequestsOfGroupsWithTheSameQuietPartition(t *testing.T) 
 	})
 }
 
+func TestMaxLagKeepsPassingAfterTheCommittedRecordsAreDeleted(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	k.CreateTopic("t", 2)
+	appendOffsets(t, k, 1, 0, 20)
+	member := clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.DisableAutoCommit())
+	commands := tool(t, "-b", k.Addr())
+	commands.Until(0, "group describe g", "Stable", " t:0")
+	commit := func(next int64) {
+		t.Helper()
+		if err := member.CommitRecords(t.Context(), &kgo.Record{Topic: "t", Offset: next - 1, LeaderEpoch: -1}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit(0)
+	commands.Must(1, "group lag g --max-lag 5", "no committed offset in t/1") // no record was committed
+	appendOffsets(t, k, 0, 0, 5)
+	commit(5)
+	trim(t, k, 0, 5)
+	commands.Must(0, "group lag g --max-lag 5", "has not judged t:1")
+
+	// A record that is newer than the member should have been committed.
+	k.Produce("t", kafkatest.Record{Partition: 1, Value: "new"})
+	commands.Must(1, "group lag g --max-lag 5", "no committed offset in t/1")
+}
+
 // librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
 func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	t.Parallel()

@@ -25,7 +25,8 @@ import (
 // member has committed a newer record elsewhere, because a member that starts at the end reads only
 // later records. The commit of another member counts only if the partition is also older than the
 // join of its own. That time is unknown with Kafka, and if the events cannot be read. A partition whose
-// timestamps cannot be read is not quiet.
+// timestamps cannot be read is not quiet. If retention has deleted the committed records, the member's own
+// commit is enough, because a healthy member would otherwise fail the check once its topic is empty.
 func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wanted func(PartitionLag) bool) {
 	var affected []*Description
 	var topics kadm.TopicsSet
@@ -71,8 +72,9 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wa
 	})
 	for i, g := range affected {
 		committers := membersWithCommitsBeyond(g, lookups[choices[i].latest].firsts)
+		emptied := membersWithDeletedCommits(g)
 		for p, isOlder := range choices[i].olderThanMember {
-			p.Quiet = committers[p.MemberID] || (isOlder && len(committers) > 0)
+			p.Quiet = committers[p.MemberID] || emptied[p.MemberID] || (isOlder && len(committers) > 0)
 		}
 	}
 }
@@ -165,6 +167,18 @@ func membersWithCommitsBeyond(g *Description, records kadm.ListedOffsets) map[st
 	return members
 }
 
+// membersWithDeletedCommits returns the IDs of the members that have a partition in which all records
+// before the committed offset are deleted. Their timestamps are gone, so the commit may be recent.
+func membersWithDeletedCommits(g *Description) map[string]bool {
+	members := map[string]bool{}
+	for _, p := range g.Partitions {
+		if p.Committed != nil && p.Start != nil && *p.Committed > 0 && *p.Committed <= *p.Start {
+			members[p.MemberID] = true
+		}
+	}
+	return members
+}
+
 // QuietNote returns a line with the quiet partitions of a group, or "".
 func QuietNote(group string, partitions []PartitionLag) string {
 	var set kadm.TopicsSet
@@ -180,6 +194,6 @@ func QuietNote(group string, partitions []PartitionLag) string {
 	if len(topics) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, but the group has committed newer records elsewhere\n",
+	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, but the group has committed records elsewhere that are newer or already deleted\n",
 		strings.Join(topics, " "), group)
 }
