@@ -371,6 +371,25 @@ func TestMaxLagKeepsPassingAfterTheCommittedRecordsAreDeleted(t *testing.T) {
 	commands.Must(1, "group lag g --max-lag 5", "no committed offset in t/1")
 }
 
+// The first member's commit is older than the quiet partition of the second one.
+func TestMaxLagComparesEachMemberWithItsOwnQuietPartition(t *testing.T) {
+	t.Parallel()
+	k := kafkatest.Start(t)
+	commands := tool(t, "-b", k.Addr())
+	for i, name := range []string{"a", "b"} {
+		at := time.Now().Add(time.Duration(i-2) * time.Hour)
+		k.Produce("quiet-"+name, kafkatest.Record{Time: at})
+		k.Produce(name, kafkatest.Record{Time: at.Add(time.Minute)})
+		member := clientOf(t, k, kgo.ConsumerGroup("g"), kgo.ConsumeTopics(name, "quiet-"+name), kgo.DisableAutoCommit())
+		commands.Until(0, "group describe g", "Stable", " quiet-"+name+":0")
+		wait.ForNoError(t, "the commit", func() error {
+			return member.CommitRecords(t.Context(), &kgo.Record{Topic: name, LeaderEpoch: -1})
+		})
+	}
+	k.Restart(1) // the broker forgets when the members have joined
+	commands.Until(0, "group lag g --max-lag 0", "has not judged quiet-a:0 quiet-b:0")
+}
+
 // librdkafka commits only the partitions from which it has read, so a quiet one may get no offset.
 func TestMaxLagPassesOnlyForPartitionsWithoutNewRecords(t *testing.T) {
 	t.Parallel()

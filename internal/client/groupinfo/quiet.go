@@ -24,9 +24,10 @@ import (
 // A partition is quiet if nothing has arrived in it since its member began. The evidence is that the
 // member has committed a newer record elsewhere, because a member that starts at the end reads only
 // later records. The commit of another member counts only if the partition is also older than the
-// join of its own. That time is unknown with Kafka, and if the events cannot be read. A partition whose
-// timestamps cannot be read is not quiet. If retention has deleted the committed records, the member's own
-// commit is enough, because a healthy member would otherwise fail the check once its topic is empty.
+// join of its own. That time is unknown with Kafka, and if the events cannot be read.
+//
+// If there are no timestamps to compare, because the records lack them or were deleted, the member's own
+// commit is enough. But a partition is not quiet if a request for its timestamps fails.
 func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wanted func(PartitionLag) bool) {
 	var affected []*Description
 	var topics kadm.TopicsSet
@@ -48,33 +49,56 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wa
 	}
 	newest, _ := cl.ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
 	joins := joinEvents(ctx, cl, affected)
-	choices := make([]maybeQuiet, len(affected))
-	lookups := map[int64]*lookup{} // groups with the same quiet partitions share a timestamp
+	ofGroups := make([]maybeQuiet, len(affected))
 	for i, g := range affected {
-		q := &choices[i]
-		q.choose(candidates[g], newest, joinTimes(g, joins[events.Shorten(g.Name)]))
+		ofGroups[i] = maybeQuiet{group: g, joined: joinTimes(g, joins[events.Shorten(g.Name)])}
+		ofGroups[i].choose(candidates[g], newest)
+	}
+	// One search for each group usually suffices. Its timestamp may be too late for some members.
+	markByNewerCommits(ctx, cl, ofGroups)
+	var ofMembers []maybeQuiet
+	for _, q := range ofGroups {
+		ofMembers = append(ofMembers, q.restByMember(newest)...)
+	}
+	markByNewerCommits(ctx, cl, ofMembers)
+	markByCommitsWithoutRecords(ctx, cl, ofMembers)
+}
+
+// markByNewerCommits sets Quiet if a record after the latest timestamp was committed.
+func markByNewerCommits(ctx context.Context, cl *client.Cluster, choices []maybeQuiet) {
+	lookups := map[int64]*lookup{} // groups with the same quiet partitions share a timestamp
+	for _, q := range choices {
 		if lookups[q.latest] == nil {
 			lookups[q.latest] = new(lookup)
 		}
-		for _, p := range g.Partitions {
-			if len(q.olderThanMember) > 0 && hasCommittedRecords(p) {
-				lookups[q.latest].topics.Add(p.Topic)
-			}
-		}
+		q.addCommittedTopics(&lookups[q.latest].topics)
 	}
 	const atOnce = 100
 	timestamps := slices.Collect(maps.Keys(lookups))
 	_ = concurrent.Each(len(timestamps), atOnce, func(i int) error {
-		if l := lookups[timestamps[i]]; l.topics != nil { // the client would ask for all topics
-			l.firsts, _ = cl.ListOffsetsAfterMilli(ctx, timestamps[i]+1, l.topics.Topics()...) // a failed partition is missing or has an error
-		}
+		lookups[timestamps[i]].search(ctx, cl, timestamps[i]+1)
 		return nil
 	})
-	for i, g := range affected {
-		committers := membersWithCommitsBeyond(g, lookups[choices[i].latest].firsts)
-		emptied := membersWithDeletedCommits(g)
-		for p, isOlder := range choices[i].olderThanMember {
-			p.Quiet = committers[p.MemberID] || emptied[p.MemberID] || (isOlder && len(committers) > 0)
+	for _, q := range choices {
+		committers := membersWhere(q.group, lookups[q.latest].firsts, isBeforeCommit)
+		for p, isOlder := range q.olderThanMember {
+			p.Quiet = committers[p.MemberID] || (isOlder && len(committers) > 0)
+		}
+	}
+}
+
+// markByCommitsWithoutRecords sets Quiet if the member has a commit before which no record with a
+// timestamp exists, as after retention or compaction.
+func markByCommitsWithoutRecords(ctx context.Context, cl *client.Cluster, choices []maybeQuiet) {
+	var oldest lookup
+	for _, q := range choices {
+		q.addCommittedTopics(&oldest.topics)
+	}
+	oldest.search(ctx, cl, 0)
+	for _, q := range choices {
+		committers := membersWhere(q.group, oldest.firsts, func(first kadm.ListedOffset, committed int64) bool { return !isBeforeCommit(first, committed) })
+		for p := range q.olderThanMember {
+			p.Quiet = p.Quiet || committers[p.MemberID]
 		}
 	}
 }
@@ -85,24 +109,58 @@ type lookup struct {
 	firsts kadm.ListedOffsets
 }
 
+func (l *lookup) search(ctx context.Context, cl *client.Cluster, from int64) {
+	if l.topics != nil { // the client would ask for all topics
+		l.firsts, _ = cl.ListOffsetsAfterMilli(ctx, from, l.topics.Topics()...) // a failed partition is missing or has an error
+	}
+}
+
 // maybeQuiet has the partitions of a group that are quiet if it has committed a record after latest.
 type maybeQuiet struct {
+	group           *Description
+	joined          map[string]joinTime    // by member ID
 	olderThanMember map[*PartitionLag]bool // false if that is unknown
 	latest          int64                  // the newest timestamp in these partitions
 }
 
 // choose leaves out the candidates that are known to have a record from after the join of their member.
-func (q *maybeQuiet) choose(candidates []*PartitionLag, newest kadm.ListedOffsets, joined map[string]joinTime) {
+func (q *maybeQuiet) choose(candidates []*PartitionLag, newest kadm.ListedOffsets) {
 	q.olderThanMember = map[*PartitionLag]bool{}
 	for _, p := range candidates {
 		record, ok := newest.Lookup(p.Topic, p.Partition)
-		if !ok || record.Err != nil || record.Timestamp < 0 {
+		if !ok || record.Err != nil {
 			continue
 		}
-		join := joined[p.MemberID]
-		if isOlder := record.Timestamp < join.earliest.UnixMilli(); isOlder || !join.isExact {
+		join, hasTime := q.joined[p.MemberID], record.Timestamp >= 0
+		isOlder := hasTime && record.Timestamp < join.earliest.UnixMilli()
+		if isOlder || !hasTime || !join.isExact {
 			q.olderThanMember[p] = isOlder
 			q.latest = max(q.latest, record.Timestamp)
+		}
+	}
+}
+
+// restByMember divides the partitions that are not quiet yet among their members.
+func (q *maybeQuiet) restByMember(newest kadm.ListedOffsets) (rest []maybeQuiet) {
+	byMember := map[string][]*PartitionLag{}
+	for p := range q.olderThanMember {
+		if !p.Quiet {
+			byMember[p.MemberID] = append(byMember[p.MemberID], p)
+		}
+	}
+	for _, partitions := range byMember {
+		one := maybeQuiet{group: q.group, joined: q.joined}
+		one.choose(partitions, newest)
+		rest = append(rest, one)
+	}
+	return rest
+}
+
+// addCommittedTopics adds the topics whose commits could show that a partition is quiet.
+func (q *maybeQuiet) addCommittedTopics(topics *kadm.TopicsSet) {
+	for _, p := range q.group.Partitions {
+		if len(q.olderThanMember) > 0 && hasCommit(p) {
+			topics.Add(p.Topic)
 		}
 	}
 }
@@ -150,29 +208,19 @@ func joinTimes(g *Description, joins []events.Event) map[string]joinTime {
 	return joined
 }
 
-func hasCommittedRecords(p PartitionLag) bool {
-	return p.Member != "" && p.Committed != nil && p.Start != nil && *p.Committed > *p.Start
+func hasCommit(p PartitionLag) bool { return p.Member != "" && p.Committed != nil && *p.Committed > 0 }
+
+// isBeforeCommit reports whether a search by time has found a record that the group has committed.
+func isBeforeCommit(found kadm.ListedOffset, committed int64) bool {
+	return found.Timestamp >= 0 && found.Offset < committed
 }
 
-// membersWithCommitsBeyond returns the IDs of the members whose committed offset in a partition is
-// beyond the record that records lists for it.
-func membersWithCommitsBeyond(g *Description, records kadm.ListedOffsets) map[string]bool {
+// membersWhere returns the IDs of the members with a partition whose search result and committed offset match.
+func membersWhere(g *Description, results kadm.ListedOffsets, match func(found kadm.ListedOffset, committed int64) bool) map[string]bool {
 	members := map[string]bool{}
 	for _, p := range g.Partitions {
-		record, ok := records.Lookup(p.Topic, p.Partition)
-		if ok && hasCommittedRecords(p) && record.Err == nil && record.Timestamp >= 0 && record.Offset < *p.Committed {
-			members[p.MemberID] = true
-		}
-	}
-	return members
-}
-
-// membersWithDeletedCommits returns the IDs of the members that have a partition in which all records
-// before the committed offset are deleted. Their timestamps are gone, so the commit may be recent.
-func membersWithDeletedCommits(g *Description) map[string]bool {
-	members := map[string]bool{}
-	for _, p := range g.Partitions {
-		if p.Committed != nil && p.Start != nil && *p.Committed > 0 && *p.Committed <= *p.Start {
+		found, ok := results.Lookup(p.Topic, p.Partition)
+		if ok && found.Err == nil && hasCommit(p) && match(found, *p.Committed) {
 			members[p.MemberID] = true
 		}
 	}
@@ -194,6 +242,6 @@ func QuietNote(group string, partitions []PartitionLag) string {
 	if len(topics) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, but the group has committed records elsewhere that are newer or already deleted\n",
+	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, but the group has committed records elsewhere that are newer or of unknown age\n",
 		strings.Join(topics, " "), group)
 }

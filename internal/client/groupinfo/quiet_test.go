@@ -18,6 +18,7 @@ func TestOnlyAKnownJoinProvesThatARecordIsNew(t *testing.T) {
 	g := &Description{Members: []Member{{ID: "unnamed", ClientID: "c"}, {ID: "named", ClientID: "c"}, {ID: "unknown", ClientID: "other"}}}
 	joined := joinTimes(g, []events.Event{joinAt(100, "former"), joinAt(300, "named")})
 	for timestamp, want := range map[int64]map[string]bool{
+		-1:  {"unnamed": false, "named": false, "unknown": false},
 		50:  {"unnamed": true, "named": true, "unknown": false},
 		200: {"unnamed": false, "named": true, "unknown": false},
 		400: {"unnamed": false, "unknown": false},
@@ -26,13 +27,13 @@ func TestOnlyAKnownJoinProvesThatARecordIsNew(t *testing.T) {
 		for _, m := range g.Members {
 			candidates = append(candidates, &PartitionLag{Topic: "t", MemberID: m.ID})
 		}
-		var q maybeQuiet
-		q.choose(candidates, kadm.ListedOffsets{"t": {0: {Timestamp: timestamp}}}, joined)
+		q := maybeQuiet{joined: joined}
+		q.choose(candidates, kadm.ListedOffsets{"t": {0: {Timestamp: timestamp}}})
 		got := map[string]bool{}
 		for p, isOlder := range q.olderThanMember {
 			got[p.MemberID] = isOlder
 		}
-		if !maps.Equal(got, want) || q.latest != timestamp {
+		if !maps.Equal(got, want) || q.latest != max(timestamp, 0) {
 			t.Errorf("a record at %d: %v, and the latest timestamp is %d", timestamp, got, q.latest)
 		}
 	}
