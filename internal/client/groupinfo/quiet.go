@@ -242,6 +242,7 @@ func QuietNote(group string, partitions []PartitionLag) string {
 	if len(topics) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, but the group has committed records elsewhere that are newer or of unknown age\n",
+	return fmt.Sprintf("note: --max-lag has not judged %s of group %q: they have no committed offset, "+
+		"but the group has committed records elsewhere that are newer or of unknown age\n",
 		strings.Join(topics, " "), group)
 }
