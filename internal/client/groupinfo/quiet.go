@@ -26,8 +26,8 @@ import (
 // later records. The commit of another member counts only if the partition is also older than the
 // join of its own. That time is unknown with Kafka, and if the events cannot be read.
 //
-// If there are no timestamps to compare, because the records lack them or were deleted, the member's own
-// commit is enough. But a partition is not quiet if a request for its timestamps fails.
+// The member's own commit is enough if there are no timestamps to compare, because the records lack
+// them, were deleted, or cannot be read in time.
 func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wanted func(PartitionLag) bool) {
 	var affected []*Description
 	var topics kadm.TopicsSet
@@ -47,7 +47,10 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wa
 	if affected == nil {
 		return
 	}
-	newest, _ := cl.ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
+	// Old records may be in a bucket that is down, and the lags themselves do not need it.
+	ctx, cancel := context.WithTimeout(ctx, cl.Timeout/3)
+	defer cancel()
+	newest, _ := searcher(cl, 1).ListMaxTimestampOffsets(ctx, topics.Topics()...) // a failed partition is missing or has an error
 	joins := joinEvents(ctx, cl, affected)
 	ofGroups := make([]maybeQuiet, len(affected))
 	for i, g := range affected {
@@ -75,14 +78,15 @@ func markByNewerCommits(ctx context.Context, cl *client.Cluster, choices []maybe
 	}
 	const atOnce = 100
 	timestamps := slices.Collect(maps.Keys(lookups))
+	admin := searcher(cl, min(len(timestamps), atOnce))
 	_ = concurrent.Each(len(timestamps), atOnce, func(i int) error {
-		lookups[timestamps[i]].search(ctx, cl, timestamps[i]+1)
+		lookups[timestamps[i]].search(ctx, admin, timestamps[i]+1)
 		return nil
 	})
 	for _, q := range choices {
-		committers := membersWhere(q.group, lookups[q.latest].firsts, isBeforeCommit)
+		committers, unknown := membersWhere(q.group, lookups[q.latest].firsts, isBeforeCommit)
 		for p, isOlder := range q.olderThanMember {
-			p.Quiet = committers[p.MemberID] || (isOlder && len(committers) > 0)
+			p.Quiet = committers[p.MemberID] || unknown[p.MemberID] || (isOlder && len(committers) > 0)
 		}
 	}
 }
@@ -94,13 +98,25 @@ func markByCommitsWithoutRecords(ctx context.Context, cl *client.Cluster, choice
 	for _, q := range choices {
 		q.addCommittedTopics(&oldest.topics)
 	}
-	oldest.search(ctx, cl, 0)
+	oldest.search(ctx, searcher(cl, 1), 0)
 	for _, q := range choices {
-		committers := membersWhere(q.group, oldest.firsts, func(first kadm.ListedOffset, committed int64) bool { return !isBeforeCommit(first, committed) })
+		committers, unknown := membersWhere(q.group, oldest.firsts, func(first kadm.ListedOffset, committed int64) bool {
+			return !isBeforeCommit(first, committed)
+		})
 		for p := range q.olderThanMember {
-			p.Quiet = p.Quiet || committers[p.MemberID]
+			p.Quiet = p.Quiet || committers[p.MemberID] || unknown[p.MemberID]
 		}
 	}
+}
+
+// searcher returns a client for a number of simultaneous searches by time. It limits how long the
+// broker waits for the bucket, because even a cancelled search delays the later requests of its
+// connection. The searches share a tenth of the timeout.
+func searcher(cl *client.Cluster, searches int) *kadm.Client {
+	admin := kadm.NewClient(cl.Raw)
+	wait := min(cl.Timeout/10, time.Minute) / time.Duration(max(searches, 1))
+	admin.SetTimeoutMillis(int32(max(wait.Milliseconds(), 1)))
+	return admin
 }
 
 // lookup finds the first record after a timestamp in each partition of some topics.
@@ -109,9 +125,9 @@ type lookup struct {
 	firsts kadm.ListedOffsets
 }
 
-func (l *lookup) search(ctx context.Context, cl *client.Cluster, from int64) {
+func (l *lookup) search(ctx context.Context, admin *kadm.Client, from int64) {
 	if l.topics != nil { // the client would ask for all topics
-		l.firsts, _ = cl.ListOffsetsAfterMilli(ctx, from, l.topics.Topics()...) // a failed partition is missing or has an error
+		l.firsts, _ = admin.ListOffsetsAfterMilli(ctx, from, l.topics.Topics()...) // a failed partition is missing or has an error
 	}
 }
 
@@ -128,10 +144,8 @@ func (q *maybeQuiet) choose(candidates []*PartitionLag, newest kadm.ListedOffset
 	q.olderThanMember = map[*PartitionLag]bool{}
 	for _, p := range candidates {
 		record, ok := newest.Lookup(p.Topic, p.Partition)
-		if !ok || record.Err != nil {
-			continue
-		}
-		join, hasTime := q.joined[p.MemberID], record.Timestamp >= 0
+		join := q.joined[p.MemberID]
+		hasTime := ok && record.Err == nil && record.Timestamp >= 0
 		isOlder := hasTime && record.Timestamp < join.earliest.UnixMilli()
 		if isOlder || !hasTime || !join.isExact {
 			q.olderThanMember[p] = isOlder
@@ -215,16 +229,21 @@ func isBeforeCommit(found kadm.ListedOffset, committed int64) bool {
 	return found.Timestamp >= 0 && found.Offset < committed
 }
 
-// membersWhere returns the IDs of the members with a partition whose search result and committed offset match.
-func membersWhere(g *Description, results kadm.ListedOffsets, match func(found kadm.ListedOffset, committed int64) bool) map[string]bool {
-	members := map[string]bool{}
+// membersWhere returns the IDs of the members with a partition whose search result and committed
+// offset match, and of those with a committed partition whose search has failed.
+func membersWhere(g *Description, results kadm.ListedOffsets, match func(kadm.ListedOffset, int64) bool) (matching, unknown map[string]bool) {
+	matching, unknown = map[string]bool{}, map[string]bool{}
 	for _, p := range g.Partitions {
 		found, ok := results.Lookup(p.Topic, p.Partition)
-		if ok && found.Err == nil && hasCommit(p) && match(found, *p.Committed) {
-			members[p.MemberID] = true
+		switch {
+		case !hasCommit(p):
+		case !ok || found.Err != nil:
+			unknown[p.MemberID] = true
+		case match(found, *p.Committed):
+			matching[p.MemberID] = true
 		}
 	}
-	return members
+	return matching, unknown
 }
 
 // QuietNote returns a line with the quiet partitions of a group, or "".
