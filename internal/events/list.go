@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/millrace/millrace/internal/base/loglevel"
 )
 
 // A flood must neither fill the log nor hide other events. So each kind has limits of its own, and
@@ -40,6 +42,7 @@ type List struct {
 	started time.Time
 	jobs    queue // see Later
 	lines   queue
+	bulk    queue // the lines of bulk entries, which wait for a slow reader of the log
 
 	mu       sync.Mutex
 	sequence int64
@@ -233,17 +236,21 @@ func (h *history) noteDropped(x *entry) {
 
 // logLocked queues a line for the occurrences since the last line of the entry.
 func (l *List) logLocked(x *entry) {
-	if l.lines.length() >= maxWaitingLines && !x.Kind.isAudited() {
+	lines, ctx := &l.lines, context.Background()
+	if x.isBulk {
+		lines, ctx = &l.bulk, loglevel.Bulk
+	}
+	if lines.length() >= maxWaitingLines && !x.Kind.isAudited() {
 		return
 	}
 	e := x.Event
 	e.Count -= x.loggedCount
 	e.Records -= x.loggedRecords
 	x.loggedCount, x.loggedRecords = x.Count, x.Records
-	l.lines.add(func() { l.write(&e) })
+	lines.add(func() { l.write(ctx, &e) })
 }
 
-func (l *List) write(e *Event) {
+func (l *List) write(ctx context.Context, e *Event) {
 	args := []any{"event", string(e.Kind)}
 	for _, field := range [...][2]string{
 		{"group", e.Group}, {"topic", e.Topic}, {"transactionalID", e.Transaction}, {"resource", e.Resource}, {"what", e.sentence()},
@@ -258,8 +265,8 @@ func (l *List) write(e *Event) {
 	}
 	if e.Kind.isAudited() {
 		l.audit.Info(e.Kind.info().message, args...)
-	} else if l.audit.Enabled(context.Background(), slog.LevelInfo) {
-		l.log.Info(e.Kind.info().message, args...)
+	} else if l.audit.Enabled(ctx, slog.LevelInfo) {
+		l.log.InfoContext(ctx, e.Kind.info().message, args...)
 	}
 }
 
@@ -268,19 +275,17 @@ func (l *List) write(e *Event) {
 func (l *List) Later(job func()) { l.jobs.add(job) }
 
 // AfterLogged calls done on another goroutine when the events so far are in the log, including
-// those of Later. A log that stalls delays it by at most logPatience.
-func (l *List) AfterLogged(done func()) { l.afterLogged(logPatience, done) }
-
-func (l *List) afterLogged(patience time.Duration, done func()) {
-	timer := time.AfterFunc(patience, done)
-	l.jobs.add(func() {
-		l.lines.add(func() {
-			if timer.Stop() {
-				done()
-			}
-		})
+// those of Later, but without bulk entries. A log that stalls delays it by at most logPatience.
+func (l *List) AfterLogged(done func()) {
+	timer := time.AfterFunc(logPatience, done)
+	l.afterLines(func() {
+		if timer.Stop() {
+			done()
+		}
 	})
 }
+
+func (l *List) afterLines(job func()) { l.jobs.add(func() { l.lines.add(job) }) }
 
 // Flush logs the repetitions that have no line yet, and waits for the log. A node calls it when it
 // stops.
@@ -291,8 +296,16 @@ func (l *List) Flush() {
 		l.endWindowLocked()
 	})
 	logged := make(chan struct{})
-	l.afterLogged(flushPatience, func() { close(logged) })
-	<-logged
+	l.afterLines(func() { l.bulk.add(func() { close(logged) }) })
+	select {
+	case <-logged:
+	case <-time.After(flushPatience):
+		if n := l.bulk.length() - 1; n > 0 { // the last job closes logged
+			l.lines.add(func() {
+				l.log.Warn("events were not logged before the stop, because the log was not read in time", "lines", n)
+			})
+		}
+	}
 }
 
 // Select returns the events that match a filter, in no order. The list has all such events from the

@@ -2,6 +2,7 @@ package events
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -13,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 	"unsafe"
+
+	"github.com/millrace/millrace/internal/base/loglevel"
 )
 
 // testLog is a log whose writes wait while stalled is open.
@@ -303,6 +306,38 @@ func TestAListIsCompleteOnlyAfterOmittedEvents(t *testing.T) {
 		for group, want := range map[string]time.Time{"": time.Now(), "storm": time.Now(), "quiet": started} {
 			if _, since := l.Select(&Filter{Group: group}); !since.Equal(want) {
 				t.Errorf("the list of %q is complete since %v, want %v", group, since, want)
+			}
+		}
+	})
+}
+
+// slowForBulk is a log whose reader does not catch up until released is closed.
+type slowForBulk struct {
+	slog.Handler
+	released chan struct{}
+}
+
+func (h slowForBulk) Handle(ctx context.Context, r slog.Record) error {
+	if ctx == loglevel.Bulk {
+		<-h.released
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func TestBulkLinesWaitBehindLaterLines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, released := new(testLog), make(chan struct{})
+		defer close(released)
+		l := NewList(1, slog.New(slowForBulk{slog.NewTextHandler(log, nil), released}))
+		for i := range 5 {
+			l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: strconv.Itoa(i), Topic: "t"}, Cause: WithTheirTopic})
+		}
+		l.Add(Event{Kind: ClusterChanged})
+		l.Flush()
+		synctest.Wait()
+		for text, want := range map[string]int{string(OffsetsDeleted): 0, string(ClusterChanged): 1, "lines=5": 1} {
+			if got, _ := log.lines(text); got != want {
+				t.Errorf("%d lines have %q, want %d", got, text, want)
 			}
 		}
 	})

@@ -12,6 +12,12 @@ const (
 	Events = "events"
 )
 
+// Bulk is the context for lines that come by the thousand. The log may block such a call until its
+// reader has caught up, so the caller needs a goroutine of its own.
+var Bulk = context.WithValue(context.Background(), bulkKey{}, true)
+
+type bulkKey struct{}
+
 // Names lists the levels as Kafka does in its messages.
 const Names = "DEBUG, ERROR, FATAL, INFO, TRACE, WARN"
 

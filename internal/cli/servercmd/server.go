@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -24,6 +23,7 @@ import (
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/base/cgroup"
 	"github.com/millrace/millrace/internal/base/loglevel"
+	"github.com/millrace/millrace/internal/base/logoutput"
 	"github.com/millrace/millrace/internal/base/sleep"
 	"github.com/millrace/millrace/internal/base/tcpport"
 	"github.com/millrace/millrace/internal/cli"
@@ -96,9 +96,9 @@ Three nodes on this machine, with three replicas of each topic, to paste into a 
 	c.Flags().StringSliceVar(&f.certificateNames, "certificate-name", nil,
 		"further `NAME` or address for the certificate that --secrets issues, such as that of a load balancer; repeatable")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		stderr := newLogOutput(os.Stderr)
+		stderr := logoutput.New(os.Stderr)
 		err := serve(c.Context(), f, c.Flags().Changed("port"), stderr)
-		if flushed := stderr.flush(); err != nil && !(flushed && stderr.hasRoom()) {
+		if flushed := stderr.Flush(); err != nil && !(flushed && stderr.HasRoom()) {
 			// The process must end with its exit code, although the message cannot be written.
 			os.Stderr, _ = os.OpenFile(os.DevNull, os.O_WRONLY, 0) // writes to nil fail at once, too
 		}
@@ -137,7 +137,7 @@ const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
 `
 
 // serve runs the broker until the context ends.
-func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) error {
+func serve(ctx context.Context, f serverFlags, portSet bool, stderr *logoutput.Output) error {
 	// The broker must outlive the reader of its log.
 	signal.Ignore(syscall.SIGPIPE)
 	f.recallPlace()
@@ -153,8 +153,8 @@ func serve(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) e
 }
 
 // serveOnce runs the broker until the context ends, or until it returns errGrown.
-func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr io.Writer) error {
-	log, _ := loglevel.Adjustable(slog.New(slog.NewTextHandler(stderr, nil))) // the broker finds the level
+func serveOnce(ctx context.Context, f serverFlags, portSet bool, stderr *logoutput.Output) error {
+	log, _ := loglevel.Adjustable(stderr.Logger()) // the broker finds the level
 	cfg, secured, err := loadSecureConfig(ctx, f, log)
 	if refused := (*cli.Failure)(nil); errors.As(err, &refused) {
 		return refused

@@ -1,9 +1,11 @@
 //go:build linux && !386 && !arm
 
-package servercmd
+// Package logoutput writes the log of the server to a reader that may be slow.
+package logoutput
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"os"
 	"sync"
@@ -11,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/millrace/millrace/internal/base/loglevel"
 	"github.com/millrace/millrace/internal/base/sleep"
 )
 
@@ -22,13 +25,13 @@ const (
 	logPatienceInAll = 2 * time.Second
 )
 
-// logOutput writes the log of the server, and never waits for its reader. Event loops and holders
+// Output writes the log of the server, and never waits for its reader. Event loops and holders
 // of locks write log lines. A full pipe, a stalled socket or a stopped terminal would stop them
 // all.
 //
 // A line is written at once if that needs no wait, so that it survives a crash of the process.
 // Otherwise it waits in a queue for a goroutine.
-type logOutput struct {
+type Output struct {
 	file    *os.File
 	regular bool // file is a regular file, which has no reader to wait for
 
@@ -37,15 +40,51 @@ type logOutput struct {
 	bytes   int           // number of bytes in queue
 	dropped int           // lines that followed those in queue
 	written chan struct{} // the channel has one value if the goroutine has written a line
+	drained sync.Cond     // signals that queue is empty
 }
 
-func newLogOutput(file *os.File) *logOutput {
+// New returns the output to a file, which is usually stderr.
+func New(file *os.File) *Output {
 	info, err := file.Stat()
-	return &logOutput{file: file, regular: err == nil && info.Mode().IsRegular(), written: make(chan struct{}, 1)}
+	o := &Output{file: file, regular: err == nil && info.Mode().IsRegular(), written: make(chan struct{}, 1)}
+	o.drained.L = &o.mu
+	return o
+}
+
+// Logger returns a logger that writes text to o. Only calls with the context [loglevel.Bulk] wait for
+// the reader, so that their lines cannot fill the queue.
+func (o *Output) Logger() *slog.Logger { return slog.New(handler{slog.NewTextHandler(o, nil), o}) }
+
+type handler struct {
+	slog.Handler
+	output *Output
+}
+
+func (h handler) Handle(ctx context.Context, r slog.Record) error {
+	if ctx == loglevel.Bulk {
+		h.output.awaitReader()
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return handler{h.Handler.WithAttrs(attrs), h.output}
+}
+
+func (h handler) WithGroup(name string) slog.Handler {
+	return handler{h.Handler.WithGroup(name), h.output}
+}
+
+func (o *Output) awaitReader() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for len(o.queue) > 0 {
+		o.drained.Wait()
+	}
 }
 
 // Write takes whole lines. It reports no errors, because the broker runs without its log, too.
-func (o *logOutput) Write(line []byte) (int, error) {
+func (o *Output) Write(line []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
@@ -62,7 +101,7 @@ func (o *logOutput) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-func (o *logOutput) enqueueLocked(line []byte) {
+func (o *Output) enqueueLocked(line []byte) {
 	o.queue = append(o.queue, bytes.Clone(line))
 	o.bytes += len(line)
 }
@@ -70,7 +109,7 @@ func (o *logOutput) enqueueLocked(line []byte) {
 // writeNow returns the number of bytes that it could write without a wait. RWF_NOWAIT leaves the
 // flags of the descriptor alone, which other processes share. Terminals and the pipes of old
 // kernels refuse it.
-func (o *logOutput) writeNow(line []byte) (n int) {
+func (o *Output) writeNow(line []byte) (n int) {
 	if o.regular {
 		_, _ = o.file.Write(line) // a full disk loses the line
 		return len(line)
@@ -81,14 +120,14 @@ func (o *logOutput) writeNow(line []byte) (n int) {
 	return max(n, 0)
 }
 
-func (o *logOutput) control(f func(fd int)) {
+func (o *Output) control(f func(fd int)) {
 	if raw, err := o.file.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // it fails only for a closed file
 	}
 }
 
 // drain writes the queue, one line at a time. So other writers of a pipe do not split a line.
-func (o *logOutput) drain() {
+func (o *Output) drain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for len(o.queue) > 0 {
@@ -111,10 +150,11 @@ func (o *logOutput) drain() {
 		}
 	}
 	o.queue = nil
+	o.drained.Broadcast()
 }
 
-// flush waits for the queued lines while the reader takes them. It reports whether all are written.
-func (o *logOutput) flush() bool {
+// Flush waits for the queued lines while the reader takes them. It reports whether all are written.
+func (o *Output) Flush() bool {
 	for end := time.Now().Add(logPatienceInAll); time.Now().Before(end); {
 		o.mu.Lock()
 		empty := len(o.queue) == 0
@@ -125,7 +165,7 @@ func (o *logOutput) flush() bool {
 		select {
 		case <-o.written:
 		case <-time.After(logPatience):
-			if !o.hasRoom() { // otherwise only the goroutine is late
+			if !o.HasRoom() { // otherwise only the goroutine is late
 				return false
 			}
 		}
@@ -133,8 +173,8 @@ func (o *logOutput) flush() bool {
 	return false
 }
 
-// hasRoom reports whether a short message can be written without a wait.
-func (o *logOutput) hasRoom() (room bool) {
+// HasRoom reports whether a short message can be written without a wait.
+func (o *Output) HasRoom() (room bool) {
 	o.control(func(fd int) { room = sleep.Poll(fd, unix.POLLOUT, logPatience) == nil })
 	return room
 }
