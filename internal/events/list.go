@@ -300,10 +300,13 @@ func (l *List) Flush() {
 	select {
 	case <-logged:
 	case <-time.After(flushPatience):
-		if n := l.bulk.length() - 1; n > 0 { // the last job closes logged
+		if n := l.bulk.dropWaiting() - 1; n > 0 { // the last job is no line, but closes logged
 			l.lines.add(func() {
 				l.log.Warn("events were not logged before the stop, because the log was not read in time", "lines", n)
 			})
+			warned := make(chan struct{})
+			l.AfterLogged(func() { close(warned) })
+			<-warned
 		}
 	}
 }

@@ -327,15 +327,16 @@ func (h slowForBulk) Handle(ctx context.Context, r slog.Record) error {
 func TestBulkLinesWaitBehindLaterLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, released := new(testLog), make(chan struct{})
-		defer close(released)
 		l := NewList(1, slog.New(slowForBulk{slog.NewTextHandler(log, nil), released}))
 		for i := range 5 {
 			l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: strconv.Itoa(i), Topic: "t"}, Cause: WithTheirTopic})
 		}
 		l.Add(Event{Kind: ClusterChanged})
 		l.Flush()
+		close(released)
 		synctest.Wait()
-		for text, want := range map[string]int{string(OffsetsDeleted): 0, string(ClusterChanged): 1, "lines=5": 1} {
+		// Only the line that was being written at the stop follows the warning.
+		for text, want := range map[string]int{string(OffsetsDeleted): 1, string(ClusterChanged): 1, "lines=4": 1} {
 			if got, _ := log.lines(text); got != want {
 				t.Errorf("%d lines have %q, want %d", got, text, want)
 			}

@@ -23,6 +23,15 @@ func (q *queue) length() int {
 	return len(q.jobs)
 }
 
+// dropWaiting removes all jobs but the running one, and returns their number.
+func (q *queue) dropWaiting() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	waiting := max(len(q.jobs)-1, 0)
+	q.jobs = q.jobs[:len(q.jobs)-waiting]
+	return waiting
+}
+
 func (q *queue) run() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
