@@ -118,7 +118,8 @@ func (n *common) release(clean bool) error {
 	n.produceTimers.Stop()
 	n.listeners.Close()
 	n.workers.Stop()
-	n.events.Flush() // the workers may have added events
+	n.events.Flush()           // the workers may have added events
+	defer n.events.FlushBulk() // a slow reader of the log must not delay the closing of the disks
 	if clean {
 		n.wallClock.StoreAtStop()
 	}

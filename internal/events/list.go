@@ -276,38 +276,50 @@ func (l *List) Later(job func()) { l.jobs.add(job) }
 
 // AfterLogged calls done on another goroutine when the events so far are in the log, including
 // those of Later, but without bulk entries. A log that stalls delays it by at most logPatience.
-func (l *List) AfterLogged(done func()) {
-	timer := time.AfterFunc(logPatience, done)
-	l.afterLines(func() {
-		if timer.Stop() {
-			done()
-		}
+func (l *List) AfterLogged(done func()) { l.afterLogged(logPatience, done) }
+
+func (l *List) afterLogged(patience time.Duration, done func()) {
+	timer := time.AfterFunc(patience, done)
+	l.jobs.add(func() {
+		l.lines.add(func() {
+			if timer.Stop() {
+				done()
+			}
+		})
 	})
 }
 
-func (l *List) afterLines(job func()) { l.jobs.add(func() { l.lines.add(job) }) }
-
-// Flush logs the repetitions that have no line yet, and waits for the log. A node calls it when it
-// stops.
+// Flush logs the repetitions that have no line yet, and waits for all lines but those of bulk entries.
+// A node calls it when it stops.
 func (l *List) Flush() {
 	l.Later(func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.endWindowLocked()
 	})
+	l.awaitLines(flushPatience)
+}
+
+func (l *List) awaitLines(patience time.Duration) {
 	logged := make(chan struct{})
-	l.afterLines(func() { l.bulk.add(func() { close(logged) }) })
+	l.afterLogged(patience, func() { close(logged) })
+	<-logged
+}
+
+// FlushBulk waits for the lines of bulk entries. After flushPatience it drops the rest, and logs their
+// number. A node calls it once, after the last Flush.
+func (l *List) FlushBulk() {
+	logged := make(chan struct{})
+	l.bulk.add(func() { close(logged) })
 	select {
 	case <-logged:
 	case <-time.After(flushPatience):
-		if n := l.bulk.dropWaiting() - 1; n > 0 { // the last job is no line, but closes logged
-			l.lines.add(func() {
-				l.log.Warn("events were not logged before the stop, because the log was not read in time", "lines", n)
-			})
-			warned := make(chan struct{})
-			l.AfterLogged(func() { close(warned) })
-			<-warned
-		}
+	}
+	if n := l.bulk.dropWaiting() - 1; n > 0 { // the last job is no line, but closes logged
+		l.lines.add(func() {
+			l.log.Warn("events were not logged before the stop, because the log was not read in time", "lines", n)
+		})
+		l.awaitLines(logPatience)
 	}
 }
 

@@ -176,6 +176,7 @@ func TestEachGroupOfABulkDeletionIsLogged(t *testing.T) {
 			l.Add(Event{Kind: GroupDeleted, Object: Object{Group: fmt.Sprint("report-", i)}})
 		}
 		l.Flush()
+		l.FlushBulk()
 		if lines, _ := log.lines("group=report-"); lines != groups {
 			t.Errorf("%d deleted groups have %d lines", groups, lines)
 		}
@@ -190,6 +191,7 @@ func TestTheOffsetsOfADeletedTopicHideNoDeletionOfAClient(t *testing.T) {
 		}
 		l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: "later"}, Cause: "deleted"})
 		l.Flush()
+		l.FlushBulk()
 		for _, group := range []string{"earlier", "later"} {
 			listed, _ := l.Select(&Filter{Group: group})
 			isListed := slices.ContainsFunc(listed, func(e Event) bool { return e.Group == group })
@@ -207,6 +209,7 @@ func TestABulkDeletionLeavesEarlierDeletionsInTheList(t *testing.T) {
 			l.Add(Event{Kind: GroupDeleted, Object: Object{Group: fmt.Sprint("report-", i)}, Cause: "deleted"})
 		}
 		l.Flush()
+		l.FlushBulk()
 		listed, _ := l.Select(&Filter{Group: "earlier"})
 		if !slices.ContainsFunc(listed, func(e Event) bool { return e.Group == "earlier" }) {
 			t.Errorf("the list has %v", listed)
@@ -332,7 +335,12 @@ func TestBulkLinesWaitBehindLaterLines(t *testing.T) {
 			l.Add(Event{Kind: OffsetsDeleted, Object: Object{Group: strconv.Itoa(i), Topic: "t"}, Cause: WithTheirTopic})
 		}
 		l.Add(Event{Kind: ClusterChanged})
+		began := time.Now()
 		l.Flush()
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("Flush has waited %v for bulk lines", waited)
+		}
+		l.FlushBulk()
 		close(released)
 		synctest.Wait()
 		// Only the line that was being written at the stop follows the warning.
