@@ -23,6 +23,9 @@ const (
 	// At the exit, the reader gets logPatience for each line, and logPatienceInAll for all of them.
 	logPatience      = 150 * time.Millisecond
 	logPatienceInAll = 2 * time.Second
+	// A bulk line waits while the kernel has more unread bytes than this. A pipe takes 64 KiB.
+	unreadBulkBytes = 16 << 10
+	longestPause    = 250 * time.Millisecond // between two checks of that
 )
 
 // Output writes the log of the server, and never waits for its reader. Event loops and holders
@@ -40,15 +43,12 @@ type Output struct {
 	bytes   int           // number of bytes in queue
 	dropped int           // lines that followed those in queue
 	written chan struct{} // the channel has one value if the goroutine has written a line
-	drained sync.Cond     // signals that queue is empty
 }
 
 // New returns the output to a file, which is usually stderr.
 func New(file *os.File) *Output {
 	info, err := file.Stat()
-	o := &Output{file: file, regular: err == nil && info.Mode().IsRegular(), written: make(chan struct{}, 1)}
-	o.drained.L = &o.mu
-	return o
+	return &Output{file: file, regular: err == nil && info.Mode().IsRegular(), written: make(chan struct{}, 1)}
 }
 
 // Logger returns a logger that writes text to o. Only calls with the context [loglevel.Bulk] wait for
@@ -75,12 +75,33 @@ func (h handler) WithGroup(name string) slog.Handler {
 	return handler{h.Handler.WithGroup(name), h.output}
 }
 
+// awaitReader returns when the reader has almost caught up, or has gone. Lines in a pipe survive the
+// process, so bulk lines must leave its room to the others. The kernel signals only that a pipe is not
+// full, so this has to poll.
 func (o *Output) awaitReader() {
+	for pause := time.Millisecond; o.isBehind(); pause = min(2*pause, longestPause) {
+		hasGone := true
+		o.control(func(fd int) { hasGone = sleep.Poll(fd, 0, pause) == nil }) // only errors end the poll
+		if hasGone {
+			return
+		}
+	}
+}
+
+// isBehind reports whether lines wait in the queue, or many in the buffer of the kernel.
+func (o *Output) isBehind() bool {
+	if o.regular {
+		return false
+	}
+	unread := 0
+	o.control(func(fd int) {
+		inPipe, _ := unix.IoctlGetInt(fd, unix.TIOCINQ) // a file that refuses a request counts as empty
+		inSocket, _ := unix.IoctlGetInt(fd, unix.TIOCOUTQ)
+		unread = max(inPipe, inSocket)
+	})
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.queue) > 0 {
-		o.drained.Wait()
-	}
+	return len(o.queue) > 0 || unread > unreadBulkBytes
 }
 
 // Write takes whole lines. It reports no errors, because the broker runs without its log, too.
@@ -150,7 +171,6 @@ func (o *Output) drain() {
 		}
 	}
 	o.queue = nil
-	o.drained.Broadcast()
 }
 
 // Flush waits for the queued lines while the reader takes them. It reports whether all are written.

@@ -57,8 +57,11 @@ func TestBulkLinesDisplaceNoOtherLine(t *testing.T) {
 			log.InfoContext(loglevel.Bulk, strings.Repeat("x", 1000))
 		}
 	}()
-	wait.For(t, "a full pipe", func() bool { return !out.HasRoom() })
+	wait.For(t, "bulk lines in the pipe", out.isBehind)
 	log.Info("important")
+	if !out.Flush() || !out.HasRoom() {
+		t.Error("the important line would not survive the process")
+	}
 	in, position := bufio.NewScanner(r), -1
 	for i := 0; i <= lines && in.Scan(); i++ {
 		if strings.Contains(in.Text(), "dropped") {
