@@ -3,9 +3,11 @@
 package jsontree
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -179,7 +181,7 @@ func Check(text []byte) error {
 		return errors.New("invalid JSON: the text is not UTF-8")
 	}
 	if json.Valid(text) {
-		return nil
+		return checkEmbedding(text)
 	}
 	err := json.Unmarshal(text, new(json.RawMessage))
 	syntax, ok := errors.AsType[*json.SyntaxError](err)
@@ -281,4 +283,15 @@ func (b *builder) quoted() string {
 	var s string
 	_ = json.Unmarshal([]byte(b.text[start:b.at]), &s) // Check has accepted it
 	return s
+}
+
+// checkEmbedding returns an error if a valid value is too deep to become a field of another one, as
+// it does in the output of consume -J.
+func checkEmbedding(text []byte) error {
+	const deepest = 10_000 // the limit of encoding/json
+	containers := bytes.Count(text, []byte("[")) + bytes.Count(text, []byte("{"))
+	if containers >= deepest && !json.Valid(slices.Concat([]byte("["), text, []byte("]"))) {
+		return format.ErrTooDeep
+	}
+	return nil
 }
