@@ -113,9 +113,9 @@ lag of a partition is larger than N; that also ends --watch. A partition with th
 --max-lag passes only if each lag is known. The exit code is 1 if a partition or a coordinator is offline, or if an assigned partition
 without a committed offset has more than N records. Some clients commit only where they have read, so a note names the partition instead if
 its timestamps are older than both its member and a record that the group has committed elsewhere. If the age of the member is
-unknown, as with Kafka or after a restart of the broker, that commit must be in another partition of the same member. There it also counts
-if there are no timestamps to compare. The exit code is 6 if ACLs may hide a group, or a topic of a group without members; name the groups
-and use --topic then.`,
+unknown, as with Kafka, after a restart, or if members join together, that commit must be in another partition of the same member. There
+it also counts if there are no timestamps to compare. The exit code is 6 if ACLs may hide a group, or a topic of a group without members;
+name the groups and use --topic then.`,
 		Example: `  millrace group lag
   millrace group lag payment --topic orders --watch
   millrace group lag payment --max-lag 1000 || send-alert`,

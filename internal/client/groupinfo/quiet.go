@@ -1,7 +1,6 @@
 package groupinfo
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -54,7 +53,7 @@ func MarkQuiet(ctx context.Context, cl *client.Cluster, groups []Description, wa
 	joins := joinEvents(ctx, cl, affected)
 	ofGroups := make([]maybeQuiet, len(affected))
 	for i, g := range affected {
-		ofGroups[i] = maybeQuiet{group: g, joined: joinTimes(g, joins[events.Shorten(g.Name)])}
+		ofGroups[i] = maybeQuiet{group: g, joined: joinTimes(joins[events.Shorten(g.Name)])}
 		ofGroups[i].choose(candidates[g], newest)
 	}
 	// One search for each group usually suffices. Its timestamp may be too late for some members.
@@ -134,7 +133,7 @@ func (l *lookup) search(ctx context.Context, admin *kadm.Client, from int64) {
 // maybeQuiet has the partitions of a group that are quiet if it has committed a record after latest.
 type maybeQuiet struct {
 	group           *Description
-	joined          map[string]joinTime    // by member ID
+	joined          map[string]time.Time   // by member ID
 	olderThanMember map[*PartitionLag]bool // false if that is unknown
 	latest          int64                  // the newest timestamp in these partitions
 }
@@ -144,10 +143,10 @@ func (q *maybeQuiet) choose(candidates []*PartitionLag, newest kadm.ListedOffset
 	q.olderThanMember = map[*PartitionLag]bool{}
 	for _, p := range candidates {
 		record, ok := newest.Lookup(p.Topic, p.Partition)
-		join := q.joined[p.MemberID]
+		joined, hasJoin := q.joined[p.MemberID]
 		hasTime := ok && record.Err == nil && record.Timestamp >= 0
-		isOlder := hasTime && record.Timestamp < join.earliest.UnixMilli()
-		if isOlder || !hasTime || !join.isExact {
+		isOlder := hasTime && hasJoin && record.Timestamp < joined.UnixMilli()
+		if isOlder || !hasTime || !hasJoin {
 			q.olderThanMember[p] = isOlder
 			q.latest = max(q.latest, record.Timestamp)
 		}
@@ -198,26 +197,12 @@ func joinEvents(ctx context.Context, cl *client.Cluster, groups []*Description) 
 	return byGroup
 }
 
-// joinTime is the earliest time at which a member may have joined. It is zero if nothing is known.
-type joinTime struct {
-	earliest time.Time
-	isExact  bool
-}
-
-// joinTimes returns the times at which the members of a group have joined, by their IDs.
-func joinTimes(g *Description, joins []events.Event) map[string]joinTime {
-	// The joins of equal clients within a short time are one event, which names only the last member.
-	ofMember, ofClient := map[string]time.Time{}, map[string]time.Time{}
+// joinTimes returns the times at which members have joined, by their IDs. The joins of equal clients
+// within a short time are one event, which names only the last member, so the others are missing.
+func joinTimes(joins []events.Event) map[string]time.Time {
+	joined := map[string]time.Time{}
 	for _, e := range joins {
-		ofMember[e.Member] = e.Last
-		if e.Count > 1 && ofClient[e.ClientID].IsZero() {
-			ofClient[e.ClientID] = e.At
-		}
-	}
-	joined := map[string]joinTime{}
-	for _, m := range g.Members {
-		at, isNamed := ofMember[m.ID]
-		joined[m.ID] = joinTime{cmp.Or(at, ofClient[m.ClientID]), isNamed}
+		joined[e.Member] = e.Last
 	}
 	return joined
 }
