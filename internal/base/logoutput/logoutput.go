@@ -23,7 +23,7 @@ const (
 	// At the exit, the reader gets logPatience for each line, and logPatienceInAll for all of them.
 	logPatience      = 150 * time.Millisecond
 	logPatienceInAll = 2 * time.Second
-	// A bulk line waits while the kernel has more unread bytes than this. A pipe takes 64 KiB.
+	// A bulk line waits while more bytes than this are unread. A pipe takes 64 KiB.
 	unreadBulkBytes = 16 << 10
 	longestPause    = 250 * time.Millisecond // between two checks of that
 )
@@ -88,7 +88,8 @@ func (o *Output) awaitReader() {
 	}
 }
 
-// isBehind reports whether lines wait in the queue, or many in the buffer of the kernel.
+// isBehind reports whether many bytes wait in the queue and the buffer of the kernel. A short queue
+// means nothing, because each line for a terminal or a FIFO passes it.
 func (o *Output) isBehind() bool {
 	if o.regular {
 		return false
@@ -101,7 +102,7 @@ func (o *Output) isBehind() bool {
 	})
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.queue) > 0 || unread > unreadBulkBytes
+	return o.bytes+unread > unreadBulkBytes
 }
 
 // Write takes whole lines. It reports no errors, because the broker runs without its log, too.

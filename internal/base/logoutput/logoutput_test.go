@@ -74,3 +74,17 @@ func TestBulkLinesDisplaceNoOtherLine(t *testing.T) {
 		t.Errorf("the important line has the position %d", position)
 	}
 }
+
+func TestOneQueuedLineDelaysNoBulkLine(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	out := New(w)
+	out.enqueueLocked([]byte("a line for a FIFO\n"))
+	if out.isBehind() {
+		t.Error("the reader counts as behind")
+	}
+}
