@@ -325,7 +325,9 @@ func TestForwardedRequestsTakeEffectOnce(t *testing.T) {
 	c.commit(meta.ControllerRegistrationRecord{Controller: meta.Controller{ID: 8, Incarnation: wire.UUID{8}, Level: meta.NewestLevel}})
 	once(&kmsg.UnregisterControllerRequest{ControllerID: 8}, by())
 
-	defer func() { t.Logf("node %d leads the quorum; only the responses of node 1 pass the proxy", c.nodes[1].quorum.Leader()) }()
+	defer func() {
+		t.Logf("node %d leads the quorum; only the responses of node 1 pass the proxy", c.nodes[1].quorum.Leader())
+	}()
 	c.start(4, "controller", c.settings()...)
 	directory := c.nodes[1].image().Node(4).Directory
 	add := &kmsg.AddRaftVoterRequest{TimeoutMillis: 60_000, VoterID: 4, VoterDirectoryID: directory}
