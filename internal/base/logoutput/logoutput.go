@@ -25,7 +25,7 @@ const (
 	logPatienceInAll = 2 * time.Second
 	// A bulk line waits while more bytes than this are unread. A pipe takes 64 KiB.
 	unreadBulkBytes = 16 << 10
-	longestPause    = 250 * time.Millisecond // between two checks of that
+	longestPause    = 250 * time.Millisecond // between two checks of the unread bytes
 )
 
 // Output writes the log of the server, and never waits for its reader. Event loops and holders
@@ -75,9 +75,9 @@ func (h handler) WithGroup(name string) slog.Handler {
 	return handler{h.Handler.WithGroup(name), h.output}
 }
 
-// awaitReader returns when the reader has almost caught up, or has gone. Lines in a pipe survive the
-// process, so bulk lines must leave its room to the others. The kernel signals only that a pipe is not
-// full, so this has to poll.
+// awaitReader returns when the reader has almost caught up, or has gone. Bulk lines must not fill
+// the pipe, because later lines would wait in memory, and be lost if the process ends. The kernel
+// signals only that a pipe is not full, so this has to poll.
 func (o *Output) awaitReader() {
 	for pause := time.Millisecond; o.isBehind(); pause = min(2*pause, longestPause) {
 		hasGone := true
@@ -88,8 +88,8 @@ func (o *Output) awaitReader() {
 	}
 }
 
-// isBehind reports whether many bytes wait in the queue and the buffer of the kernel. A short queue
-// means nothing, because each line for a terminal or a FIFO passes it.
+// isBehind reports whether the queue and the kernel together hold more than unreadBulkBytes. A few
+// queued lines are normal, because every line for a terminal or a FIFO goes through the queue.
 func (o *Output) isBehind() bool {
 	if o.regular {
 		return false
