@@ -156,7 +156,7 @@ func (l *Log) FlushedTo() int64 { return l.offsets.flushedTo.Load() }
 
 // HighWatermark returns the last value given to NoteHighWatermark, even before a restart. The
 // result is always between LogStart and LogEnd. After a crash it may be an older value, and with
-// Config.Alone it then covers only flushed records.
+// Config.Alone or Config.Standby it then covers only flushed records.
 func (l *Log) HighWatermark() int64 { return l.offsets.boundedHighWatermark() }
 
 // NoteHighWatermark stores the high watermark for the next start. It costs one atomic store.

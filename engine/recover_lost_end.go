@@ -131,7 +131,8 @@ func (l *Log) reportDurableLoss(end int64) error {
 // A replicated partition has no such limit, because its other replicas may commit records before
 // this one has flushed them.
 func (pf *partitionFiles) limitsHighWatermark() bool {
-	return pf.config.Load().Alone || pf.topic == metadataTopic
+	c := pf.config.Load()
+	return c.Alone || c.Standby || pf.topic == metadataTopic
 }
 
 // storableHighWatermark returns the value for the slot of a log that is durable up to an offset.

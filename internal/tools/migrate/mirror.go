@@ -427,7 +427,7 @@ func (m *Mirror) topic(t kadm.TopicDetail, settings map[string]string, deleteRet
 		}
 		// The log accepts gaps under every cleanup policy, because older records may have been
 		// compacted.
-		p.config = engine.Config{SegmentBytes: c.SegmentBytes, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true}
+		p.config = engine.Config{SegmentBytes: c.SegmentBytes, SegmentIndexBytes: c.SegmentIndexBytes, RetentionMs: -1, Compacted: true, Standby: true}
 		p.log, p.deleteRetentionMs = m.store.dir.Log(t.Topic, here.ID, detail.Partition, p.config), deleteRetentionMs
 		if p.leader != detail.Leader && p.behind > 0 {
 			p.currentAt, p.compared = time.Time{}, false // each replica compacts by itself

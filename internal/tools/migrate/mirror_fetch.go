@@ -240,8 +240,7 @@ func (m *Mirror) take(ctx context.Context, p *copied, r *kmsg.FetchResponseTopic
 		return err
 	}
 	p.noteEnd(m, r.HighWatermark)
-	// A broker that starts on the copy takes the records below the stored high watermark for durable.
-	p.log.NoteHighWatermark(min(p.end, p.log.FlushedTo()))
+	p.log.NoteHighWatermark(min(p.end, p.log.LogEnd()))
 	return nil
 }
 

@@ -17,7 +17,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/fetch"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 )
@@ -48,19 +51,31 @@ func mirror(ctx context.Context, t *testing.T, address, dir string, noted func()
 	return notes, err
 }
 
-// After a power cut, a broker on the copy would report the records between the two offsets as lost.
-func TestTheHighWatermarkOfAMirrorCoversOnlyFlushedRecords(t *testing.T) {
+// After a power cut, a broker on the copy would report the records between the stored high watermark and
+// the flushed end as lost. But the log keeps each transaction above its current high watermark in a list,
+// which it scans for each marker.
+func TestOnlyTheStoredHighWatermarkOfAMirrorWaitsForAFlush(t *testing.T) {
 	l := newLossy(t, map[string]*string{})
+	stored := func() engine.Folder {
+		folders, err := engine.Look(vfs.OS, filepath.Join(l.copied, "t-0"), broker.BootID())
+		must(t, err)
+		return folders[0]
+	}
 	l.run(func() {
 		l.write("a")
 		m, err := OpenMirror(l.ctx, MirrorOptions{Source: connect(t, l.address), Timeout: time.Minute, Dir: l.copied,
 			Log: slog.New(slog.DiscardHandler), Note: func(string) {}})
 		must(t, err)
 		must(t, m.Run(l.ctx, true))
-		if log := m.copies["t-0"].log; log.LogEnd() != 1 || log.HighWatermark() > log.FlushedTo() {
-			t.Errorf("the log ends at %d and is flushed to %d, but its high watermark is %d", log.LogEnd(), log.FlushedTo(), log.HighWatermark())
+		must(t, m.store.dir.Tick(time.Now().UnixMilli()))
+		log := m.copies["t-0"].log
+		if log.HighWatermark() != 1 || log.FlushedTo() != 0 || stored().HighWatermark != 0 {
+			t.Errorf("the high watermark is %d, the log is flushed to %d, and the table has %d", log.HighWatermark(), log.FlushedTo(), stored().HighWatermark)
 		}
 		must(t, m.Close())
+		if got := stored().HighWatermark; got != 1 {
+			t.Errorf("after a clean stop the stored high watermark is %d, want 1", got)
+		}
 	})
 }
 
