@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/millrace/millrace/internal/client/stall"
 )
 
 // BrokerState is one broker in the metadata.
@@ -116,7 +118,7 @@ func (cl *Cluster) brokersOfAny(ctx context.Context) (*kmsg.MetadataResponse, er
 	ask := func(broker kmsg.Requestor, reportError bool) {
 		request := kmsg.NewPtrMetadataRequest()
 		request.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all
-		if response, err := request.RequestWith(ctx, broker); err == nil || reportError {
+		if response, err := request.RequestWith(ctx, stall.NamingDials(broker)); err == nil || reportError {
 			select {
 			case first <- result{response, err}:
 			default:

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/text"
+	"github.com/millrace/millrace/internal/client/stall"
 	"github.com/millrace/millrace/internal/node/observe"
 	"github.com/millrace/millrace/internal/nodecall"
 )
@@ -154,7 +155,7 @@ func (o *Observer) connect(ctx context.Context) error {
 func (o *Observer) knowsRequest(ctx context.Context, broker int32) error {
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, request.ClientSoftwareVersion = observe.Software, "0"
-	response, err := request.RequestWith(ctx, o.cl.Raw.Broker(int(broker)))
+	response, err := request.RequestWith(ctx, stall.NamingDials(o.cl.Raw.Broker(int(broker))))
 	if err == nil && !slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == nodecall.KeyReport }) {
 		return ErrNoReports
 	}

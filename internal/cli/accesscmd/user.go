@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/cli"
 	"github.com/millrace/millrace/internal/cli/connect"
 	"github.com/millrace/millrace/internal/client"
+	"github.com/millrace/millrace/internal/client/stall"
 	"github.com/millrace/millrace/internal/security/sasl"
 )
 
@@ -100,7 +101,7 @@ func listUsers(ctx context.Context, cl *client.Cluster, names ...string) ([]user
 	for _, name := range names {
 		request.Users = append(request.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
 	}
-	response, err := request.RequestWith(ctx, cl.Raw)
+	response, err := request.RequestWith(ctx, stall.NamingDials(cl.Raw))
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}

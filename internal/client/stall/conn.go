@@ -23,6 +23,7 @@ const checkInterval = 250 * time.Millisecond
 // A DNS lookup goes on after Dial has given up. If it was only slow, the client's next attempt shares
 // it, and later lookups get more time.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	defer noteDialing(ctx, address)()
 	began := time.Now()
 	var lookup atomic.Int64 // duration of the lookup, or 0 until its end
 	result, returned := make(chan error), make(chan struct{})
@@ -56,7 +57,7 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 		case <-tick.C:
 			excused := cmp.Or(time.Duration(lookup.Load()), m.lookupAllowance())
 			if m.isStalled(address, began.Add(excused), m.silence, false, true) { // the client repeats a request after a timeout
-				return nil, &net.OpError{Op: "dial", Net: network, Addr: unresolved(address), Err: os.ErrDeadlineExceeded}
+				return nil, dialTimeout(network, address)
 			}
 		case err := <-result:
 			if err != nil {
