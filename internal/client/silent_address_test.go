@@ -16,43 +16,66 @@ import (
 	"github.com/millrace/millrace/internal/testing/wait"
 )
 
-// listenWithoutAccepting returns an address at which nobody responds. With drops, no dial succeeds either.
-func listenWithoutAccepting(t *testing.T, drops bool) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+// listen returns a listener that never accepts a connection by itself, like that of a frozen broker.
+func listen(t *testing.T) *net.TCPListener {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	if !drops {
-		return l.Addr().String()
-	}
-	raw, err := l.(*net.TCPListener).SyscallConn()
+	return l
+}
+
+// dropPackets fills the queue of a listener. The kernel then drops further attempts to connect.
+func dropPackets(t *testing.T, l *net.TCPListener) {
+	raw, err := l.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_ = raw.Control(func(fd uintptr) { _ = syscall.Listen(int(fd), 0) })
-	wait.For(t, "a full queue", func() bool { // the kernel then drops further attempts
+	wait.For(t, "a full queue", func() bool {
 		conn, err := net.DialTimeout("tcp", l.Addr().String(), 200*time.Millisecond)
 		if err == nil {
 			t.Cleanup(func() { _ = conn.Close() })
 		}
 		return err != nil
 	})
-	return l.Addr().String()
 }
 
-func TestOnlyATimeoutDuringADialNamesTheAddress(t *testing.T) {
-	for drops, want := range map[bool]client.Kind{true: client.Unreachable, false: client.Timeout} {
-		address, monitor := listenWithoutAccepting(t, drops), stall.NewMonitor(time.Minute, false)
-		kc, err := kgo.NewClient(append(monitor.Options(), kgo.SeedBrokers(address), kgo.Dialer(monitor.Dial))...)
-		if err != nil {
-			t.Fatal(err)
+// beginResponse sends the first byte of a response on the first connection, and then stalls.
+func beginResponse(t *testing.T, l *net.TCPListener) {
+	go func() {
+		if conn, err := l.Accept(); err == nil {
+			defer conn.Close()
+			_, _ = conn.Write([]byte{0})
+			<-t.Context().Done()
 		}
-		t.Cleanup(kc.Close)
-		cluster := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: 2 * time.Second}
-		_, err = cluster.Observer().Ask(t.Context(), observe.Query{})
-		if got := client.Classify(err); got.Kind != want || strings.Contains(got.Message, address) != drops {
-			t.Errorf("dropped packets: %v; error: %v", drops, got)
-		}
+	}()
+}
+
+func TestATimeoutNamesTheAddressIfNothingHasComeFromIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*testing.T, *net.TCPListener)
+		want    client.Kind
+	}{
+		"dropped packets": {dropPackets, client.Unreachable},
+		"frozen broker":   {func(*testing.T, *net.TCPListener) {}, client.Unreachable},
+		"slow broker":     {beginResponse, client.Timeout},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			l, monitor := listen(t), stall.NewMonitor(time.Minute, false)
+			c.prepare(t, l)
+			kc, err := kgo.NewClient(append(monitor.Options(), kgo.SeedBrokers(l.Addr().String()), kgo.Dialer(monitor.Dial))...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer kc.Close()
+			cluster := &client.Cluster{Client: kadm.NewClient(kc), Raw: kc, Timeout: 2 * time.Second}
+			_, err = cluster.Observer().Ask(t.Context(), observe.Query{})
+			if got := client.Classify(err); got.Kind != c.want || strings.Contains(got.Message, l.Addr().String()) != (c.want == client.Unreachable) {
+				t.Errorf("error: %v", got)
+			}
+		})
 	}
 }

@@ -73,10 +73,8 @@ func withCurrent(ctx context.Context, cl *client.Cluster, read func(context.Cont
 	})
 	if c.QuorumErr != nil && (errors.Is(err, kerr.NotLeaderForPartition) || client.Is(err, client.Timeout)) {
 		e := problem.Explain(err)
-		if client.Is(c.Gap, client.Unreachable) { // nothing is known about the controllers
-			return problem.New(e.Kind, e.Code, "no broker responds at its advertised address: "+e.Message, problem.Explain(c.Gap).Remedy)
-		}
-		return problem.New(e.Kind, e.Code, "no controller responds: "+e.Message, "a majority of the voters must run and reach each other")
+		return problem.New(e.Kind, e.Code, "no controller responds: "+e.Message,
+			"a majority of the voters must run and reach each other; millrace doctor --only cluster also checks the advertised addresses")
 	}
 	return err
 }

@@ -22,5 +22,5 @@ func TestCommandsBlameAnAdvertisedAddressThatDropsPackets(t *testing.T) {
 	tool := commands(t, "-b", start(t, t.TempDir(), 0, "advertised.listeners=PLAINTEXT://"+path.address()).Kafka, "--timeout", "2s")
 	tool.Expect(1, "cluster events", "no response from "+path.address())
 	tool.Expect(1, "user list", "no response from "+path.address())
-	tool.Expect(5, "cluster rebalance --dry-run", "no broker responds at its advertised address", "check advertised.listeners")
+	tool.Expect(5, "cluster rebalance --dry-run", "checks the advertised addresses")
 }

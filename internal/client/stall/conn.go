@@ -23,7 +23,7 @@ const checkInterval = 250 * time.Millisecond
 // A DNS lookup goes on after Dial has given up. If it was only slow, the client's next attempt shares
 // it, and later lookups get more time.
 func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	defer noteDialing(ctx, address)()
+	withdraw := noteDialing(ctx, address)
 	began := time.Now()
 	var lookup atomic.Int64 // duration of the lookup, or 0 until its end
 	result, returned := make(chan error), make(chan struct{})
@@ -57,13 +57,15 @@ func (m *Monitor) Dial(ctx context.Context, network, address string) (net.Conn, 
 		case <-tick.C:
 			excused := cmp.Or(time.Duration(lookup.Load()), m.lookupAllowance())
 			if m.isStalled(address, began.Add(excused), m.silence, false, true) { // the client repeats a request after a timeout
+				withdraw()
 				return nil, dialTimeout(network, address)
 			}
 		case err := <-result:
 			if err != nil {
+				withdraw()
 				return nil, err
 			}
-			c := &conn{Conn: tcp, monitor: m, address: address}
+			c := &conn{Conn: tcp, monitor: m, address: address, withdraw: withdraw}
 			c.read.setDeadline, c.write.setDeadline = tcp.SetReadDeadline, tcp.SetWriteDeadline
 			_ = c.SetDeadline(time.Now().Add(m.silence)) // fails only for a closed connection
 			return c, nil
@@ -96,8 +98,9 @@ func (a unresolved) String() string { return string(a) }
 // below only wake a waiting call for its next check.
 type conn struct {
 	net.Conn
-	monitor *Monitor
-	address string
+	monitor  *Monitor
+	address  string
+	withdraw func() // the result of noteDialing
 
 	mu           sync.Mutex
 	read, write  wait
@@ -121,6 +124,11 @@ func (w *wait) scheduleCheck() error {
 		return w.setDeadline(time.Time{})
 	}
 	return w.setDeadline(time.Now().Add(min(w.allowed, checkInterval)))
+}
+
+func (c *conn) Close() error {
+	c.withdraw()
+	return c.Conn.Close()
 }
 
 func (c *conn) SetDeadline(t time.Time) error {
@@ -181,6 +189,7 @@ func (c *conn) continues(w *wait, n int, err error) bool {
 	w.advanced = w.advanced || n > 0
 	if w == &c.read && n > 0 && !c.established {
 		c.established = true
+		c.withdraw()
 		c.patientUntil = c.monitor.noteEstablished(c.address)
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// NamingDials returns a broker whose error names the address if a request times out during its dial.
-// The client library returns only the error of the context then.
+// NamingDials returns a broker whose error names the address if a request times out before its new
+// connection has got a response. The client library returns only the error of the context then.
 func NamingDials(broker kmsg.Requestor) kmsg.Requestor { return namingDials{broker} }
 
 type namingDials struct{ broker kmsg.Requestor }
 
 // dialingKey is the key of an *atomic.Pointer[string] in the context of a request. It holds the address
-// that the request is dialing, or nil.
+// to which the request is connecting, or nil.
 type dialingKey struct{}
 
 func (n namingDials) Request(ctx context.Context, request kmsg.Request) (kmsg.Response, error) {
@@ -30,8 +30,9 @@ func (n namingDials) Request(ctx context.Context, request kmsg.Request) (kmsg.Re
 	return response, err
 }
 
-// noteDialing tells NamingDials about a dial. The note stays if the dial lasts until the deadline.
-func noteDialing(ctx context.Context, address string) (ended func()) {
+// noteDialing tells NamingDials about a dial. The caller withdraws the note when the broker responds or
+// the connection fails. After the deadline that has no effect.
+func noteDialing(ctx context.Context, address string) (withdraw func()) {
 	dialing, ok := ctx.Value(dialingKey{}).(*atomic.Pointer[string])
 	if !ok {
 		return func() {}
@@ -39,7 +40,7 @@ func noteDialing(ctx context.Context, address string) (ended func()) {
 	dialing.Store(&address)
 	return func() {
 		if deadline, _ := ctx.Deadline(); time.Now().Before(deadline) {
-			dialing.Store(nil)
+			dialing.CompareAndSwap(&address, nil)
 		}
 	}
 }
