@@ -224,8 +224,8 @@ type Config struct {
 	// nothing can complete it. It is never set for the metadata log: the leader epochs in an older
 	// one are below those in the logs of the partitions, which would refuse them.
 	Alone bool
-	// Standby: a broker may later open the log as Alone, and then takes the records below the
-	// stored high watermark for durable. So that value covers only flushed records.
+	// Standby limits the stored high watermark to flushed records. It is for a copy that a broker may
+	// later open with Alone, because that broker assumes that the records below it were durable.
 	Standby bool
 	// OwnFrom is the leader epoch below which batches are copies that a cluster link has made, or 0.
 	// The log remembers their producers only while a transaction is open. It must not change.

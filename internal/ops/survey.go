@@ -68,7 +68,7 @@ func withCurrent(ctx context.Context, cl *client.Cluster, read func(context.Cont
 		earlier := c.QuorumErr
 		current, c = cl.Current(ctx)
 		if client.Is(earlier, client.Unreachable) && client.Is(c.Gap, client.Unreachable) && client.Is(c.QuorumErr, client.Timeout) {
-			c.QuorumErr = earlier // still no broker responds, and this error names the address
+			c.QuorumErr = earlier // unlike the timeout, the earlier error names the address
 		}
 		if c.Gap != nil {
 			return cmp.Or(c.QuorumErr, errors.New(c.Gap.Error())) // an error with a code would end the attempts

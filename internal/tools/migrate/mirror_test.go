@@ -51,9 +51,8 @@ func mirror(ctx context.Context, t *testing.T, address, dir string, noted func()
 	return notes, err
 }
 
-// After a power cut, a broker on the copy would report the records between the stored high watermark and
-// the flushed end as lost. But the log keeps each transaction above its current high watermark in a list,
-// which it scans for each marker.
+// The stored value must wait, or a broker on the copy reports unflushed records as lost after a power cut.
+// The value in memory must not wait, because each marker scans all finished transactions above it.
 func TestOnlyTheStoredHighWatermarkOfAMirrorWaitsForAFlush(t *testing.T) {
 	l := newLossy(t, map[string]*string{})
 	stored := func() engine.Folder {
