@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/millrace/millrace/internal/base/cgroup"
 	"github.com/millrace/millrace/internal/base/machine"
@@ -19,6 +20,17 @@ func fitToMachine(limits cgroup.Limits, log *slog.Logger) {
 	fitRuntime(limits, log)
 	fitCores(limits.MemoryBytes, machine.OpenFiles(), log)
 	machine.LogRefusals(log)
+}
+
+// forbidCoreDumps keeps keys and passwords off the disk, unless GOTRACEBACK=crash asks for a dump. Go
+// normally exits without one, but its handler of fatal signals can crash while GOMAXPROCS rises.
+func forbidCoreDumps() {
+	var limit syscall.Rlimit
+	if os.Getenv("GOTRACEBACK") == "crash" || syscall.Getrlimit(syscall.RLIMIT_CORE, &limit) != nil {
+		return
+	}
+	limit.Cur = 0
+	_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &limit) // a soft limit can always be lowered
 }
 
 // Each core brings an event loop with its buffers and descriptors, threads, caches of Go's allocator,

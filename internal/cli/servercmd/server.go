@@ -140,6 +140,7 @@ const threeNodes = `  V=1@127.0.0.1:19093,2@127.0.0.1:29093,3@127.0.0.1:39093
 func serve(ctx context.Context, f serverFlags, portSet bool, stderr *logoutput.Output) error {
 	// The broker must outlive the reader of its log.
 	signal.Ignore(syscall.SIGPIPE)
+	forbidCoreDumps()
 	f.recallPlace()
 	if f.bucket != "" {
 		f.options = append(slices.Clip(f.options), config.Bucket+"="+f.bucket)
