@@ -43,9 +43,10 @@ type Dir struct {
 	budgetBytes int64
 	how         previousStop
 	boot        uint32 // identifies the run of the operating system
-	// unsearched has the directories of logs that a crash has left open, and that the start has not
-	// searched for links.
-	unsearched []string
+	// leftOpen has the directories of the logs that a crash has left open.
+	leftOpen []string
+	// synced has the results of the syncs of volumes at the start, by device.
+	synced map[uint64]error
 	// exactCase is the same as fs if the file system ignores case, and otherwise nil.
 	exactCase *vfs.ExactCase
 	// tailLost means that unsynced records of the previous process may be lost.

@@ -1,10 +1,14 @@
 package engine
 
 import (
+	"cmp"
 	"io/fs"
+	"maps"
 	"runtime"
 	"slices"
+	"strings"
 
+	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/logtable"
 	"github.com/millrace/millrace/internal/vfs"
 )
@@ -17,10 +21,12 @@ import (
 // can set. The stop stores that of the log directory in the table. If the directory still has exactly
 // that time, it is no copy and has the same entries. A file with no later time was synced by the stop.
 //
-// The search for changed files and for links to other volumes would take seconds if it had to read
-// the inodes from the disk, as after a reboot. It therefore gives up if it keeps waiting. The start
-// then syncs the volumes of the log directory and of the links in it. SyncTail searches the logs
-// that a crash has left open, and the other logs are not searched.
+// Another volume may have failed or may not respond, which must not keep the other logs from starting.
+// So its errors are only warnings, and the start follows the link of a segment only while it is new.
+//
+// The search for changed files and for new links would take seconds if it had to read the inodes from
+// the disk, as after a reboot. It therefore gives up if it keeps waiting. The start then syncs the
+// volumes of the log directory and of the linked partitions.
 
 // A search may wait mostDiskWaits times if it reads from a local disk. Otherwise mostWaits applies,
 // because its waits are for a file server, or the runtime has parked its thread, which is frequent
@@ -34,9 +40,9 @@ const (
 // volumeSync is the state of one search. Its goroutine is locked to a thread.
 type volumeSync struct {
 	fs        vfs.FS
-	stoppedAt int64           // files with no later change time are durable; -1: unknown
-	synced    map[uint64]bool // by device
-	err       error
+	stoppedAt int64            // files with no later change time are durable; -1: unknown
+	linksFrom int64            // links of segments with an earlier change time are not followed
+	synced    map[uint64]error // the result of each sync, by device
 
 	files       int64 // seen so far
 	waitsBefore int64 // the waits of the thread before the search, and in its syncs
@@ -71,13 +77,23 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	if d.how == stopFresh {
 		return nil
 	}
-	if err = d.syncChanged(self, entries, h, records); err == nil {
-		return nil
+	for _, e := range entries {
+		if _, _, ok := logstate.ParseDirName(e.Name()); ok && d.how == stopCrash && !records[logtable.KeyOf(e.Name())].Clean {
+			d.leftOpen = append(d.leftOpen, e.Name())
+		}
+	}
+	err = d.syncChanged(self, entries, h)
+	hasFailed := err != nil
+	for device, err := range d.synced {
+		if err != nil && device != d.device {
+			hasFailed = true
+			d.o.Log.Warn("the volume of a linked partition or segment cannot be synced", "path", d.o.Path, "err", err)
+		}
 	}
 	// A sync reports an earlier write error on the volume once, whichever program has met it. After a
 	// crash it is enough to distrust the unsynced records. Restored files would lack durable ones.
-	mayContinue := (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
-	if d.how == stopCrash {
+	mayContinue := err != nil && (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
+	if hasFailed && d.how == stopCrash {
 		d.tailLost = true
 		_ = d.table.NoteLost(true) // as in Dir.fail
 	}
@@ -85,7 +101,7 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 		return err
 	}
 	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
-	return d.syncChanged(self, entries, h, records)
+	return d.fs.SyncFS(d.o.Path)
 }
 
 // mayBeCopy reports whether the inode of the table has changed since its last write, as after cp -a.
@@ -94,21 +110,61 @@ func (d *Dir) mayBeCopy() bool {
 	return err != nil || (vfs.ChangeTime(info) != 0 && vfs.ChangeTime(info) != info.ModTime().UnixNano())
 }
 
-func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header, records map[uint64]logtable.Found) error {
-	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{}}
+// syncChanged syncs the volumes with changed files. It returns the result for the log directory's own
+// volume, and leaves all results in d.synced.
+func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.Header) error {
+	d.synced = map[uint64]error{}
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: d.synced}
 	// A time in whole seconds comes from a file system that is too coarse for the proof.
 	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
 		s.stoppedAt = h.StoppedAt
 	}
+	if table, err := d.fs.Stat(d.path(tableName)); err == nil {
+		s.linksFrom = table.ModTime().UnixNano() // the previous process still ran at that time
+	}
 	// Checking a partition directory takes about as long as writing a dirty page, so with more
 	// directories than dirty pages it is faster to sync the volume.
-	isLarge := len(entries) > syncEach && int64(len(entries)) > vfs.DirtyPages()
-	if s.stoppedAt < 0 || isLarge {
-		s.synced[d.device] = true
-		if err := d.fs.SyncFS(d.o.Path); err != nil || d.device == 0 {
-			return err
+	if s.stoppedAt < 0 || (len(entries) > syncEach && int64(len(entries)) > vfs.DirtyPages()) {
+		s.synced[d.device] = d.fs.SyncFS(d.o.Path)
+	}
+	if d.device != 0 { // vfs.Mem has no devices and no links
+		s.search(d.o.Path, entries)
+	}
+	if s.gaveUp && !s.isSynced(d.device) {
+		s.synced[d.device] = d.fs.SyncFS(d.o.Path)
+	}
+	return s.synced[d.device]
+}
+
+// SyncTail makes the records durable that a crashed process has left in the page cache. OpenDir has
+// done so already, except for segments that are links to other volumes. It blocks, and may wait for
+// other files on those volumes.
+func (d *Dir) SyncTail() error {
+	if d.closed.Load() {
+		return ErrClosed
+	}
+	if d.how != stopCrash || d.tailLost || d.device == 0 {
+		return nil // these records are durable already, or lost
+	}
+	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: maps.Clone(d.synced)}
+	for _, name := range d.leftOpen {
+		if info := s.visit(d.path(name)); info != nil && info.IsDir() {
+			s.visitFiles(d.path(name), info)
 		}
 	}
+	if err := cmp.Or(slices.Collect(maps.Values(s.synced))...); err != nil {
+		return d.fail(err)
+	}
+	return nil
+}
+
+func (s *volumeSync) isSynced(device uint64) bool {
+	_, ok := s.synced[device]
+	return ok
+}
+
+// search visits the entries of a log directory, and the files in them.
+func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	s.waitsBefore, s.readBefore = vfs.ThreadWaits()
@@ -116,60 +172,41 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 		if e.Name() == tableName {
 			continue // the stop has written it last, and each start syncs it
 		}
-		mayBeUnsynced := d.how == stopCrash && !d.tailLost && !records[logtable.KeyOf(e.Name())].Clean
-		if s.gaveUp {
-			if vfs.IsLink(e) {
-				s.visit(d.path(e.Name()))
-			}
-			if mayBeUnsynced {
-				d.unsearched = append(d.unsearched, e.Name())
-			}
+		if _, _, isPartition := logstate.ParseDirName(e.Name()); vfs.IsLink(e) && !isPartition {
 			continue
 		}
-		info := s.visit(d.path(e.Name()))
-		if info == nil || !info.IsDir() {
+		if s.gaveUp && !vfs.IsLink(e) {
 			continue
 		}
-		hasNoNewLinks := isLarge && vfs.Device(info) == d.device && vfs.ChangeTime(info) <= h.StoppedAt
-		if mayBeUnsynced || !hasNoNewLinks {
-			s.visitFiles(d.path(e.Name()), info)
+		info := s.visit(join(path, e.Name()))
+		if info == nil || !info.IsDir() || s.gaveUp {
+			continue
+		}
+		if mayHaveNewLinks := vfs.ChangeTime(info) >= s.linksFrom; mayHaveNewLinks || !s.isSynced(vfs.Device(info)) {
+			s.visitFiles(join(path, e.Name()), info)
 		}
 	}
-	if s.gaveUp && s.err == nil && !s.synced[d.device] {
-		return d.fs.SyncFS(d.o.Path)
-	}
-	return s.err
-}
-
-// SyncTail makes the records durable that a crashed process has left in the page cache. OpenDir has
-// done so already, except perhaps for files that are links to other volumes. It blocks, and may wait
-// for other files on those volumes.
-func (d *Dir) SyncTail() error {
-	if d.closed.Load() {
-		return ErrClosed
-	}
-	s := volumeSync{fs: d.fs, stoppedAt: -1, synced: map[uint64]bool{d.device: true}, gaveUp: true}
-	for _, name := range d.unsearched {
-		if info := s.visit(d.path(name)); info != nil && info.IsDir() {
-			s.visitFiles(d.path(name), info)
-		}
-	}
-	if s.err != nil {
-		return d.fail(s.err)
-	}
-	return nil
 }
 
 // visitFiles visits those files of a directory whose volume may not be synced yet.
 func (s *volumeSync) visitFiles(path string, dir fs.FileInfo) {
-	files, _ := s.fs.ReadDir(path) // a directory that cannot be read takes only its log offline
+	files, _ := s.fs.ReadDirNoFollow(path) // a directory that cannot be read takes only its log offline
 	for _, file := range files {
-		if vfs.IsLink(file) || !s.synced[vfs.Device(dir)] {
+		if s.isNewLink(file) || (!vfs.IsLink(file) && !s.isSynced(vfs.Device(dir))) {
 			s.visit(join(path, file.Name()))
 		} else {
 			s.files++
 		}
 	}
+}
+
+// isNewLink reports whether an entry is the link of a segment, and was made at linksFrom or later.
+func (s *volumeSync) isNewLink(e fs.DirEntry) bool {
+	if !vfs.IsLink(e) || !strings.HasSuffix(e.Name(), logSuffix) {
+		return false
+	}
+	link, err := e.Info()
+	return err == nil && vfs.ChangeTime(link) >= s.linksFrom
 }
 
 // visit syncs the volume of a file or directory that may have changed. It follows links, and returns
@@ -181,14 +218,14 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	if n := waits - s.waitsBefore - s.files/filesPerWait; n > mostWaits || (n > mostDiskWaits && read > s.readBefore) {
 		s.gaveUp, s.stoppedAt = true, -1
 	}
-	if err != nil || s.err != nil {
+	if err != nil {
 		return nil
 	}
-	if s.synced[vfs.Device(info)] || vfs.ChangeTime(info) <= s.stoppedAt || (!info.IsDir() && !info.Mode().IsRegular()) {
+	if s.isSynced(vfs.Device(info)) || vfs.ChangeTime(info) <= s.stoppedAt || (!info.IsDir() && !info.Mode().IsRegular()) {
 		return info
 	}
 	if err := s.fs.SyncFS(path); !isUnreachable(err) {
-		s.synced[vfs.Device(info)], s.err = true, err
+		s.synced[vfs.Device(info)] = err
 	}
 	after, _ := vfs.ThreadWaits()
 	s.waitsBefore += after - waits

@@ -24,6 +24,9 @@ type volumes struct {
 	stats int64
 	err   error         // of the next sync
 	delay time.Duration // of each Stat
+
+	otherErr error // of each sync of the second volume
+	reached  int   // how often Stat and ReadDir have reached the second volume
 }
 
 func (v *volumes) of(name string) int {
@@ -40,12 +43,26 @@ func (v *volumes) Stat(name string) (fs.FileInfo, error) {
 	info, err := v.FS.Stat(name)
 	if err == nil && v.of(name) == 1 {
 		info.Sys().(*syscall.Stat_t).Dev++
+		v.reached++
 	}
 	return info, err
 }
 
+func (v *volumes) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := v.FS.ReadDir(name)
+	for _, e := range entries {
+		if vfs.IsLink(e) {
+			v.reached += v.of(filepath.Join(name, e.Name()))
+		}
+	}
+	return entries, err
+}
+
 func (v *volumes) SyncFS(name string) error {
 	v.syncs[v.of(name)]++
+	if v.of(name) == 1 {
+		return v.otherErr
+	}
 	err := v.err
 	v.err = nil
 	return err
@@ -100,6 +117,7 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 		"the target of a link":     {linkPartition, "cp -a other/t-0 .; cp -a t-0 other", [2]int{0, 1}},
 		"a link without a target":  {linkPartition, "rm -r other/t-0", [2]int{0, 0}},
 		"a link to a named pipe":   {"", "mkfifo other/pipe; ln -s ../other/pipe data", [2]int{1, 0}},
+		"a link that no log uses":  {"", "ln -s ../other data/backups; ln -s ../../other data/t-0/notes", [2]int{1, 0}},
 		"without its clean marker": {linkPartition, "rm data/" + cleanName, [2]int{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,6 +125,7 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 			w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
 			w.close()
 			runLater(t, root, c.earlier)
+			runLater(t, root, "") // its links are old at the second start
 			w.open().close()
 			runLater(t, root, c.script)
 			for start, want := range [][2]int{c.want, {}} {
@@ -123,6 +142,52 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The other volume may be on a file server that does not respond.
+func TestAStartDoesNotFollowTheOldLinkOfASegment(t *testing.T) {
+	const segment = "00000000000000000000.log"
+	for _, kills := range []bool{false, true} {
+		root, disk, w := openBesideAnotherVolume(t)
+		w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+		w.close()
+		runLater(t, root, "mv data/t-0/"+segment+" other; ln -s ../../other/"+segment+" data/t-0")
+		runLater(t, root, "")
+		w.mustAppend(w.recovered(Config{}), batch(1, 10, w.now), 0)
+		if kills {
+			w.kill()
+		} else {
+			w.close()
+		}
+		runLater(t, root, "touch data/t-0/notes")
+		disk.syncs, disk.reached = [2]int{}, 0
+		if w.open(); disk.reached > 0 {
+			t.Errorf("after a kill (%v) the start has reached the other volume %d times", kills, disk.reached)
+		}
+		must(t, w.d.SyncTail())
+		if hasSynced := disk.syncs[1] > 0; hasSynced != kills {
+			t.Errorf("after a kill (%v) SyncTail has synced the other volume %d times", kills, disk.syncs[1])
+		}
+		w.kill()
+	}
+}
+
+func TestAStartSurvivesTheFailedVolumeOfALinkedPartition(t *testing.T) {
+	for _, kills := range []bool{false, true} {
+		root, disk, w := openBesideAnotherVolume(t)
+		w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+		w.close()
+		runLater(t, root, "mv data/t-0 other; ln -s ../other/t-0 data")
+		if kills {
+			w.open().kill()
+		}
+		disk.syncs, disk.otherErr = [2]int{}, syscall.EROFS
+		must(t, w.open().d.SyncTail())
+		if disk.syncs[1] != 1 || w.d.TailLost() != kills {
+			t.Errorf("after a kill (%v) the start has synced the volumes %v times, and TailLost is %v", kills, disk.syncs, w.d.TailLost())
+		}
+		w.kill()
 	}
 }
 

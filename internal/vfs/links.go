@@ -55,6 +55,11 @@ func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
 	return entries, refusal(missing(name, err))
 }
 
+func (osFS) ReadDirNoFollow(name string) ([]os.DirEntry, error) {
+	entries, err := os.ReadDir(name)
+	return entries, refusal(missing(name, err))
+}
+
 func (osFS) Stat(name string) (os.FileInfo, error) {
 	info, err := os.Stat(name)
 	return info, missing(name, err)

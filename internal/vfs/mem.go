@@ -519,6 +519,9 @@ func (m *Mem) Link(oldName, newName string) error {
 	return nil
 }
 
+// ReadDirNoFollow is ReadDir, because Mem has no symbolic links.
+func (m *Mem) ReadDirNoFollow(name string) ([]os.DirEntry, error) { return m.ReadDir(name) }
+
 func (m *Mem) ReadDir(name string) ([]os.DirEntry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

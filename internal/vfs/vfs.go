@@ -82,6 +82,8 @@ type FS interface {
 	Link(oldName, newName string) error
 	// ReadDir lists a directory, sorted by name.
 	ReadDir(name string) ([]os.DirEntry, error)
+	// ReadDirNoFollow is like ReadDir, but describes a symbolic link itself and never reaches its target.
+	ReadDirNoFollow(name string) ([]os.DirEntry, error)
 	Stat(name string) (os.FileInfo, error)
 	// SetModTime sets the time of the last write that Stat returns.
 	SetModTime(name string, t time.Time) error
