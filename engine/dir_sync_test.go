@@ -162,7 +162,8 @@ func TestAStartDoesNotFollowTheOldLinkOfASegment(t *testing.T) {
 		}
 		runLater(t, root, "touch data/t-0/notes")
 		disk.syncs, disk.reached = [2]int{}, 0
-		if w.open(); disk.reached > 0 {
+		w.open()
+		if disk.reached > 0 {
 			t.Errorf("after a kill (%v) the start has reached the other volume %d times", kills, disk.reached)
 		}
 		must(t, w.d.SyncTail())
