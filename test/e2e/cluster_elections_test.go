@@ -224,6 +224,15 @@ func TestHealthAdvisesToWaitForASecondWitness(t *testing.T) {
 	c.tool.Until(3, "cluster health", "under min ISR (t/0)", "wait: ", "start broker 2 if you can")
 }
 
+// loggedTerm returns the highest term of the metadata quorum in the log of a node.
+func loggedTerm(n *brokertest.Node) (highest int) {
+	for _, match := range regexp.MustCompile(` term=(\d+)`).FindAllStringSubmatch(n.Log(), -1) {
+		term, _ := strconv.Atoi(match[1]) // it has only digits
+		highest = max(highest, term)
+	}
+	return highest
+}
+
 // Two nodes acknowledge records while the third one is down. One of the two returns from an older
 // snapshot of its disk, together with the third one. The other one has the only copy of the
 // records.
@@ -256,6 +265,15 @@ func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
 			restoreDir(t, snapshot, c.dirs[restored])
 			c.Nodes[restored].Set("millrace.quorum.trust.copy=true") // unlike a copy of files, a snapshot is not recognised
 			c.Start(down, restored)
+			// With a later term the last node could win an election, and the other two would refuse it instead.
+			for lastTerm := loggedTerm(c.Nodes[last]); ; {
+				if _, term := c.Controller(c.Nodes[down].Client()); int(term) >= lastTerm {
+					break
+				}
+				c.Nodes[down].Kill()
+				c.Nodes[restored].Kill()
+				c.Start(down, restored)
+			}
 			c.Nodes[last].Start()
 			wait.For(t, "the refusal", func() bool {
 				return strings.Contains(c.Nodes[last].Log(), "the voters were restored from older copies")
