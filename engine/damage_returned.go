@@ -1,9 +1,11 @@
 package engine
 
 import (
+	"fmt"
 	"io/fs"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/internal/storage/batchcheck"
 	"github.com/millrace/millrace/internal/storage/damagelist"
@@ -33,18 +35,40 @@ func (l *Log) adoptReturnedFiles() error {
 		info, err := l.files.dir.fs.Stat(l.files.path(e.Name()))
 		return err == nil && (o.list.segments[i].Base() != base || info.Size() > o.list.segments[i].Size())
 	}
-	if !slices.ContainsFunc(entries, hasReturned) {
+	var returned []string // without a suffix
+	for _, e := range entries {
+		if hasReturned(e) {
+			returned = append(returned, strings.TrimSuffix(e.Name(), logSuffix))
+		}
+	}
+	if len(returned) == 0 {
 		return nil
+	}
+	// The table marks the records of the returned files as durable.
+	if err := l.files.syncSegments(entries, returned); err != nil {
+		return fmt.Errorf("syncing a segment that was put back: %w", err)
 	}
 	return l.reopen(func() error {
 		for _, r := range missing {
 			l.files.forgetDamage(r.From, r.To, damagelist.Missing)
 		}
-		if err := l.files.dir.fs.SyncFS(l.files.path("")); err != nil { // the table marks the records of the returned files as durable
-			return l.files.dir.fail(err)
-		}
 		return nil
 	})
+}
+
+// syncSegments syncs the entries with one of these sorted names and any suffix, and the directory. A sync
+// of the whole volume would also report the write errors of other programs.
+func (pf *partitionFiles) syncSegments(entries []fs.DirEntry, names []string) error {
+	for _, e := range entries {
+		name, _, _ := strings.Cut(e.Name(), ".")
+		if _, found := slices.BinarySearch(names, name); !found {
+			continue
+		}
+		if err := pf.syncFile(e.Name()); err != nil {
+			return err
+		}
+	}
+	return pf.syncDir()
 }
 
 // forgetReturnedEnds removes the alarm for a lost end whose records are back, while the log is

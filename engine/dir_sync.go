@@ -41,8 +41,9 @@ const (
 type volumeSync struct {
 	fs        vfs.FS
 	stoppedAt int64            // files with no later change time are durable; -1: unknown
-	linksFrom int64            // links of segments with an earlier change time are not followed
+	linksFrom int64            // links of segments that were made earlier are not followed
 	synced    map[uint64]error // the result of each sync, by device
+	err       error            // the first error among the volumes that the search has reached
 
 	files       int64 // seen so far
 	waitsBefore int64 // the waits of the thread before the search, and in its syncs
@@ -83,17 +84,18 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 		}
 	}
 	err = d.syncChanged(self, entries, h)
-	hasFailed := err != nil
 	for device, err := range d.synced {
 		if err != nil && device != d.device {
-			hasFailed = true
 			d.o.Log.Warn("the volume of a linked partition or segment cannot be synced", "path", d.o.Path, "err", err)
 		}
 	}
+	if err == nil {
+		return nil
+	}
 	// A sync reports an earlier write error on the volume once, whichever program has met it. After a
 	// crash it is enough to distrust the unsynced records. Restored files would lack durable ones.
-	mayContinue := err != nil && (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
-	if hasFailed && d.how == stopCrash {
+	mayContinue := (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
+	if d.how == stopCrash {
 		d.tailLost = true
 		_ = d.table.NoteLost(true) // as in Dir.fail
 	}
@@ -137,8 +139,8 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 }
 
 // SyncTail makes the records durable that a crashed process has left in the page cache. OpenDir has
-// done so already, except for segments that are links to other volumes. It blocks, and may wait for
-// other files on those volumes.
+// done so already, except for segments that are links to other volumes. It fails if any volume with
+// such records could not be synced. It blocks, and may wait for other files on those volumes.
 func (d *Dir) SyncTail() error {
 	if d.closed.Load() {
 		return ErrClosed
@@ -152,8 +154,8 @@ func (d *Dir) SyncTail() error {
 			s.visitFiles(d.path(name), info)
 		}
 	}
-	if err := cmp.Or(slices.Collect(maps.Values(s.synced))...); err != nil {
-		return d.fail(err)
+	if s.err != nil {
+		return d.fail(s.err)
 	}
 	return nil
 }
@@ -163,7 +165,7 @@ func (s *volumeSync) isSynced(device uint64) bool {
 	return ok
 }
 
-// search visits the entries of a log directory, and the files in them.
+// search visits the files of a log directory and of its partitions.
 func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -172,8 +174,8 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 		if e.Name() == tableName {
 			continue // the stop has written it last, and each start syncs it
 		}
-		if _, _, isPartition := logstate.ParseDirName(e.Name()); vfs.IsLink(e) && !isPartition {
-			continue
+		if _, _, isPartition := logstate.ParseDirName(e.Name()); !isPartition && (e.IsDir() || vfs.IsLink(e)) {
+			continue // it may lead to any volume
 		}
 		if s.gaveUp && !vfs.IsLink(e) {
 			continue
@@ -206,7 +208,7 @@ func (s *volumeSync) isNewLink(e fs.DirEntry) bool {
 		return false
 	}
 	link, err := e.Info()
-	return err == nil && vfs.ChangeTime(link) >= s.linksFrom
+	return err == nil && link.ModTime().UnixNano() >= s.linksFrom
 }
 
 // visit syncs the volume of a file or directory that may have changed. It follows links, and returns
@@ -221,13 +223,14 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	if err != nil {
 		return nil
 	}
-	if s.isSynced(vfs.Device(info)) || vfs.ChangeTime(info) <= s.stoppedAt || (!info.IsDir() && !info.Mode().IsRegular()) {
-		return info
+	device := vfs.Device(info)
+	if !s.isSynced(device) && vfs.ChangeTime(info) > s.stoppedAt && (info.IsDir() || info.Mode().IsRegular()) {
+		if err := s.fs.SyncFS(path); !isUnreachable(err) {
+			s.synced[device] = err
+		}
+		after, _ := vfs.ThreadWaits()
+		s.waitsBefore += after - waits
 	}
-	if err := s.fs.SyncFS(path); !isUnreachable(err) {
-		s.synced[vfs.Device(info)] = err
-	}
-	after, _ := vfs.ThreadWaits()
-	s.waitsBefore += after - waits
+	s.err = cmp.Or(s.err, s.synced[device])
 	return info
 }

@@ -160,7 +160,7 @@ func TestAStartDoesNotFollowTheOldLinkOfASegment(t *testing.T) {
 		} else {
 			w.close()
 		}
-		runLater(t, root, "touch data/t-0/notes")
+		runLater(t, root, "touch data/t-0/notes; cp -al data snapshot") // the snapshot sets the change time of the link
 		disk.syncs, disk.reached = [2]int{}, 0
 		w.open()
 		if disk.reached > 0 {
@@ -174,19 +174,42 @@ func TestAStartDoesNotFollowTheOldLinkOfASegment(t *testing.T) {
 	}
 }
 
+func TestAStartDoesNotReachAMountThatNoLogUses(t *testing.T) {
+	root, disk, w := openBesideAnotherVolume(t)
+	w.kill()
+	runLater(t, root, "mkdir data/backups")
+	disk.other = filepath.Join(root, "data", "backups")
+	must(t, w.open().d.SyncTail())
+	if disk.reached > 0 {
+		t.Errorf("the start has reached the other volume %d times", disk.reached)
+	}
+	w.kill()
+}
+
+// The error of that volume matters only if it has unsynced records.
 func TestAStartSurvivesTheFailedVolumeOfALinkedPartition(t *testing.T) {
-	for _, kills := range []bool{false, true} {
+	for _, how := range []string{"stopped", "killed while idle", "killed after a write"} {
 		root, disk, w := openBesideAnotherVolume(t)
 		w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
 		w.close()
 		runLater(t, root, "mv data/t-0 other; ln -s ../other/t-0 data")
-		if kills {
+		var want error
+		switch how {
+		case "killed while idle":
 			w.open().kill()
+		case "killed after a write":
+			w.mustAppend(w.recovered(Config{}), batch(1, 10, w.now), 0)
+			w.kill()
+			want = syscall.EROFS
 		}
 		disk.syncs, disk.otherErr = [2]int{}, syscall.EROFS
-		must(t, w.open().d.SyncTail())
-		if disk.syncs[1] != 1 || w.d.TailLost() != kills {
-			t.Errorf("after a kill (%v) the start has synced the volumes %v times, and TailLost is %v", kills, disk.syncs, w.d.TailLost())
+		w.open()
+		if disk.syncs[1] != 1 || w.d.TailLost() {
+			t.Errorf("%s: the start has synced the volumes %v times, and TailLost is %v", how, disk.syncs, w.d.TailLost())
+		}
+		disk.otherErr = nil // a sync reports an error only once
+		if err := w.d.SyncTail(); !errors.Is(err, want) {
+			t.Errorf("%s: SyncTail returns %v, want %v", how, err, want)
 		}
 		w.kill()
 	}
