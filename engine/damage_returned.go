@@ -1,7 +1,7 @@
 package engine
 
 import (
-	"fmt"
+	"cmp"
 	"io/fs"
 	"math"
 	"slices"
@@ -35,19 +35,11 @@ func (l *Log) adoptReturnedFiles() error {
 		info, err := l.files.dir.fs.Stat(l.files.path(e.Name()))
 		return err == nil && (o.list.segments[i].Base() != base || info.Size() > o.list.segments[i].Size())
 	}
-	var returned []string // without a suffix
-	for _, e := range entries {
-		if hasReturned(e) {
-			returned = append(returned, strings.TrimSuffix(e.Name(), logSuffix))
-		}
-	}
+	returned := slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !hasReturned(e) })
 	if len(returned) == 0 {
 		return nil
 	}
-	// The table marks the records of the returned files as durable.
-	if err := l.files.syncSegments(entries, returned); err != nil {
-		return fmt.Errorf("syncing a segment that was put back: %w", err)
-	}
+	l.files.syncReturned(returned)
 	return l.reopen(func() error {
 		for _, r := range missing {
 			l.files.forgetDamage(r.From, r.To, damagelist.Missing)
@@ -56,19 +48,18 @@ func (l *Log) adoptReturnedFiles() error {
 	})
 }
 
-// syncSegments syncs the entries with one of these sorted names and any suffix, and the directory. A sync
-// of the whole volume would also report the write errors of other programs.
-func (pf *partitionFiles) syncSegments(entries []fs.DirEntry, names []string) error {
-	for _, e := range entries {
-		name, _, _ := strings.Cut(e.Name(), ".")
-		if _, found := slices.BinarySearch(names, name); !found {
-			continue
-		}
-		if err := pf.syncFile(e.Name()); err != nil {
-			return err
+// syncReturned syncs segments that were put back, because the table marks their records as durable. An
+// error is only a warning: the files may be on a read-only volume, and they are better than no files.
+func (pf *partitionFiles) syncReturned(segments []fs.DirEntry) {
+	err := pf.syncDir()
+	for _, e := range segments {
+		for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
+			err = cmp.Or(err, pf.syncFile(strings.TrimSuffix(e.Name(), logSuffix)+suffix))
 		}
 	}
-	return pf.syncDir()
+	if err != nil {
+		pf.logWarn("a segment that was put back cannot be synced", "err", err)
+	}
 }
 
 // forgetReturnedEnds removes the alarm for a lost end whose records are back, while the log is

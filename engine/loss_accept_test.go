@@ -117,34 +117,32 @@ func TestFilesThatReturnToAnOpenLogAreServedAndNotFilled(t *testing.T) {
 
 // A sync of the whole volume would fail after a write error of any program.
 func TestAReturnedFileIsSyncedWithoutItsVolume(t *testing.T) {
-	w := memWorld(t).open()
-	w.fillSegments(w.d.Log("t", testID, 0, oneReplica), 3, 100)
-	w.close()
-	content, err := readFile(w.fs, segmentPath(4))
-	must(t, errors.Join(err, w.fs.Remove(segmentPath(4)), w.fs.SyncFS("/data")))
-	l := w.openLog(oneReplica)
-	f, err := w.fs.OpenFile(segmentPath(4), os.O_CREATE|os.O_WRONLY, 0o644)
-	must(t, err)
-	_, err = f.WriteAt(content, 0)
-	must(t, errors.Join(err, f.Close()))
-	isFileBroken := true
-	w.mem().SetHook(func(op, name string) error {
-		if op == "syncfs" || (isFileBroken && op == "open" && name == segmentPath(4)) {
-			return syscall.EIO
+	for _, canSync := range []bool{true, false} {
+		w := memWorld(t).open()
+		w.fillSegments(w.d.Log("t", testID, 0, oneReplica), 3, 100)
+		w.close()
+		content, err := readFile(w.fs, segmentPath(4))
+		must(t, errors.Join(err, w.fs.Remove(segmentPath(4)), w.fs.SyncFS("/data")))
+		l := w.openLog(oneReplica)
+		f, err := w.fs.OpenFile(segmentPath(4), os.O_CREATE|os.O_WRONLY, 0o644)
+		must(t, err)
+		_, err = f.WriteAt(content, 0)
+		must(t, errors.Join(err, f.Close()))
+		w.mem().SetHook(func(op, name string) error {
+			if op == "syncfs" || (!canSync && op == "sync" && name == segmentPath(4)) {
+				return syscall.EINVAL
+			}
+			return nil
+		})
+		CheckFiles(l)
+		must(t, w.d.Err())
+		w.mem().SetHook(nil)
+		if canSync {
+			l = w.powerOff().openLog(oneReplica)
 		}
-		return nil
-	})
-	if err := FillLosses(l); !errors.Is(err, syscall.EIO) {
-		t.Errorf("without a sync of the file, the acceptance of the loss returns %v", err)
+		wantLosses(t, l)
+		w.wantReadable(l, Loss{})
 	}
-	isFileBroken = false
-	CheckFiles(l)
-	must(t, w.d.Err())
-	wantLosses(t, l)
-	w.mem().SetHook(nil)
-	l = w.powerOff().openLog(oneReplica)
-	wantLosses(t, l)
-	w.wantReadable(l, Loss{})
 }
 
 func TestAnAcceptanceDoesNotHideKnownCorruption(t *testing.T) {
