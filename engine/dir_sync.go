@@ -37,6 +37,9 @@ const (
 	filesPerWait  = 256
 )
 
+// fewFiles is the number of files that a search checks even on a machine without dirty pages.
+const fewFiles = 1024
+
 // volumeSync is the state of one search. Its goroutine is locked to a thread.
 type volumeSync struct {
 	fs        vfs.FS
@@ -46,6 +49,7 @@ type volumeSync struct {
 	err       error            // the first error among the volumes that the search has reached
 
 	files       int64 // seen so far
+	mostFiles   int64 // beyond that number, each further file counts as changed
 	waitsBefore int64 // the waits of the thread before the search, and in its syncs
 	readBefore  int64 // the blocks that the thread has read before the search
 	gaveUp      bool
@@ -124,9 +128,11 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 	if table, err := d.fs.Stat(d.path(tableName)); err == nil {
 		s.linksFrom = table.ModTime().UnixNano() // the previous process still ran at that time
 	}
-	// Checking a partition directory takes about as long as writing a dirty page, so with more
-	// directories than dirty pages it is faster to sync the volume.
-	if s.stoppedAt < 0 || (len(entries) > syncEach && int64(len(entries)) > vfs.DirtyPages()) {
+	// Checking a file takes about as long as writing a dirty page, so with more files than dirty pages
+	// it is faster to sync the volume.
+	dirty := vfs.DirtyPages()
+	s.mostFiles = max(dirty, fewFiles)
+	if s.stoppedAt < 0 || int64(len(entries)) > max(dirty, syncEach) {
 		s.synced[d.device] = d.fs.SyncFS(d.o.Path)
 	}
 	if d.device != 0 { // vfs.Mem has no devices and no links
@@ -193,6 +199,9 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 // visitFiles visits those files of a directory whose volume may not be synced yet.
 func (s *volumeSync) visitFiles(path string, dir fs.FileInfo) {
 	files, _ := s.fs.ReadDirNoFollow(path) // a directory that cannot be read takes only its log offline
+	if s.files+int64(len(files)) > s.mostFiles {
+		s.stoppedAt = -1
+	}
 	for _, file := range files {
 		if s.isNewLink(file) || (!vfs.IsLink(file) && !s.isSynced(vfs.Device(dir))) {
 			s.visit(join(path, file.Name()))

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -296,6 +297,20 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 			}
 			w.kill()
 		})
+	}
+}
+
+func TestAStartSyncsTheVolumeInsteadOfCheckingManyFiles(t *testing.T) {
+	root, disk, w := openBesideAnotherVolume(t)
+	runLater(t, root, fmt.Sprintf("mkdir data/t-0; cd data/t-0; touch $(seq %d)", 2*fewFiles))
+	w.close()
+	entries, err := disk.ReadDir(w.path)
+	must(t, err)
+	disk.syncs, disk.stats = [2]int{}, 0
+	s := volumeSync{fs: disk, stoppedAt: math.MaxInt64, mostFiles: fewFiles, synced: map[uint64]error{}}
+	s.search(w.path, entries)
+	if disk.syncs != [2]int{1, 0} || disk.stats > fewFiles {
+		t.Errorf("the search has read %d inodes, and has synced the volumes %v times", disk.stats, disk.syncs)
 	}
 }
 
