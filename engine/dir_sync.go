@@ -21,12 +21,13 @@ import (
 // can set. The stop stores that of the log directory in the table. If the directory still has exactly
 // that time, it is no copy and has the same entries. A file with no later time was synced by the stop.
 //
-// Another volume may have failed or may not respond, which must not keep the other logs from starting.
-// So its errors are only warnings, and the start follows the link of a segment only while it is new.
+// The errors of other volumes are only warnings, so that the remaining logs can start. The link of a
+// segment may lead to a file server that does not respond, so the start follows it only while it is new.
 //
 // The search for changed files and for new links would take seconds if it had to read the inodes from
 // the disk, as after a reboot. It therefore gives up if it keeps waiting. The start then syncs the
-// volumes of the log directory and of the linked partitions.
+// volumes of the log directory and of the linked partitions, and looks for new links only in the
+// directories that the kernel has cached, because somebody has used them lately.
 
 // A search may wait mostDiskWaits times if it reads from a local disk. Otherwise mostWaits applies,
 // because its waits are for a file server, or the runtime has parked its thread, which is frequent
@@ -37,7 +38,7 @@ const (
 	filesPerWait  = 256
 )
 
-// fewFiles is the number of files that a search checks even on a machine without dirty pages.
+// fewFiles is the least number of files at which a search may stop checking and sync the volume.
 const fewFiles = 1024
 
 // volumeSync is the state of one search. Its goroutine is locked to a thread.
@@ -93,13 +94,10 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 			d.o.Log.Warn("the volume of a linked partition or segment cannot be synced", "path", d.o.Path, "err", err)
 		}
 	}
-	if err == nil {
-		return nil
-	}
 	// A sync reports an earlier write error on the volume once, whichever program has met it. After a
 	// crash it is enough to distrust the unsynced records. Restored files would lack durable ones.
-	mayContinue := (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
-	if d.how == stopCrash {
+	mayContinue := err != nil && (d.how == stopCrash || h.Lost) && !d.mayBeCopy()
+	if d.how == stopCrash && (err != nil || d.hasOpenLogOnFailedVolume()) {
 		d.tailLost = true
 		_ = d.table.NoteLost(true) // as in Dir.fail
 	}
@@ -108,6 +106,17 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	}
 	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
 	return d.fs.SyncFS(d.o.Path)
+}
+
+// hasOpenLogOnFailedVolume reports whether a crash has left a log open on a volume whose sync has failed.
+func (d *Dir) hasOpenLogOnFailedVolume() bool {
+	if cmp.Or(slices.Collect(maps.Values(d.synced))...) == nil {
+		return false
+	}
+	return slices.ContainsFunc(d.leftOpen, func(name string) bool {
+		info, err := d.fs.Stat(d.path(name))
+		return err == nil && d.synced[vfs.Device(info)] != nil
+	})
 }
 
 // mayBeCopy reports whether the inode of the table has changed since its last write, as after cp -a.
@@ -125,8 +134,12 @@ func (d *Dir) syncChanged(self fs.FileInfo, entries []fs.DirEntry, h logtable.He
 	if d.how == stopClean && h.StoppedAt%1e9 != 0 && h.StoppedAt == vfs.ChangeTime(self) {
 		s.stoppedAt = h.StoppedAt
 	}
-	if table, err := d.fs.Stat(d.path(tableName)); err == nil {
-		s.linksFrom = table.ModTime().UnixNano() // the previous process still ran at that time
+	lastWritten := tableName
+	if d.how == stopKafka || d.how == stopUnknown {
+		lastWritten = recoveryPointsName // this start may have created the table
+	}
+	if info, err := d.fs.Stat(d.path(lastWritten)); err == nil {
+		s.linksFrom = info.ModTime().UnixNano() // the previous process still ran at that time
 	}
 	// Checking a file takes about as long as writing a dirty page, so with more files than dirty pages
 	// it is faster to sync the volume.
@@ -183,11 +196,11 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 		if _, _, isPartition := logstate.ParseDirName(e.Name()); !isPartition && (e.IsDir() || vfs.IsLink(e)) {
 			continue // it may lead to any volume
 		}
-		if s.gaveUp && !vfs.IsLink(e) {
+		if s.gaveUp && !vfs.IsLink(e) && !s.fs.IsCached(join(path, e.Name())) {
 			continue
 		}
 		info := s.visit(join(path, e.Name()))
-		if info == nil || !info.IsDir() || s.gaveUp {
+		if info == nil || !info.IsDir() {
 			continue
 		}
 		if mayHaveNewLinks := vfs.ChangeTime(info) >= s.linksFrom; mayHaveNewLinks || !s.isSynced(vfs.Device(info)) {

@@ -49,6 +49,9 @@ func (v *volumes) Stat(name string) (fs.FileInfo, error) {
 	return info, err
 }
 
+// With a delay, only the partition z-0 is cached.
+func (v *volumes) IsCached(name string) bool { return v.delay == 0 || filepath.Base(name) == "z-0" }
+
 func (v *volumes) ReadDir(name string) ([]fs.DirEntry, error) {
 	entries, err := v.FS.ReadDir(name)
 	for _, e := range entries {
@@ -175,6 +178,20 @@ func TestAStartDoesNotFollowTheOldLinkOfASegment(t *testing.T) {
 	}
 }
 
+func TestAStartWithoutATableFindsANewLink(t *testing.T) {
+	const segment = "00000000000000000000.log"
+	root, disk, w := openBesideAnotherVolume(t)
+	w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+	w.close()
+	runLater(t, root, "rm data/"+tableName+"; mv data/t-0/"+segment+" other; ln -s ../../other/"+segment+" data/t-0")
+	runLater(t, root, "")
+	disk.syncs = [2]int{}
+	w.open().kill()
+	if disk.syncs != [2]int{1, 1} {
+		t.Errorf("the start has synced the volumes %v times", disk.syncs)
+	}
+}
+
 func TestAStartDoesNotReachAMountThatNoLogUses(t *testing.T) {
 	root, disk, w := openBesideAnotherVolume(t)
 	w.kill()
@@ -194,26 +211,43 @@ func TestAStartSurvivesTheFailedVolumeOfALinkedPartition(t *testing.T) {
 		w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
 		w.close()
 		runLater(t, root, "mv data/t-0 other; ln -s ../other/t-0 data")
-		var want error
 		switch how {
 		case "killed while idle":
 			w.open().kill()
 		case "killed after a write":
 			w.mustAppend(w.recovered(Config{}), batch(1, 10, w.now), 0)
 			w.kill()
-			want = syscall.EROFS
 		}
+		wantLost := how == "killed after a write"
 		disk.syncs, disk.otherErr = [2]int{}, syscall.EROFS
 		w.open()
-		if disk.syncs[1] != 1 || w.d.TailLost() {
+		if disk.syncs[1] != 1 || w.d.TailLost() != wantLost {
 			t.Errorf("%s: the start has synced the volumes %v times, and TailLost is %v", how, disk.syncs, w.d.TailLost())
 		}
 		disk.otherErr = nil // a sync reports an error only once
-		if err := w.d.SyncTail(); !errors.Is(err, want) {
-			t.Errorf("%s: SyncTail returns %v, want %v", how, err, want)
+		must(t, w.d.SyncTail())
+		w.kill()
+		if w.open().d.TailLost() != wantLost {
+			t.Errorf("%s: at the next start TailLost is %v", how, w.d.TailLost())
 		}
 		w.kill()
 	}
+}
+
+func TestSyncTailFailsWithTheVolumeOfALinkedSegment(t *testing.T) {
+	const segment = "00000000000000000000.log"
+	root, disk, w := openBesideAnotherVolume(t)
+	w.mustAppend(w.d.Log("t", testID, 0, Config{}), batch(1, 10, w.now), 0)
+	w.close()
+	runLater(t, root, "mv data/t-0/"+segment+" other; ln -s ../../other/"+segment+" data/t-0")
+	runLater(t, root, "")
+	w.mustAppend(w.recovered(Config{}), batch(1, 10, w.now), 0)
+	w.kill()
+	disk.otherErr = syscall.EIO
+	if err := w.open().d.SyncTail(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("SyncTail returns %v", err)
+	}
+	w.kill()
 }
 
 // A stop deletes old files and allocates the reserve after it has written its marker.
@@ -265,6 +299,7 @@ func TestAStartFindsALinkAmongManyPartitions(t *testing.T) {
 // Each inode takes 1 ms, as on a cloud volume after a reboot.
 func TestAStartGivesUpASlowSearch(t *testing.T) {
 	const partitions, segment = 3 * mostWaits, "00000000000000000000.log"
+	const linkSegment = "mv data/z-0/" + segment + " other; ln -s ../../other/" + segment + " data/z-0"
 	for name, c := range map[string]struct {
 		script string
 		kills  bool
@@ -272,7 +307,8 @@ func TestAStartGivesUpASlowSearch(t *testing.T) {
 	}{
 		"untouched":                     {"", false, [2]int{1, 0}},
 		"a linked partition":            {"mv data/z-0 other; ln -s ../other/z-0 data", false, [2]int{1, 1}},
-		"a linked segment after a kill": {"mv data/z-0/" + segment + " other; ln -s ../../other/" + segment + " data/z-0", true, [2]int{1, 1}},
+		"a linked segment":              {linkSegment, false, [2]int{1, 1}},
+		"a linked segment after a kill": {linkSegment, true, [2]int{1, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, disk, w := openBesideAnotherVolume(t)

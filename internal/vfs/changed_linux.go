@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // ChangeTime returns the last change of a file's inode in ns since 1970, or 0 if it is unknown. Each
@@ -15,6 +17,18 @@ func ChangeTime(info fs.FileInfo) int64 {
 		return st.Ctim.Nano()
 	}
 	return 0
+}
+
+// resolveCached is RESOLVE_CACHED of openat2(2).
+const resolveCached = 0x20
+
+// IsCached is always false before Linux 5.12.
+func (osFS) IsCached(name string) bool {
+	fd, err := unix.Openat2(unix.AT_FDCWD, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: resolveCached})
+	if err == nil {
+		_ = unix.Close(fd) // nothing was written
+	}
+	return err == nil
 }
 
 // DirtyPages returns the number of pages that wait for write-back on this machine, or 0 if it is unknown.

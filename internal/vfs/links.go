@@ -41,8 +41,8 @@ func Device(info fs.FileInfo) uint64 {
 	return 0
 }
 
-func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
-	entries, err := os.ReadDir(name)
+func (o osFS) ReadDir(name string) ([]os.DirEntry, error) {
+	entries, err := o.ReadDirNoFollow(name)
 	for i, e := range entries {
 		if e.Type()&fs.ModeSymlink == 0 {
 			continue
@@ -52,7 +52,7 @@ func (osFS) ReadDir(name string) ([]os.DirEntry, error) {
 			entries[i] = linked{fs.FileInfoToDirEntry(info)}
 		}
 	}
-	return entries, refusal(missing(name, err))
+	return entries, err
 }
 
 func (osFS) ReadDirNoFollow(name string) ([]os.DirEntry, error) {

@@ -519,6 +519,9 @@ func (m *Mem) Link(oldName, newName string) error {
 	return nil
 }
 
+// IsCached is always true, because Mem keeps all names in memory.
+func (m *Mem) IsCached(string) bool { return true }
+
 // ReadDirNoFollow is ReadDir, because Mem has no symbolic links.
 func (m *Mem) ReadDirNoFollow(name string) ([]os.DirEntry, error) { return m.ReadDir(name) }
 

@@ -85,6 +85,8 @@ type FS interface {
 	// ReadDirNoFollow is like ReadDir, but describes a symbolic link itself and never reaches its target.
 	ReadDirNoFollow(name string) ([]os.DirEntry, error)
 	Stat(name string) (os.FileInfo, error)
+	// IsCached reports whether the kernel can find a file without a disk or a file server.
+	IsCached(name string) bool
 	// SetModTime sets the time of the last write that Stat returns.
 	SetModTime(name string, t time.Time) error
 	// SyncDir makes the changes of a directory durable: names that were created, renamed or

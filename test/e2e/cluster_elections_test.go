@@ -266,9 +266,13 @@ func TestTheLastNodeRefusesAClusterThatWasRestoredWithoutIt(t *testing.T) {
 			c.Nodes[restored].Set("millrace.quorum.trust.copy=true") // unlike a copy of files, a snapshot is not recognised
 			c.Start(down, restored)
 			// With a later term the last node could win an election, and the other two would refuse it instead.
-			for lastTerm := loggedTerm(c.Nodes[last]); ; {
-				if _, term := c.Controller(c.Nodes[down].Client()); int(term) >= lastTerm {
+			for restarts, lastTerm := 0, loggedTerm(c.Nodes[last]); ; restarts++ {
+				_, term := c.Controller(c.Nodes[down].Client())
+				if int(term) >= lastTerm {
 					break
+				}
+				if restarts > lastTerm {
+					t.Fatalf("after %d restarts the term is %d, and the last node has %d", restarts, term, lastTerm)
 				}
 				c.Nodes[down].Kill()
 				c.Nodes[restored].Kill()
