@@ -253,6 +253,25 @@ func TestWorkWithoutPermitsRestsOnlyBesideCommits(t *testing.T) {
 	})
 }
 
+// Several brokers that write to one local disk at the same time raise its typical latency.
+func TestABusyLocalDiskIsNoVolume(t *testing.T) {
+	for fastest, want := range map[int64]bool{200e3: false, 550e3: true} {
+		now := int64(time.Hour)
+		d := New(func() int64 { return now })
+		for i := range 1000 {
+			took := int64(600e3)
+			if i%20 == 0 {
+				took = fastest
+			}
+			now += took
+			d.Committed(4096, took, true)
+		}
+		if state := StateOf(d); state.Limited != want {
+			t.Errorf("the fastest write has taken %d ns, and the state is %+v", fastest, state)
+		}
+	}
+}
+
 func TestAVolumeWhoseLatencyVariesIsLimitedAndOverlapsWrites(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	now, without := int64(time.Hour), 0

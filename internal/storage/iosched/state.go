@@ -103,7 +103,7 @@ func (o *observer) isLimited(now int64) bool {
 	case now < o.trustedTo:
 		return o.limited
 	}
-	return o.latency >= writepath.SlowWrite
+	return o.estimate.IsVolume(o.latency)
 }
 
 func (o *observer) isCongested() bool { return o.usual > o.latency+writepath.LongQueue }
@@ -136,7 +136,7 @@ func (o *observer) noteRead(bytes, took int64) {
 // noteBytes counts the work of any class towards the bandwidth.
 func (o *observer) noteBytes(bytes, now int64) {
 	enough := int64(localSample)
-	if o.latency >= writepath.SlowWrite {
+	if o.estimate.IsVolume(o.latency) {
 		enough = volumeSample
 	}
 	o.bypass.sample.Moved += bytes

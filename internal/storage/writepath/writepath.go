@@ -29,8 +29,9 @@ type Disk struct {
 
 // Times in ns.
 const (
-	SlowWrite = 500e3 // the latency from which a disk is taken for a network volume, which has limits
-	LongQueue = 6e6   // commits that take so much longer than the latency show congestion
+	slowWrite  = 500e3 // a disk that is never faster is taken for a network volume, which has limits
+	slowMedian = 650e3 // so is one with this typical latency; a busy local disk can have 0.6 ms
+	LongQueue  = 6e6   // commits that take so much longer than the latency show congestion
 )
 
 // hasQueue reports whether a commit of this duration has waited in the disk's queue.
