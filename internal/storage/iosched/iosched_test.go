@@ -3,10 +3,13 @@ package iosched
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/millrace/millrace/internal/storage/writepath"
 )
 
 // volume models a disk that serves its queue in order.
@@ -254,20 +257,29 @@ func TestWorkWithoutPermitsRestsOnlyBesideCommits(t *testing.T) {
 }
 
 // Several brokers that write to one local disk at the same time raise its typical latency.
-func TestABusyLocalDiskIsNoVolume(t *testing.T) {
-	for fastest, want := range map[int64]bool{200e3: false, 550e3: true} {
+func TestABusyLocalDiskKeepsItsDirectWrites(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind                    Kind
+		fastest, typical, later int64
+		want                    writepath.Path
+	}{
+		"a busy local disk":          {"", 200e3, 800e3, 800e3, writepath.Direct},
+		"a volume":                   {"", 700e3, 800e3, 800e3, writepath.Cached},
+		"a volume with few IOPS":     {"", 450e3, 2e6, 2e6, writepath.Cached},
+		"a volume with a long queue": {"", 200e3, 800e3, 20e6, writepath.Held},
+		"a disk that is set limited": {Limited, 200e3, 800e3, 800e3, writepath.Cached},
+	} {
 		now := int64(time.Hour)
 		d := New(func() int64 { return now })
-		for i := range 1000 {
-			took := int64(600e3)
-			if i%20 == 0 {
-				took = fastest
-			}
+		d.observed.pin(c.kind)
+		for _, took := range slices.Concat([]int64{c.fastest}, slices.Repeat([]int64{c.typical}, 300), slices.Repeat([]int64{c.later}, 100)) {
 			now += took
 			d.Committed(4096, took, true)
 		}
-		if state := StateOf(d); state.Limited != want {
-			t.Errorf("the fastest write has taken %d ns, and the state is %+v", fastest, state)
+		var s writepath.Stream
+		limits, batch := writepath.Limits{Batch: 1, Credit: 1, First: 1}, writepath.Append{Bytes: 16 << 10, MayWait: true}
+		if got := s.Next(limits, StateOf(d), batch, writepath.Cached); got != c.want {
+			t.Errorf("%s: a stream takes the path %d, want %d; the state is %+v", name, got, c.want, StateOf(d))
 		}
 	}
 }

@@ -90,6 +90,7 @@ func (o *observer) publish(now int64) {
 		SlowReads:  o.usualRead > fastRead,
 		BusyFrom:   busyFrom,
 	}
+	state.MayBeLocal = state.Limited && o.kind != Limited && now >= o.trustedTo && o.estimate.MayBeLocal()
 	state.Overlaps = o.forcesOverlap || o.overlap.Allows(state, now)
 	if old := o.state.Load(); old == nil || *old != state {
 		o.state.Store(new(state))
@@ -103,7 +104,7 @@ func (o *observer) isLimited(now int64) bool {
 	case now < o.trustedTo:
 		return o.limited
 	}
-	return o.estimate.IsVolume(o.latency)
+	return o.latency >= writepath.SlowWrite
 }
 
 func (o *observer) isCongested() bool { return o.usual > o.latency+writepath.LongQueue }
@@ -136,7 +137,7 @@ func (o *observer) noteRead(bytes, took int64) {
 // noteBytes counts the work of any class towards the bandwidth.
 func (o *observer) noteBytes(bytes, now int64) {
 	enough := int64(localSample)
-	if o.estimate.IsVolume(o.latency) {
+	if o.latency >= writepath.SlowWrite && !o.estimate.MayBeLocal() {
 		enough = volumeSample
 	}
 	o.bypass.sample.Moved += bytes

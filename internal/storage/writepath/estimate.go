@@ -81,13 +81,13 @@ func (e *Estimate) noteSaturation(bandwidth float64) (isNew bool) {
 // suitsRounds reports whether the bypass mode may begin without a long queue. On a local disk a short
 // one often means a busy CPU, and with few IOPS a needless round takes hundreds of milliseconds.
 func (e *Estimate) suitsRounds(d Disk) bool {
-	return (d.Limited || e.IsVolume(d.Latency)) && (d.Latency < fewIOPS || (e.round.wait > 0 && e.round.wait < shortQueue/2))
+	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || (e.round.wait > 0 && e.round.wait < shortQueue/2))
 }
 
-// IsVolume reports whether the disk is taken for a network volume if it has this latency in ns.
-func (e *Estimate) IsVolume(latency int64) bool {
-	hasQuickWrites := e.fastestWrite > 0 && e.fastestWrite < slowWrite
-	return latency >= slowMedian || (latency >= slowWrite && !hasQuickWrites)
+// MayBeLocal reports whether the latencies fit a local disk. Its typical write can take as long as
+// that of a volume if several brokers share it, or if the CPU is busy.
+func (e *Estimate) MayBeLocal() bool {
+	return e.fastestWrite > 0 && e.fastestWrite < SlowWrite && e.Latency() < fewIOPS
 }
 
 // Median returns the typical duration in ns of a small write without a queue, or 0.

@@ -18,7 +18,8 @@ const (
 	// Cached is a write into the page cache.
 	Cached Path = iota
 	// Direct is a copy into the write buffers, from which a later write bypasses the page cache. It saves
-	// CPU time, but a reader that lags behind the buffers reads from the disk. So it is for fast disks.
+	// CPU time, but a reader that lags behind the buffers reads from the disk. So it is for disks that
+	// are or may be fast.
 	Direct
 	// Held is a copy into the write buffers, from which write-back copies it into the page cache. It is
 	// for two cases on a limited disk, in which the kernel would write dirty pages at the wrong time:
@@ -83,7 +84,7 @@ func (s *Stream) Next(l Limits, d Disk, a Append, is Path) Path {
 	}
 	next := Cached
 	switch {
-	case !d.Limited && streams:
+	case (!d.Limited || d.MayBeLocal) && streams:
 		next = Direct
 	case d.Limited && s.rest == 0 && ((a.Crowded && light) || (s.congested > 0 && streams)):
 		next = Held

@@ -17,7 +17,9 @@ import (
 type Disk struct {
 	Latency int64 // ns that a small write typically takes without a queue; 0: unknown
 	// Limited means that bandwidth and IOPS are worth more than CPU time, as on most cloud volumes.
-	Limited    bool
+	Limited bool
+	// MayBeLocal means that only the typical latency makes the disk Limited, which a busy local disk has, too.
+	MayBeLocal bool
 	Congested  bool // commits have lately waited in the disk's queue, or logs sync in the bypass mode
 	Committing bool // there have been commits lately, whose latency other work has to respect
 	SlowReads  bool // reads have lately had less than about 250 MB/s
@@ -29,9 +31,8 @@ type Disk struct {
 
 // Times in ns.
 const (
-	slowWrite  = 500e3 // a disk that is never faster is taken for a network volume, which has limits
-	slowMedian = 650e3 // so is one with this typical latency; a busy local disk can have 0.6 ms
-	LongQueue  = 6e6   // commits that take so much longer than the latency show congestion
+	SlowWrite = 500e3 // the latency from which a disk is taken for a network volume, which has limits
+	LongQueue = 6e6   // commits that take so much longer than the latency show congestion
 )
 
 // hasQueue reports whether a commit of this duration has waited in the disk's queue.
