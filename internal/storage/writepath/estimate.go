@@ -42,6 +42,7 @@ type Estimate struct {
 	filled                     int
 	median, next, renewAt      int64 // next replaces median at the time renewAt
 	fastestWrite, fastestFsync int64 // these stand in until there are leastWindow writes
+	nextFastest                int64 // replaces fastestWrite at the time renewAt
 
 	bandwidth      float64 // bytes a second; it rises with any span that writes more, and falls with a long queue
 	Saturated      float64 // the bandwidth when the bypass mode was last on; 0: never
@@ -109,6 +110,7 @@ func (e *Estimate) NoteCommit(bytes, took int64, journaled, alone bool, now int6
 		return
 	}
 	e.fastestWrite = lower(e.fastestWrite, took)
+	e.nextFastest = lower(e.nextFastest, took)
 	if !alone {
 		return
 	}
@@ -122,6 +124,7 @@ func (e *Estimate) NoteCommit(bytes, took int64, journaled, alone bool, now int6
 		e.filled = 0
 		if now >= e.renewAt {
 			e.median, e.next = e.next, 0
+			e.fastestWrite, e.nextFastest = e.nextFastest, 0
 			e.renewAt = now + latencyAge
 		}
 	}

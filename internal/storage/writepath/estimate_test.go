@@ -46,6 +46,23 @@ func TestTheLatencyIsTheTypicalOne(t *testing.T) {
 	}
 }
 
+func TestAQuickWriteIsForgotten(t *testing.T) {
+	const every = int64(10 * time.Millisecond)
+	for quickEvery, want := range map[int64]bool{latencyAge / 2: true, int64(time.Hour): false} {
+		var e Estimate
+		for now := int64(0); now < 2*latencyAge+latencyAge/4; now += every {
+			took := int64(time.Millisecond)
+			if now%quickEvery == 0 {
+				took /= 5
+			}
+			e.NoteCommit(4096, took, true, true, now)
+		}
+		if e.MayBeLocal() != want {
+			t.Errorf("with a quick write every %v, MayBeLocal is %v", time.Duration(quickEvery), !want)
+		}
+	}
+}
+
 func TestTheBandwidthIsNeverOverestimated(t *testing.T) {
 	const ms = time.Millisecond
 	for name, s := range map[string]Sample{ // of a disk with 100 MB/s
