@@ -2,11 +2,13 @@ package engine
 
 import (
 	"cmp"
+	"errors"
 	"io/fs"
 	"maps"
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/millrace/millrace/internal/storage/logstate"
 	"github.com/millrace/millrace/internal/storage/logtable"
@@ -89,6 +91,10 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 		}
 	}
 	err = d.syncChanged(self, entries, h)
+	if (errors.Is(err, syscall.ENOSYS) || errors.Is(err, syscall.EPERM)) && !d.mayBeCopy() {
+		d.o.Log.Warn("the system refuses syncfs; run sync yourself after you restore or move files", "path", d.o.Path, "err", err)
+		return nil
+	}
 	for device, err := range d.synced {
 		if err != nil && device != d.device {
 			d.o.Log.Warn("the volume of a linked partition or segment cannot be synced", "path", d.o.Path, "err", err)

@@ -375,6 +375,18 @@ func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {
 	}
 }
 
+func TestAStartWorksInASandboxWithoutSyncFS(t *testing.T) {
+	for _, refusal := range []error{syscall.ENOSYS, syscall.EPERM} {
+		_, disk, w := openBesideAnotherVolume(t)
+		w.kill()
+		disk.err = refusal
+		if w.open().d.TailLost() || disk.err != nil {
+			t.Errorf("%v: TailLost is %v, after %d syncs", refusal, w.d.TailLost(), disk.syncs[0])
+		}
+		w.kill()
+	}
+}
+
 func TestAStartRefusesACopyThatHasNotReachedTheDisk(t *testing.T) {
 	for _, kills := range []bool{false, true} {
 		root, disk, w := openBesideAnotherVolume(t)
