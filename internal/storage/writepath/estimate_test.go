@@ -46,6 +46,19 @@ func TestTheLatencyIsTheTypicalOne(t *testing.T) {
 	}
 }
 
+func TestALightLogKeepsItsPathOnADiskThatMayBeLocal(t *testing.T) {
+	limits := Limits{Batch: Buffered, Credit: 4 << 20, First: 256 << 10}
+	batch := Append{Bytes: 4 << 10, MayWait: true, Recent: 10 << 10, Crowded: true}
+	for _, path := range []Path{Held, Direct} {
+		var s Stream
+		for i := range 2000 {
+			if next := s.Next(limits, Disk{Limited: true, MayBeLocal: true}, batch, path); next != path {
+				t.Fatalf("batch %d leaves the path %d for %d", i, path, next)
+			}
+		}
+	}
+}
+
 func TestAQuickWriteIsForgotten(t *testing.T) {
 	const every = int64(10 * time.Millisecond)
 	for quickEvery, want := range map[int64]bool{latencyAge / 2: true, int64(time.Hour): false} {

@@ -84,7 +84,7 @@ func (s *Stream) Next(l Limits, d Disk, a Append, is Path) Path {
 	}
 	next := Cached
 	switch {
-	case (!d.Limited || d.MayBeLocal) && streams:
+	case streams && (!d.Limited || (d.MayBeLocal && is != Held)):
 		next = Direct
 	case d.Limited && s.rest == 0 && ((a.Crowded && light) || (s.congested > 0 && streams)):
 		next = Held
