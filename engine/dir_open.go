@@ -32,7 +32,7 @@ func (s previousStop) String() string {
 
 // OpenDir locks and opens a log directory. It formats an empty directory, and refuses one with
 // other files. It reads the data that all logs need, and scans no partition. The files are durable
-// when it returns.
+// when it returns, unless a sandbox refuses syncfs.
 func OpenDir(o DirOptions) (*Dir, error) {
 	o = o.withDefaults()
 	if o.Go == nil || o.Path == "" {
