@@ -91,7 +91,7 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 		}
 	}
 	err = d.syncChanged(self, entries, h)
-	if (errors.Is(err, syscall.ENOSYS) || errors.Is(err, syscall.EPERM)) && !d.mayBeCopy() {
+	if isRefusedCall(err) && !d.mayBeCopy() {
 		d.o.Log.Warn("the system refuses syncfs; run sync yourself after you restore or move files", "path", d.o.Path, "err", err)
 		return nil
 	}
@@ -112,6 +112,11 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	}
 	d.o.Log.Warn("the volume reports a write error, perhaps an earlier one of another program; syncing it again", "path", d.o.Path, "err", err)
 	return d.fs.SyncFS(d.o.Path)
+}
+
+// isRefusedCall reports whether an error comes from a filter of system calls rather than from a write.
+func isRefusedCall(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL)
 }
 
 // hasOpenLogOnFailedVolume reports whether a crash has left a log open on a volume whose sync has failed.

@@ -376,7 +376,7 @@ func TestAStartMakesTheRecordsOfAKilledProcessDurable(t *testing.T) {
 }
 
 func TestAStartWorksInASandboxWithoutSyncFS(t *testing.T) {
-	for _, refusal := range []error{syscall.ENOSYS, syscall.EPERM} {
+	for _, refusal := range []error{syscall.ENOSYS, syscall.EOPNOTSUPP, syscall.EPERM, syscall.EACCES, syscall.EINVAL} {
 		_, disk, w := openBesideAnotherVolume(t)
 		w.kill()
 		disk.err = refusal
