@@ -34,6 +34,7 @@ func TestAnOutdatedReplicaDoesNotLeadForAShortOne(t *testing.T) {
 			t.Parallel()
 			c := newBestCopy(t, 1, 2, 3)
 			c.tool.Must(0, "config set topic/t millrace.fsync.replicas="+row.setting)
+			c.add(1, 300<<10) // this bypasses the journal, from which a start could otherwise rebuild the whole log
 			c.Nodes[2].Stop()
 			c.add(1, 0) // with more, a stored high watermark would prove the loss
 			c.Nodes[0].Kill()
@@ -51,13 +52,13 @@ func TestAnOutdatedReplicaDoesNotLeadForAShortOne(t *testing.T) {
 			c.tool.Expect(2, "cluster elect-unclean", "t/0 is offline", "broker 2 had all its records; broker 1 has lost its records", "--yes")
 			c.tool.Must(0, "cluster elect-unclean t --yes", "elected a leader for 1 partition")
 			c.write("t", "new")
-			c.expect("t", append(c.values[:5:5], "new")...)
+			c.expect("t", append(c.values[:6:6], "new")...)
 			c.tool.Expect(0, "cluster elect-unclean --yes", "no partition is offline")
 			if settings := c.tool.Must(0, "config get topic/t"); strings.Contains(settings, "unclean") {
 				t.Errorf("the election has left a setting: %s", settings)
 			}
 			c.Start(1)
-			c.expectKept(1, c.values[5])
+			c.expectKept(1, c.values[6])
 		})
 	}
 }
