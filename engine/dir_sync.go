@@ -114,7 +114,8 @@ func (d *Dir) syncAtStart(entries []fs.DirEntry, h logtable.Header, records map[
 	return d.fs.SyncFS(d.o.Path)
 }
 
-// isRefusedCall reports whether an error comes from a filter of system calls rather than from a write.
+// isRefusedCall reports whether an error is one that filters of system calls return. A local volume
+// reports a failed write with other errors.
 func isRefusedCall(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL)
 }
@@ -258,7 +259,8 @@ func (s *volumeSync) visit(path string) fs.FileInfo {
 	}
 	device := vfs.Device(info)
 	if !s.isSynced(device) && vfs.ChangeTime(info) > s.stoppedAt && (info.IsDir() || info.Mode().IsRegular()) {
-		if err := s.fs.SyncFS(path); !isUnreachable(err) {
+		err := s.fs.SyncFS(path)
+		if _, wasOpened := errors.AsType[*vfs.SyncError](err); wasOpened || !isUnreachable(err) {
 			s.synced[device] = err
 		}
 		after, _ := vfs.ThreadWaits()

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -384,6 +386,19 @@ func TestAStartWorksInASandboxWithoutSyncFS(t *testing.T) {
 			t.Errorf("%v: TailLost is %v, after %d syncs", refusal, w.d.TailLost(), disk.syncs[0])
 		}
 		w.kill()
+	}
+}
+
+func TestAStartWarnsOfChangedFilesThatASandboxLeavesUnsynced(t *testing.T) {
+	root, disk, w := openBesideAnotherVolume(t)
+	w.close()
+	runLater(t, root, "touch data/"+recoveryPointsName)
+	var logged strings.Builder
+	w.log = slog.New(slog.NewTextHandler(&logged, nil))
+	disk.err = &vfs.SyncError{Err: syscall.EPERM}
+	w.open().kill()
+	if !strings.Contains(logged.String(), "the system refuses syncfs") {
+		t.Errorf("the start logs %q", logged.String())
 	}
 }
 
