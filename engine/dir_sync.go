@@ -205,8 +205,8 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 		if e.Name() == tableName {
 			continue // the stop has written it last, and each start syncs it
 		}
-		if _, _, isPartition := logstate.ParseDirName(e.Name()); !isPartition && (e.IsDir() || vfs.IsLink(e)) {
-			continue // it may lead to any volume
+		if _, _, isPartition := logstate.ParseDirName(e.Name()); !isPartition && !isOwnFile(e) {
+			continue // it may be linked or mounted from any volume
 		}
 		if s.gaveUp && !vfs.IsLink(e) && !s.fs.IsCached(join(path, e.Name())) {
 			continue
@@ -219,6 +219,13 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 			s.visitFiles(join(path, e.Name()), info)
 		}
 	}
+}
+
+// isOwnFile reports whether an entry of a log directory is a file that a broker has written.
+func isOwnFile(e fs.DirEntry) bool {
+	name := e.Name()
+	hasOwnName := name == metaName || strings.HasSuffix(name, "checkpoint") || (strings.HasPrefix(name, "millrace-") && !strings.Contains(name, "."))
+	return hasOwnName && !e.IsDir() && !vfs.IsLink(e)
 }
 
 // visitFiles visits those files of a directory whose volume may not be synced yet.

@@ -118,6 +118,8 @@ func TestAStartSyncsTheVolumesWithChangedFiles(t *testing.T) {
 		"a partition put back":     {"", "cp -a data/t-0 copy; rm -r data/t-0; cp -a copy data/t-0", [2]int{1, 0}},
 		"a partition overwritten":  {"", "cp -a data/t-0 .; cp -a t-0 data", [2]int{1, 0}},
 		"a file overwritten":       {"", "cp -a data/meta.properties .; cp -a meta.properties data", [2]int{1, 0}},
+		"a foreign file changed":   {"touch data/pid data/millrace-1.properties", "touch data/pid data/millrace-1.properties", [2]int{0, 0}},
+		"our own file changed":     {"touch data/millrace-quorum", "touch data/millrace-quorum", [2]int{1, 0}},
 		"a linked partition":       {"", linkPartition, [2]int{1, 1}},
 		"a linked segment":         {"", linkSegment, [2]int{1, 1}},
 		"the target of a link":     {linkPartition, "cp -a other/t-0 .; cp -a t-0 other", [2]int{0, 1}},
