@@ -15,7 +15,15 @@ import (
 // OS is the file system of this machine.
 var OS FS = osFS{}
 
+// Staging is OS for a directory that is deleted afterwards, or synced as a whole before it is
+// published. Its SyncFS does nothing, and so does not wait for the files of other programs.
+var Staging FS = stagingFS{}
+
 type osFS struct{}
+
+type stagingFS struct{ osFS }
+
+func (stagingFS) SyncFS(string) error { return nil }
 
 func (fs osFS) OpenFile(name string, flag int, perm os.FileMode) (File, error) {
 	// os.OpenFile would register the file with Go's poller and add a finalizer. Log files need

@@ -262,7 +262,7 @@ func (r *restorer) fill(ctx context.Context, path string, own []*partition, log 
 	}
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
-	dir, err := engine.OpenDir(engine.DirOptions{Path: path, Go: jobs.Go, Log: log, NodeID: r.node})
+	dir, err := engine.OpenDir(engine.DirOptions{FS: vfs.Staging, Path: path, Go: jobs.Go, Log: log, NodeID: r.node})
 	if err != nil {
 		return err
 	}

@@ -224,7 +224,7 @@ func (e *kafkaExport) metadata(ctx context.Context) (*meta.Image, error) {
 	if err := new(Plan).take(ctx, &log, filepath.Join(scratch, kraft.DirName), func(int64) {}); err != nil {
 		return nil, err
 	}
-	s, err := openStore(scratch, e.NodeID, e.ClusterID, e.options.Log)
+	s, err := openStore(vfs.Staging, scratch, e.NodeID, e.ClusterID, e.options.Log)
 	if err != nil {
 		reason, _, _ := strings.Cut(err.Error(), ", but the configuration") // the remedy of a server does not apply
 		return nil, &Error{"no_metadata", path + ": " + reason,
@@ -259,7 +259,7 @@ func (e *kafkaExport) completeLogs(ctx context.Context, path string, id wire.UUI
 		return err
 	}
 	var jobs sync.WaitGroup
-	d, err := engine.OpenDir(engine.DirOptions{Path: path, Go: jobs.Go, Log: e.options.Log, NodeID: e.NodeID})
+	d, err := engine.OpenDir(engine.DirOptions{FS: vfs.Staging, Path: path, Go: jobs.Go, Log: e.options.Log, NodeID: e.NodeID})
 	if err != nil {
 		return err
 	}

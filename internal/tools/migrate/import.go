@@ -265,7 +265,7 @@ func (i *kafkaImport) make(ctx context.Context, s *stage) error {
 	if err := Identify(s.path, i.ClusterID, i.NodeID, wire.NewUUID(rand.Uint64), !i.unclean); err != nil {
 		return err
 	}
-	store, err := openStore(s.path, i.NodeID, i.ClusterID, i.options.Log)
+	store, err := openStore(vfs.Staging, s.path, i.NodeID, i.ClusterID, i.options.Log)
 	if err != nil {
 		return err
 	}

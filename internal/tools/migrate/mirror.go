@@ -135,7 +135,7 @@ func OpenMirror(ctx context.Context, o MirrorOptions) (*Mirror, error) {
 	if m.cfg, err = config.Load("", nil); err != nil {
 		return nil, err
 	}
-	m.store, err = openStore(o.Dir, mirrorNode, from.Cluster, o.Log)
+	m.store, err = openStore(vfs.OS, o.Dir, mirrorNode, from.Cluster, o.Log)
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return nil, &Error{"data_dir_in_use", err.Error(), "another server or mirror uses this directory; stop it first"}

@@ -117,7 +117,7 @@ func TestACopyGivesOutNoProducerIDOfItsSource(t *testing.T) {
 // A mirror of an earlier release has reserved no id that its batches do not name.
 func TestACopyOfAnEarlierReleaseSkipsProducerIDs(t *testing.T) {
 	dir := t.TempDir()
-	s, err := openStore(dir, mirrorNode, "a-cluster", slog.New(slog.DiscardHandler))
+	s, err := openStore(vfs.OS, dir, mirrorNode, "a-cluster", slog.New(slog.DiscardHandler))
 	must(t, err)
 	topic := &meta.Topic{Name: "t", ID: wire.UUID{1}, Partitions: make([]meta.Partition, 1)}
 	must(t, s.decide(append(meta.Bootstrap("a-cluster"), topicRecords(topic, mirrorNode, wire.UUID{})...)))

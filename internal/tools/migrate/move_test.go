@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/engine"
 	"github.com/millrace/millrace/internal/storage/kraft"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/record"
@@ -27,7 +28,7 @@ func optionsFor(from, to string) Options {
 func exported(t *testing.T) string {
 	t.Helper()
 	ours, theirs := filepath.Join(t.TempDir(), "ours"), filepath.Join(t.TempDir(), "theirs")
-	s, err := openStore(ours, 1, "a-cluster", slog.New(slog.DiscardHandler))
+	s, err := openStore(vfs.OS, ours, 1, "a-cluster", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +77,7 @@ func imported(t *testing.T, from string) (p *Plan, end int64, err error) {
 	if err := p.Apply(t.Context()); err != nil {
 		return p, 0, err
 	}
-	s, err := openStore(to, 1, "a-cluster", slog.New(slog.DiscardHandler))
+	s, err := openStore(vfs.OS, to, 1, "a-cluster", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

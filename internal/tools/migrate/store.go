@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/engine"
+	"github.com/millrace/millrace/internal/vfs"
 	"github.com/millrace/millrace/meta"
 	"github.com/millrace/millrace/quorum"
 )
@@ -20,9 +21,9 @@ type store struct {
 }
 
 // openStore opens the data directory of a single node, or creates it.
-func openStore(path string, node int32, clusterID string, log *slog.Logger) (s *store, err error) {
+func openStore(fsys vfs.FS, path string, node int32, clusterID string, log *slog.Logger) (s *store, err error) {
 	s = &store{}
-	s.dir, err = engine.OpenDir(engine.DirOptions{Path: path, Go: s.jobs.Go, Log: log, NodeID: node, ClusterID: clusterID, BootID: broker.BootID()})
+	s.dir, err = engine.OpenDir(engine.DirOptions{FS: fsys, Path: path, Go: s.jobs.Go, Log: log, NodeID: node, ClusterID: clusterID, BootID: broker.BootID()})
 	if err != nil {
 		return nil, err
 	}
