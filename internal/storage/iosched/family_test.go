@@ -106,3 +106,15 @@ func TestTheModeEndsAfterADisturbance(t *testing.T) {
 		}
 	}
 }
+
+// A high typical latency does not prove few IOPS, and the rounds of a dozen logs are quick here.
+func TestASlowVolumeWithAmpleIOPSKeepsUpWithAHighLoad(t *testing.T) {
+	effort.Costly(t)
+	for _, p := range []profile{{3000, 62, 2 * ms, true, false}, {3000, 62, 3 * ms, true, true}} {
+		for _, l := range []load{{12, 45, 12, 4, false}, {42, 0, 12, 4, false}} {
+			if got := simulate(p, l, byTheRules, 0); got.p99 > 100*ms {
+				t.Errorf("%v, %+v: %v", p, l, got)
+			}
+		}
+	}
+}

@@ -82,14 +82,20 @@ func (e *Estimate) noteSaturation(bandwidth float64) (isNew bool) {
 // suitsRounds reports whether the bypass mode may begin without a long queue. On a local disk a short
 // one often means a busy CPU, and with few IOPS a needless round takes hundreds of milliseconds.
 func (e *Estimate) suitsRounds(d Disk) bool {
-	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || (e.round.wait > 0 && e.round.wait < shortQueue/2))
+	isWorthATrial := d.HasQuickWrites && e.round.wait == 0
+	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || e.hasQuickRounds() || isWorthATrial)
 }
+
+func (e *Estimate) hasQuickRounds() bool { return e.round.wait > 0 && e.round.wait < shortQueue/2 }
 
 // MayBeLocal reports whether the latencies fit a local disk. Its typical write can take as long as
 // that of a volume if several brokers share it, or if the CPU is busy.
 func (e *Estimate) MayBeLocal() bool {
 	return e.fastestWrite > 0 && e.fastestWrite < SlowWrite && e.Latency() < fewIOPS
 }
+
+// HasQuickWrites returns the value of Disk.HasQuickWrites.
+func (e *Estimate) HasQuickWrites() bool { return e.fastestWrite > 0 && e.fastestWrite < fewIOPS }
 
 // Median returns the typical duration in ns of a small write without a queue, or 0.
 func (e *Estimate) Median() int64 {

@@ -183,7 +183,8 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	m.growing = 0
 	spent, next := min(s.Time, widenAfter), learning // an idle time proves nothing
 	// With few IOPS, a wrong bandwidth would keep slow rounds going, which never correct it.
-	if wasCarried || ((isNear || d.Latency >= fewIOPS) && m.trust <= leastTrust) {
+	mayLackIOPS := d.Latency >= fewIOPS && !isBacklog && !e.hasQuickRounds()
+	if wasCarried || ((isNear || mayLackIOPS) && m.trust <= leastTrust) {
 		spent, next = doubt*spent, avoiding
 	}
 	switch {

@@ -13,10 +13,11 @@ func TestOverlapNeedsAVolumeWithoutAQueue(t *testing.T) {
 		disk Disk
 		want bool
 	}{
-		"a volume":    {volume, true},
-		"a fast disk": {Disk{Latency: 100e3}, false},
-		"few IOPS":    {Disk{Latency: fewIOPS, Limited: true}, false},
-		"congested":   {Disk{Latency: 800e3, Limited: true, Congested: true}, false},
+		"a volume":     {volume, true},
+		"a fast disk":  {Disk{Latency: 100e3}, false},
+		"quick writes": {Disk{Latency: fewIOPS, Limited: true, HasQuickWrites: true}, true},
+		"few IOPS":     {Disk{Latency: fewIOPS, Limited: true}, false},
+		"congested":    {Disk{Latency: 800e3, Limited: true, Congested: true}, false},
 	} {
 		if got := o.Allows(c.disk, 0); got != c.want {
 			t.Errorf("%s: %v", name, got)

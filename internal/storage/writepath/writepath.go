@@ -20,6 +20,10 @@ type Disk struct {
 	Limited bool
 	// MayBeLocal means that only the typical latency makes the disk Limited, which a busy local disk has, too.
 	MayBeLocal bool
+	// HasQuickWrites means that a recent write took less than fewIOPS. The disk may then have ample IOPS,
+	// whatever its typical latency.
+	HasQuickWrites bool
+
 	Congested  bool // commits have lately waited in the disk's queue, or logs sync in the bypass mode
 	Committing bool // there have been commits lately, whose latency other work has to respect
 	SlowReads  bool // reads have lately had less than about 250 MB/s
