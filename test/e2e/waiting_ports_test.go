@@ -33,6 +33,11 @@ func TestAWaitingNodeRefusesClients(t *testing.T) {
 			return errors.Is(err, syscall.ECONNREFUSED)
 		})
 	}
+	_, port, _ := net.SplitHostPort(c.At.Clients[0])
+	// A listener on another address is not to blame. If this one fails, the port has such a listener already.
+	if bystander, err := tcpport.Listen("127.0.0.1:" + port); err == nil {
+		defer bystander.Close()
+	}
 	second := "server -o millrace.admin.listener=off -o listeners=PLAINTEXT://" + c.At.Clients[0] + " --data-dir " + t.TempDir()
 	commands(t).Expect(1, second, "a node that is still starting")
 	c.Start(1, 2)

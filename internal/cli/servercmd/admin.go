@@ -61,7 +61,8 @@ func listenAdmin(cfg *config.Config, secured bool, secrets string, log *slog.Log
 		return nil, cli.NewFailure(cli.ExitFailed, "start", err.Error(), "set millrace.admin.listener to another address, or to off")
 	}
 	if at.Asked {
-		return nil, cli.NewFailure(cli.ExitFailed, "port_in_use", taken(at.Port, holder(at.Port)), "set millrace.admin.listener to another address, or to off")
+		return nil, cli.NewFailure(cli.ExitFailed, "port_in_use", taken(at.Port, holder(at.Listener)),
+			"set millrace.admin.listener to another address, or to off")
 	}
 	return &adminListener{taken: at.Listener}, nil
 }
@@ -88,14 +89,14 @@ func (a *adminListener) findPortUser(log *slog.Logger) {
 	if a.taken.Port == 0 {
 		return
 	}
-	by := holder(a.taken.Port)
+	by := holder(a.taken)
 	a.note = "metrics are off: " + taken(a.taken.Port, by) + "; set millrace.admin.listener to another address"
 	log.Warn("metrics and health checks are off, because another process uses the port of the admin listener", "address", a.taken.Address(), "by", by)
 	a.taken = config.Listener{}
 }
 
-func holder(port int) string {
-	if pid, command, ok := launch.PortHolder(port); ok {
+func holder(l config.Listener) string {
+	if pid, command, ok := launch.PortHolder(l); ok {
 		return fmt.Sprintf("process %d (%s)", pid, command)
 	}
 	return "a process of another user or container"

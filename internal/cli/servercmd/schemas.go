@@ -27,9 +27,9 @@ func withSchemas(secure map[string]string, container bool) map[string]string {
 // schemasFailure is startFailure for the listener of the schema registry.
 func schemasFailure(cfg *config.Config, err error) error {
 	const hint = "choose another address with -o millrace.schemas.listener=HOST:PORT"
-	port := cfg.Schemas().Port
+	at := cfg.Schemas().Listener
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return cli.NewFailure(cli.ExitFailed, "port_in_use", fmt.Sprintf("port %d of the schema registry is in use by %s", port, holder(port)), hint)
+		return cli.NewFailure(cli.ExitFailed, "port_in_use", fmt.Sprintf("port %d of the schema registry is in use by %s", at.Port, holder(at)), hint)
 	}
 	return cli.NewFailure(cli.ExitFailed, "start", err.Error(), hint)
 }

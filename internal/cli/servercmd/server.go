@@ -346,7 +346,7 @@ func startFailure(cfg *config.Config, err error) error {
 			listeners = append(listeners[:len(listeners):len(listeners)], cfg.ControllerListener())
 		}
 		for _, l := range listeners {
-			pid, command, ok := launch.PortHolder(l.Port)
+			pid, command, ok := launch.PortHolder(l)
 			if !ok {
 				continue
 			}
