@@ -221,7 +221,7 @@ func (s *volumeSync) search(path string, entries []fs.DirEntry) {
 	}
 }
 
-// isOwnFile reports whether an entry of a log directory is a file that a broker has written.
+// isOwnFile reports whether an entry of a log directory is a file, and has a name like a broker's own files.
 func isOwnFile(e fs.DirEntry) bool {
 	name := e.Name()
 	hasOwnName := name == metaName || strings.HasSuffix(name, "checkpoint") || (strings.HasPrefix(name, "millrace-") && !strings.Contains(name, "."))

@@ -20,7 +20,7 @@ type Disk struct {
 	Limited bool
 	// MayBeLocal means that only the typical latency makes the disk Limited, which a busy local disk has, too.
 	MayBeLocal bool
-	// HasQuickWrites means that a recent write took less than fewIOPS. The disk may then have ample IOPS,
+	// HasQuickWrites means that a recent write took less than 1.5 ms. The disk may then have ample IOPS,
 	// whatever its typical latency.
 	HasQuickWrites bool
 
