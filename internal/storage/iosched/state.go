@@ -91,7 +91,7 @@ func (o *observer) publish(now int64) {
 		BusyFrom:   busyFrom,
 	}
 	state.MayBeLocal = state.Limited && o.kind != Limited && now >= o.trustedTo && o.estimate.MayBeLocal()
-	state.HasQuickWrites = o.estimate.HasQuickWrites()
+	state.AlwaysSlow = o.estimate.AlwaysSlow()
 	state.Overlaps = o.forcesOverlap || o.overlap.Allows(state, now)
 	if old := o.state.Load(); old == nil || *old != state {
 		o.state.Store(new(state))

@@ -82,8 +82,13 @@ func (e *Estimate) noteSaturation(bandwidth float64) (isNew bool) {
 // suitsRounds reports whether the bypass mode may begin without a long queue. On a local disk a short
 // one often means a busy CPU, and with few IOPS a needless round takes hundreds of milliseconds.
 func (e *Estimate) suitsRounds(d Disk) bool {
-	isWorthATrial := d.HasQuickWrites && e.round.wait == 0
-	return (d.Limited || d.Latency >= SlowWrite) && (d.Latency < fewIOPS || e.hasQuickRounds() || isWorthATrial)
+	return (d.Limited || d.Latency >= SlowWrite) && (!e.lacksIOPS(d) || e.hasQuickRounds())
+}
+
+// lacksIOPS reports whether the disk seems to have few IOPS. Slow rounds are evidence only if they left
+// bandwidth unused, because those that drain a backlog are slow on any disk.
+func (e *Estimate) lacksIOPS(d Disk) bool {
+	return d.AlwaysSlow || (d.Latency >= fewIOPS && e.round.wait >= shortQueue && e.round.load < nearShare*e.bandwidth)
 }
 
 func (e *Estimate) hasQuickRounds() bool { return e.round.wait > 0 && e.round.wait < shortQueue/2 }
@@ -94,8 +99,8 @@ func (e *Estimate) MayBeLocal() bool {
 	return e.fastestWrite > 0 && e.fastestWrite < SlowWrite && e.Latency() < fewIOPS
 }
 
-// HasQuickWrites returns the value of Disk.HasQuickWrites.
-func (e *Estimate) HasQuickWrites() bool { return e.fastestWrite > 0 && e.fastestWrite < fewIOPS }
+// AlwaysSlow returns the value of Disk.AlwaysSlow.
+func (e *Estimate) AlwaysSlow() bool { return cmp.Or(e.fastestWrite, e.fastestFsync) >= fewIOPS }
 
 // Median returns the typical duration in ns of a small write without a queue, or 0.
 func (e *Estimate) Median() int64 {

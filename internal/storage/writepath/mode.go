@@ -93,9 +93,18 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 		if (m.noteExcess(e, d, s) && m.state == watching) || m.isSaturated(e, d, s) {
 			m.enter(bypassing)
 		}
-	case m.since >= m.pause+lastRounds*e.round.wait:
+	case m.since >= m.pause+m.settlingTime(e):
 		m.enter(m.next)
 	}
+}
+
+// settlingTime returns how long the last fsyncs of the mode may count as a queue of the journal. After
+// rounds that have filled the disk it is cut short, because a spike would add to its backlog meanwhile.
+func (m *Mode) settlingTime(e *Estimate) time.Duration {
+	if m.next == learning && change*e.round.load >= e.bandwidth {
+		return min(lastRounds*e.round.wait, firstPause)
+	}
+	return lastRounds * e.round.wait
 }
 
 func (m *Mode) enter(next state) {
@@ -133,7 +142,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 	}
 	// A queue that does not grow is better than rounds that have taken longer, or probably would.
 	grows := m.growing >= longQueue && 4*q.Journaled > q.Committed
-	isBearable := !grows && (d.Latency >= fewIOPS || (m.state == avoiding && slower*s.Slowest <= e.round.wait))
+	isBearable := !grows && (e.lacksIOPS(d) || (m.state == avoiding && slower*s.Slowest <= e.round.wait))
 	trust := min(max(2*m.trust, leastTrust), longest)
 	switch {
 	case m.queued < shortQueue || q.load() < beginShare*q.rate():
@@ -146,7 +155,12 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 			e.carried.wait = longest
 		}
 	case e.suitsRounds(d) && m.excess > 0 && q.load() >= beginShare*e.bandwidth:
-		if e.noteSaturation(max(e.bandwidth, q.rate()/noise)) { // a volume saves up bandwidth while it is idle
+		// A volume saves up bandwidth while it is idle.
+		measured := q.rate() / noise
+		if q.Time < q.Slowest && 2*q.Journaled < q.Committed { // these rounds began before the queue
+			measured = 0
+		}
+		if e.noteSaturation(max(e.bandwidth, measured)) {
 			trust = firstTrust
 		}
 	default:
@@ -169,7 +183,7 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	isBacklog := m.since == s.Time
 	isNear, wasCarried := usual < nearShare*e.bandwidth, usual < noise*e.carried.load
 	// With few IOPS, rounds can commit less than the journal did although they write each byte once.
-	isWorse := d.Latency >= fewIOPS && !isBacklog && noise*usual < m.journalLoad
+	isWorse := d.AlwaysSlow && !isBacklog && noise*usual < m.journalLoad
 	if !isBacklog && !isWorse && s.load() >= nearShare*e.bandwidth { // the journal could not commit as much
 		m.pause = 0
 	}
@@ -183,8 +197,8 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	m.growing = 0
 	spent, next := min(s.Time, widenAfter), learning // an idle time proves nothing
 	// With few IOPS, a wrong bandwidth would keep slow rounds going, which never correct it.
-	mayLackIOPS := d.Latency >= fewIOPS && !isBacklog && !e.hasQuickRounds()
-	if wasCarried || ((isNear || mayLackIOPS) && m.trust <= leastTrust) {
+	hasSlowRounds := d.AlwaysSlow && !isBacklog && !e.hasQuickRounds()
+	if wasCarried || ((isNear || hasSlowRounds) && m.trust <= leastTrust) {
 		spent, next = doubt*spent, avoiding
 	}
 	switch {

@@ -12,8 +12,9 @@ import (
 type volume struct {
 	Mode
 	Estimate
-	bandwidth float64
-	latency   time.Duration
+	bandwidth      float64
+	latency        time.Duration
+	hasQuickWrites bool // although its latency is high
 	// mostInRounds is the most that rounds commit, and round their duration.
 	mostInRounds float64
 	round        time.Duration
@@ -41,6 +42,10 @@ func knownVolume(t *testing.T) *volume {
 	return v
 }
 
+func (v *volume) disk(isCongested bool) Disk {
+	return Disk{Latency: int64(v.latency), Congested: isCongested, AlwaysSlow: v.latency >= fewIOPS && !v.hasQuickWrites}
+}
+
 func (v *volume) step(load float64) {
 	dt := SampleTime.Seconds()
 	budget := v.bandwidth * dt
@@ -65,14 +70,14 @@ func (v *volume) step(load float64) {
 	v.waiting -= committed
 	read := min(v.reads*dt, budget-moved)
 	moved += read
-	v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: slowest > v.latency+LongQueue},
+	v.Next(&v.Estimate, v.disk(slowest > v.latency+LongQueue),
 		Sample{SampleTime, int64(committed * 1e6), int64(journaled * 1e6), int64(moved * 1e6), int64(read * 1e6), int64(largest * 1e6), slowest})
 }
 
 // stall stops the disk while the load goes on.
 func (v *volume) stall(length time.Duration, load float64) {
 	v.waiting += load * length.Seconds()
-	v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{length, 4096, 4096, 4096, 0, 4096, length})
+	v.Next(&v.Estimate, v.disk(true), Sample{length, 4096, 4096, 4096, 0, 4096, length})
 }
 
 // run offers a load, and returns a character for each sample: B in the bypass mode, and else a dot.
@@ -162,7 +167,7 @@ func TestOtherCausesOfCongestionDoNotStartTheMode(t *testing.T) {
 			v.Estimate.round.wait = v.round
 			for range 20 {
 				modes += v.run(time.Second, 40)
-				v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{40 * time.Millisecond, 1 << 20, 1 << 20, 2 << 20, 0, 1 << 20, 40 * time.Millisecond})
+				v.Next(&v.Estimate, v.disk(true), Sample{40 * time.Millisecond, 1 << 20, 1 << 20, 2 << 20, 0, 1 << 20, 40 * time.Millisecond})
 			}
 			return modes
 		},
@@ -333,7 +338,7 @@ func TestTheModeMustPay(t *testing.T) {
 	queue := func(v *volume, length time.Duration) (modes string) {
 		const bytes = load * 1e6 / int64(time.Second/SampleTime)
 		for v.BusyFrom() == 0 && length > 0 {
-			v.Next(&v.Estimate, Disk{Latency: int64(v.latency), Congested: true}, Sample{SampleTime, bytes, bytes, 2 * bytes, 0, bytes, 20 * time.Millisecond})
+			v.Next(&v.Estimate, v.disk(true), Sample{SampleTime, bytes, bytes, 2 * bytes, 0, bytes, 20 * time.Millisecond})
 			length -= SampleTime
 		}
 		return v.run(5*time.Second, load)
@@ -383,10 +388,42 @@ func TestWithFewIOPSRoundsMustCommitMoreThanTheJournal(t *testing.T) {
 				s = Sample{Time: step, Committed: bytesInRounds, Moved: bytesInRounds, Largest: 40_000, Slowest: time.Second}
 				inMode += step
 			}
-			m.Next(&e, Disk{Latency: 4e6, Limited: true, Congested: true}, s)
+			m.Next(&e, Disk{Latency: 4e6, Limited: true, Congested: true, AlwaysSlow: true}, s)
 		}
 		if (wanted && inMode < length*9/10) || (!wanted && inMode > length/10) {
 			t.Errorf("with %d MB/s in rounds, the mode was on for %v of %v", bytesInRounds/1e5, inMode, length)
 		}
+	}
+}
+
+// Rounds that drain a backlog are slow on any disk. Only those that leave bandwidth unused show a lack of IOPS.
+func TestSlowRoundsCountOnlyWithBandwidthToSpare(t *testing.T) {
+	for load, staysOff := range map[float64]bool{60e6: false, 10e6: true} {
+		v := knownVolume(t)
+		v.inFlight = 0.4
+		v.latency, v.hasQuickWrites = 2*time.Millisecond, true
+		v.Estimate.round = record{load: load, wait: 300 * time.Millisecond}
+		if got := until(v.run(time.Minute, 40), 'B'); (staysOff && got < time.Minute) || (!staysOff && got > 100*time.Millisecond) {
+			t.Errorf("after slow rounds with %v MB/s, the mode begins after %v", load/1e6, got)
+		}
+	}
+}
+
+func TestTheSecondMeasurementInterruptsASpikeOnlyBriefly(t *testing.T) {
+	v := newVolume()
+	v.round = 200 * time.Millisecond
+	v.run(time.Second, 12)
+	if off := lengths(v.run(3*time.Second, 58), false); len(off) != 2 || off[1] > 0.3 {
+		t.Errorf("the mode is off for %v s", off)
+	}
+}
+
+func TestRoundsThatEndInAQueueDoNotRaiseTheBandwidth(t *testing.T) {
+	m, e := Mode{}, Estimate{bandwidth: 50e6}
+	for range 6 { // each round has run for 300 ms, and they end in a lump
+		m.Next(&e, Disk{Latency: 1e6, Congested: true}, Sample{30 * time.Millisecond, 3e6, 0, 3e6, 0, 200e3, 300 * time.Millisecond})
+	}
+	if m.BusyFrom() == 0 || e.bandwidth != 50e6 {
+		t.Errorf("the state is %v, and the bandwidth %v", m.state, e.bandwidth)
 	}
 }

@@ -36,5 +36,5 @@ func (o *Overlap) Note(took int64, isSecond bool, now int64) {
 // Allows returns the value of Disk.Overlaps. On a fast disk a second write gains too little for its
 // CPU time.
 func (o *Overlap) Allows(d Disk, now int64) bool {
-	return d.Limited && (d.Latency < fewIOPS || d.HasQuickWrites) && !d.Congested && o.first > 0 && now >= o.pausedTo
+	return d.Limited && !d.AlwaysSlow && !d.Congested && o.first > 0 && now >= o.pausedTo
 }

@@ -15,8 +15,8 @@ func TestOverlapNeedsAVolumeWithoutAQueue(t *testing.T) {
 	}{
 		"a volume":     {volume, true},
 		"a fast disk":  {Disk{Latency: 100e3}, false},
-		"quick writes": {Disk{Latency: fewIOPS, Limited: true, HasQuickWrites: true}, true},
-		"few IOPS":     {Disk{Latency: fewIOPS, Limited: true}, false},
+		"quick writes": {Disk{Latency: fewIOPS, Limited: true}, true},
+		"few IOPS":     {Disk{Latency: fewIOPS, Limited: true, AlwaysSlow: true}, false},
 		"congested":    {Disk{Latency: 800e3, Limited: true, Congested: true}, false},
 	} {
 		if got := o.Allows(c.disk, 0); got != c.want {

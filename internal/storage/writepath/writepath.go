@@ -20,9 +20,9 @@ type Disk struct {
 	Limited bool
 	// MayBeLocal means that only the typical latency makes the disk Limited, which a busy local disk has, too.
 	MayBeLocal bool
-	// HasQuickWrites means that a recent write took less than 1.5 ms. The disk may then have ample IOPS,
-	// whatever its typical latency.
-	HasQuickWrites bool
+	// AlwaysSlow means that even the quickest recent write took 1.5 ms, which hints at few IOPS. Volumes
+	// with ample IOPS can have such a typical latency, too.
+	AlwaysSlow bool
 
 	Congested  bool // commits have lately waited in the disk's queue, or logs sync in the bypass mode
 	Committing bool // there have been commits lately, whose latency other work has to respect
@@ -59,7 +59,7 @@ const (
 	// mostAlone replaces that limit for the only log of a commit on a fast disk. The commit saves no fsync
 	// then, and the second write of the bytes costs one producer a sixth of its peak.
 	mostAlone = 48 << 10
-	// A latency of fewIOPS ns or more is the sign of a disk with few IOPS.
+	// Writes of fewIOPS ns or more hint at a disk with few IOPS.
 	fewIOPS = 1.5e6
 )
 
@@ -79,7 +79,7 @@ func (d Disk) JournalLimit() int64 { return d.scaled(MostJournaled) }
 // system's own journal make an fsync dear there, so partitions that bypass the journal after a stall would
 // never catch up.
 func (d Disk) scaled(limit int64) int64 {
-	if d.Congested && d.Latency >= fewIOPS {
+	if d.Congested && d.AlwaysSlow {
 		return 2 * threshold.Bytes(limit)
 	}
 	return threshold.Bytes(limit)

@@ -11,9 +11,9 @@ func TestWhenALogBypassesTheJournal(t *testing.T) {
 		{Disk{}, false, 128 << 10},
 		{Disk{}, true, 48 << 10},
 		{Disk{Limited: true}, true, 128 << 10},
-		{Disk{Latency: 10e6}, false, 128 << 10},
-		{Disk{Latency: 1e6, Congested: true}, false, 128 << 10},
-		{Disk{Latency: 10e6, Congested: true}, false, 256 << 10},
+		{Disk{Latency: 10e6, AlwaysSlow: true}, false, 128 << 10},
+		{Disk{Latency: 2e6, Congested: true}, false, 128 << 10},
+		{Disk{Latency: 10e6, Congested: true, AlwaysSlow: true}, false, 256 << 10},
 	} {
 		if c.disk.Bypasses(c.limit, c.alone) || !c.disk.Bypasses(c.limit+1, c.alone) {
 			t.Errorf("%+v has another limit", c)
