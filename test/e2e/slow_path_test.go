@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/base/concurrent"
@@ -297,7 +298,8 @@ func TestOnlyAMemberWithAnEndGivesUpItsCoordinator(t *testing.T) {
 			c.direct.Until(0, "group lag idle", "lag 0")
 			// This member blocks on its output, so it has offsets to commit during the outage.
 			c.direct.Must(0, "topic create large -p 1")
-			c.direct.Succeed(kilobyteLines(0, 300), "produce", "large")
+			// All lines are one record, because the lines of a second fetch would wait for the commit.
+			brokertest.Produce(t, c.Client(), &kgo.Record{Topic: "large", Value: []byte(strings.TrimSpace(kilobyteLines(0, 300)))})
 			committing := c.startPiped("consume large -g committing")
 			interrupted := c.startPiped("consume large -g interrupted")
 			committing.read(1)
