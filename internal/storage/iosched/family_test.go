@@ -98,11 +98,6 @@ func TestTheModeEndsAfterADisturbance(t *testing.T) {
 	effort.Costly(t)
 	for _, p := range []profile{{500, 95, 2 * ms, true, false}, {500, 100, 600 * time.Microsecond, true, true}, {1100, 125, 1800 * time.Microsecond, true, true}, {500, 95, 2 * ms, false, false}} {
 		for _, l := range []load{{28, 0, 60, 4, true}, {20, 0, 100, 4, true}, {15, 0, 500, 20, true}} {
-			if p.iops == 500 && p.varies && l.rate == 28 {
-				// The journal is nearly full, so the second measurement can confirm a wrong bandwidth. With
-				// quick writes, nothing then hints at few IOPS, and the mode lasts until its trust runs out.
-				continue
-			}
 			for seed := range uint64(effort.Pick(1, 3)) {
 				if got := simulate(p, l, disturbed, seed); got.bypassed > time.Second {
 					t.Errorf("%v, %+v, seed %d: %v", p, l, seed, got)
