@@ -1,8 +1,11 @@
 package ops
 
 import (
+	"context"
 	"slices"
+	"time"
 
+	"github.com/millrace/millrace/internal/base/clock"
 	"github.com/millrace/millrace/internal/client"
 )
 
@@ -36,11 +39,31 @@ func (s *Snapshot) TakesPart(m client.Voter) bool {
 	return s.works(m.ID) && hasCaughtUp && !storesNothing(m) && !slices.Contains(s.Quorum.Behind(), m.ID)
 }
 
+// storePatience is the time in which a working member acknowledges the committed metadata.
+const storePatience = 2 * time.Second
+
 // storesNothing reports whether a member responds to the leader of the quorum, but does not acknowledge
 // the committed metadata. A node with a hung disk does that, while it applies the metadata from memory.
 func storesNothing(m client.Voter) bool {
-	const patienceMs = 2000
-	return m.Lag > 0 && m.Heard != nil && (m.CaughtUp == nil || *m.CaughtUp > patienceMs)
+	return m.Lag > 0 && m.Heard != nil && (m.CaughtUp == nil || *m.CaughtUp > storePatience.Milliseconds())
+}
+
+// awaitFirstAcks repeats read, which updates the snapshot, until the members have had their time to catch
+// up with a new leader. Just after an election, each of them looks like one that stores nothing.
+func (s *Snapshot) awaitFirstAcks(ctx context.Context, read func() error) error {
+	isPending := func(m client.Voter) bool { return m.CaughtUp == nil && storesNothing(m) && s.works(m.ID) }
+	if err := read(); err != nil {
+		return err
+	}
+	for begin := time.Now(); time.Since(begin) < storePatience && slices.ContainsFunc(slices.Concat(s.Quorum.Voters, s.Quorum.Observers), isPending); {
+		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+		if err := read(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // OtherVoters returns the voters other than a node: those that take part, and those that do not.

@@ -144,7 +144,7 @@ func (s *Snapshot) readNodes(ctx context.Context, cl *client.Cluster) error {
 
 // readMembers reads the quorum, and finds out which of its members work.
 func (s *Snapshot) readMembers(ctx context.Context, cl *client.Cluster) error {
-	return withCurrent(ctx, cl, func(ctx context.Context, current *client.Cluster, c client.Currency) (err error) {
+	read := func(ctx context.Context, current *client.Cluster, c client.Currency) (err error) {
 		if c.QuorumErr != nil {
 			return c.QuorumErr
 		}
@@ -152,7 +152,8 @@ func (s *Snapshot) readMembers(ctx context.Context, cl *client.Cluster) error {
 		s.Outdated = cl.Outdated(ctx, s.Running())
 		s.Controllers, err = current.Controllers(ctx, s.Quorum, s.IDs())
 		return err
-	})
+	}
+	return s.awaitFirstAcks(ctx, func() error { return withCurrent(ctx, cl, read) })
 }
 
 // WithNewQuorum returns a copy of a survey with the present quorum.
