@@ -121,3 +121,17 @@ func TestASlowVolumeWithAmpleIOPSKeepsUpWithAHighLoad(t *testing.T) {
 		}
 	}
 }
+
+// The journal takes such a load with a short queue while its write-back falls behind, and stalls once it is full.
+func TestQuickRoundsKeepALoadJustAboveHalfOfTheBandwidth(t *testing.T) {
+	effort.Costly(t)
+	for _, p := range []profile{{3000, 62, 800 * time.Microsecond, true, true}, {3000, 62, 300 * time.Microsecond, false, true}} {
+		for _, l := range []load{{33, 0, 100, 8, true}, {34.4, 0, 100, 8, true}, {34.4, 0, 12, 8, false}} {
+			for seed := range uint64(effort.Pick(1, 3)) {
+				if got := simulate(p, l, byTheRules, seed); got.p99 > 100*ms {
+					t.Errorf("%v, %+v, seed %d: %v", p, l, seed, got)
+				}
+			}
+		}
+	}
+}

@@ -47,6 +47,7 @@ type Estimate struct {
 	bandwidth      float64 // bytes a second; it rises with any span that writes more, and falls with a long queue
 	Saturated      float64 // the bandwidth when the bypass mode was last on; 0: never
 	carried, round record  // the highest load that the journal has kept up with, and the latest rounds
+	calm           float64 // the highest load that the journal has taken without any queue
 }
 
 // record is a load in bytes a second, with the longest commit of its span.
@@ -71,6 +72,17 @@ func (e *Estimate) noteSpan(s Sample, isBypassing bool) {
 	} else if s.Largest < fullWrite && noise*load >= e.carried.load {
 		e.carried = record{load: max(load, e.carried.load), wait: s.Slowest}
 	}
+}
+
+// noteCalm counts a span of the journal without a queue. A commit counts only with its write-back.
+func (e *Estimate) noteCalm(s Sample) {
+	e.calm = max(e.calm, min(s.load(), float64(s.Moved-s.Read)/s.Time.Seconds()/2))
+}
+
+// hasCarried reports whether the journal has kept up with a load. A queue that does not grow may hide that
+// write-back falls behind, until the full journal stalls. Only slow rounds are worse than that risk.
+func (e *Estimate) hasCarried(load float64) bool {
+	return load < noise*e.carried.load && (!e.hasQuickRounds() || load < noise*e.calm)
 }
 
 // noteSaturation sets the bandwidth, and reports whether it differs from that of the last bypass mode.

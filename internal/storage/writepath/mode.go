@@ -83,6 +83,9 @@ func (m *Mode) Next(e *Estimate, d Disk, s Sample) {
 	}
 	if m.span.Time >= span {
 		e.noteSpan(m.span, false)
+		if !d.hasQueue(m.span.Slowest) {
+			e.noteCalm(m.span)
+		}
 		if m.span.load() < min(endShare*e.bandwidth, noise*e.round.load) { // the load fell by itself
 			m.pause = 0
 		}
@@ -140,9 +143,9 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 	} else if m.queued -= s.Time; m.queued <= 0 {
 		*q, m.queued = Sample{}, 0
 	}
-	// A queue that does not grow is better than rounds that have taken longer, or probably would.
+	// A queue that does not grow is better than slow rounds that have taken longer, or probably would.
 	grows := m.growing >= longQueue && 4*q.Journaled > q.Committed
-	isBearable := !grows && (e.lacksIOPS(d) || (m.state == avoiding && slower*s.Slowest <= e.round.wait))
+	isBearable := !grows && (e.lacksIOPS(d) || (m.state == avoiding && !e.hasQuickRounds() && slower*s.Slowest <= e.round.wait))
 	trust := min(max(2*m.trust, leastTrust), longest)
 	switch {
 	case m.queued < shortQueue || q.load() < beginShare*q.rate():
@@ -181,7 +184,7 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	e.noteSpan(s, true)
 	m.span = Sample{}
 	isBacklog := m.since == s.Time
-	isNear, wasCarried := usual < nearShare*e.bandwidth, usual < noise*e.carried.load
+	isNear, wasCarried := usual < nearShare*e.bandwidth, e.hasCarried(usual)
 	// With few IOPS, rounds can commit less than the journal did although they write each byte once.
 	isWorse := d.AlwaysSlow && !isBacklog && noise*usual < m.journalLoad
 	if !isBacklog && !isWorse && s.load() >= nearShare*e.bandwidth { // the journal could not commit as much
