@@ -39,7 +39,7 @@ func (s *Snapshot) TakesPart(m client.Voter) bool {
 	return s.works(m.ID) && hasCaughtUp && !storesNothing(m) && !slices.Contains(s.Quorum.Behind(), m.ID)
 }
 
-// storePatience is the time in which a working member acknowledges the committed metadata.
+// storePatience is how long a member may take to acknowledge the committed metadata.
 const storePatience = 2 * time.Second
 
 // storesNothing reports whether a member responds to the leader of the quorum, but does not acknowledge
@@ -48,22 +48,23 @@ func storesNothing(m client.Voter) bool {
 	return m.Lag > 0 && m.Heard != nil && (m.CaughtUp == nil || *m.CaughtUp > storePatience.Milliseconds())
 }
 
-// awaitFirstAcks repeats read, which updates the snapshot, until the members have had their time to catch
-// up with a new leader. Just after an election, each of them looks like one that stores nothing.
-func (s *Snapshot) awaitFirstAcks(ctx context.Context, read func() error) error {
-	isPending := func(m client.Voter) bool { return m.CaughtUp == nil && storesNothing(m) && s.works(m.ID) }
-	if err := read(); err != nil {
-		return err
-	}
-	for begin := time.Now(); time.Since(begin) < storePatience && slices.ContainsFunc(slices.Concat(s.Quorum.Voters, s.Quorum.Observers), isPending); {
+// awaitFirstAcks repeats a survey for up to storePatience while a new leader waits for the first
+// acknowledgement of a working member. Until then, that member looks as if it stored nothing.
+func awaitFirstAcks(ctx context.Context, survey func() (*Snapshot, error)) (*Snapshot, error) {
+	s, err := survey()
+	for begin := time.Now(); err == nil && s.lacksFirstAck() && time.Since(begin) < storePatience; {
 		if err := clock.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
+			return nil, err
 		}
-		if err := read(); err != nil {
-			return err
-		}
+		s, err = survey()
 	}
-	return nil
+	return s, err
+}
+
+func (s *Snapshot) lacksFirstAck() bool {
+	return slices.ContainsFunc(slices.Concat(s.Quorum.Voters, s.Quorum.Observers), func(m client.Voter) bool {
+		return m.CaughtUp == nil && storesNothing(m) && s.works(m.ID)
+	})
 }
 
 // OtherVoters returns the voters other than a node: those that take part, and those that do not.

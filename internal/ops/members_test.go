@@ -24,15 +24,15 @@ func TestASurveyWaitsUntilTheMembersHaveFollowedANewLeader(t *testing.T) {
 		"it has stopped":          {[]int32{2}, nil, time.Hour, "false after 0s"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := withVoters(surveyOf(2, nil, c.down...), 1)
 			begin := time.Now()
-			err := s.awaitFirstAcks(t.Context(), func() error {
+			s, err := awaitFirstAcks(t.Context(), func() (*Snapshot, error) {
+				s := withVoters(surveyOf(2, nil, c.down...), 1)
 				m := client.Voter{ID: 2, Lag: 1, Heard: new(time.Millisecond), CaughtUp: c.caughtUp}
 				if time.Since(begin) >= c.acksAfter {
 					m.Lag, m.CaughtUp = 0, new(int64(0))
 				}
 				s.Quorum.Observers = []client.Voter{m}
-				return nil
+				return s, nil
 			})
 			if got := fmt.Sprint(s.TakesPart(*s.Member(2)), " after ", time.Since(begin)); err != nil || got != c.want {
 				t.Errorf("%s: %s, %v; want %s", name, got, err, c.want)

@@ -44,20 +44,22 @@ func SurveyNodes(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
 
 // SurveyVotes is like Survey for the nodes and the members of the quorum.
 func SurveyVotes(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
-	s, err := SurveyNodes(ctx, cl)
-	if err != nil {
-		return nil, err
-	}
-	return s, s.readMembers(ctx, cl)
+	return surveyWithMembers(ctx, cl, SurveyNodes)
 }
 
 // SurveyAll is Survey with the members of the quorum.
 func SurveyAll(ctx context.Context, cl *client.Cluster) (*Snapshot, error) {
-	s, err := Survey(ctx, cl)
-	if err != nil {
-		return nil, err
-	}
-	return s, s.readMembers(ctx, cl)
+	return surveyWithMembers(ctx, cl, Survey)
+}
+
+func surveyWithMembers(ctx context.Context, cl *client.Cluster, survey func(context.Context, *client.Cluster) (*Snapshot, error)) (*Snapshot, error) {
+	return awaitFirstAcks(ctx, func() (*Snapshot, error) {
+		s, err := survey(ctx, cl)
+		if err != nil {
+			return nil, err
+		}
+		return s, s.readMembers(ctx, cl)
+	})
 }
 
 // withCurrent repeats read until it succeeds with a broker whose metadata is current.
@@ -144,7 +146,7 @@ func (s *Snapshot) readNodes(ctx context.Context, cl *client.Cluster) error {
 
 // readMembers reads the quorum, and finds out which of its members work.
 func (s *Snapshot) readMembers(ctx context.Context, cl *client.Cluster) error {
-	read := func(ctx context.Context, current *client.Cluster, c client.Currency) (err error) {
+	return withCurrent(ctx, cl, func(ctx context.Context, current *client.Cluster, c client.Currency) (err error) {
 		if c.QuorumErr != nil {
 			return c.QuorumErr
 		}
@@ -152,8 +154,7 @@ func (s *Snapshot) readMembers(ctx context.Context, cl *client.Cluster) error {
 		s.Outdated = cl.Outdated(ctx, s.Running())
 		s.Controllers, err = current.Controllers(ctx, s.Quorum, s.IDs())
 		return err
-	}
-	return s.awaitFirstAcks(ctx, func() error { return withCurrent(ctx, cl, read) })
+	})
 }
 
 // WithNewQuorum returns a copy of a survey with the present quorum.

@@ -181,7 +181,7 @@ func removeVoter(ctx context.Context, cl *client.Cluster, id int32) error {
 // its vote. That happens if two nodes leave at the same time, and have chosen the same successor.
 func refillVoters(ctx context.Context, cl *client.Cluster, leaving int32) (added []int32, err error) {
 	s, err := ops.SurveyVotes(ctx, cl)
-	if err != nil || len(without(s.Quorum.VoterIDs(), leaving)) >= 3 { // a new leader may still list the node
+	if err != nil || len(without(s.Quorum.VoterIDs(), leaving)) >= 3 { // a new leader may still list the leaving node
 		return nil, err
 	}
 	for _, id := range chooseSuccessors(s, leaving, findCandidates(ctx, cl, s, leaving)) {
