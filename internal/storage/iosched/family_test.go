@@ -122,7 +122,18 @@ func TestASlowVolumeWithAmpleIOPSKeepsUpWithAHighLoad(t *testing.T) {
 	}
 }
 
-// The journal takes such a load with a short queue while its write-back falls behind, and stalls once it is full.
+func TestTheModeEndsIfTheDiskHasMoreBandwidthThanWasMeasured(t *testing.T) {
+	effort.Costly(t)
+	p, l := profile{3000, 125, 600 * time.Microsecond, true, true}, load{50, 0, 100, 8, true}
+	for seed := range uint64(effort.Pick(1, 3)) {
+		if got := simulate(p, l, disturbed, seed); got.bypassed > time.Second {
+			t.Errorf("seed %d: %v", seed, got)
+		}
+	}
+}
+
+// The journal can take a little more than half of the bandwidth while its write-back falls behind.
+// It stalls once it is full.
 func TestQuickRoundsKeepALoadJustAboveHalfOfTheBandwidth(t *testing.T) {
 	effort.Costly(t)
 	for _, p := range []profile{{3000, 62, 800 * time.Microsecond, true, true}, {3000, 62, 300 * time.Microsecond, false, true}} {

@@ -47,7 +47,7 @@ type Estimate struct {
 	bandwidth      float64 // bytes a second; it rises with any span that writes more, and falls with a long queue
 	Saturated      float64 // the bandwidth when the bypass mode was last on; 0: never
 	carried, round record  // the highest load that the journal has kept up with, and the latest rounds
-	calm           float64 // the highest load that the journal has taken without any queue
+	calm           float64 // the highest load that the journal has taken without a queue
 }
 
 // record is a load in bytes a second, with the longest commit of its span.
@@ -74,13 +74,14 @@ func (e *Estimate) noteSpan(s Sample, isBypassing bool) {
 	}
 }
 
-// noteCalm counts a span of the journal without a queue. A commit counts only with its write-back.
+// noteCalm counts a span of the journal without a queue. The journal writes each byte twice, so
+// the load counts up to half of the written bytes.
 func (e *Estimate) noteCalm(s Sample) {
 	e.calm = max(e.calm, min(s.load(), float64(s.Moved-s.Read)/s.Time.Seconds()/2))
 }
 
-// hasCarried reports whether the journal has kept up with a load. A queue that does not grow may hide that
-// write-back falls behind, until the full journal stalls. Only slow rounds are worse than that risk.
+// hasCarried reports whether the journal has kept up with a load. If rounds are quick, only a
+// load without a queue counts: a queue can hide that write-back falls behind, until the journal stalls.
 func (e *Estimate) hasCarried(load float64) bool {
 	return load < noise*e.carried.load && (!e.hasQuickRounds() || load < noise*e.calm)
 }

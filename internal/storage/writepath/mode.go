@@ -48,6 +48,7 @@ type Mode struct {
 	narrower         time.Duration // the longest commit before logs was raised
 	lastSecond       float64       // the committed bytes of about that time
 	journalLoad      float64       // bytes a second that the journal committed in the queue before the mode
+	trustedBandwidth float64       // the bandwidth for which the trust was given
 	evidence
 }
 
@@ -143,7 +144,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 	} else if m.queued -= s.Time; m.queued <= 0 {
 		*q, m.queued = Sample{}, 0
 	}
-	// A queue that does not grow is better than slow rounds that have taken longer, or probably would.
+	// A queue that does not grow is better than slow rounds, if they take longer than its commits.
 	grows := m.growing >= longQueue && 4*q.Journaled > q.Committed
 	isBearable := !grows && (e.lacksIOPS(d) || (m.state == avoiding && !e.hasQuickRounds() && slower*s.Slowest <= e.round.wait))
 	trust := min(max(2*m.trust, leastTrust), longest)
@@ -170,6 +171,7 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 		return false
 	}
 	m.trust, m.trustLeft = trust, trust
+	m.trustedBandwidth = e.bandwidth
 	m.journalLoad = min(q.load(), q.rate()/2) // the journal can outrun its write-back for a while
 	return true
 }
@@ -183,6 +185,9 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	usual := max(s.load(), e.round.load) // the last span of a spike has a lower load
 	e.noteSpan(s, true)
 	m.span = Sample{}
+	if e.bandwidth > change*m.trustedBandwidth { // the disk was only slow for a while
+		m.trustLeft = min(m.trustLeft, firstTrust)
+	}
 	isBacklog := m.since == s.Time
 	isNear, wasCarried := usual < nearShare*e.bandwidth, e.hasCarried(usual)
 	// With few IOPS, rounds can commit less than the journal did although they write each byte once.
