@@ -74,7 +74,10 @@ func TestOneFlushFollowsTheRequestsOfAllReadySockets(t *testing.T) {
 			}
 		}
 		echo(c, r)
-	}}, func(o *Options) { o.Loops, o.Shared = 1, false })
+	}}, func(o *Options) {
+		o.Loops, o.Shared = 1, false
+		o.turnTime = patience // a loop that the kernel has paused for a whole turn takes no func
+	})
 	var clients []*client
 	for range 4 {
 		c := dial(t, s)
