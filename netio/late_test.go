@@ -76,7 +76,7 @@ func TestOneFlushFollowsTheRequestsOfAllReadySockets(t *testing.T) {
 		echo(c, r)
 	}}, func(o *Options) {
 		o.Loops, o.Shared = 1, false
-		o.turnTime = patience // a loop that the kernel has paused for a whole turn takes no func
+		o.turnTime = patience // AfterReads fails once the turn is over, as after a pause of the thread
 	})
 	var clients []*client
 	for range 4 {

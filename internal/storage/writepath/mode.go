@@ -48,7 +48,7 @@ type Mode struct {
 	narrower         time.Duration // the longest commit before logs was raised
 	lastSecond       float64       // the committed bytes of about that time
 	journalLoad      float64       // bytes a second that the journal committed in the queue before the mode
-	trustedBandwidth float64       // the bandwidth for which the trust was given
+	trustedBandwidth float64       // the estimated bandwidth when the mode began
 	evidence
 }
 
@@ -144,7 +144,8 @@ func (m *Mode) isSaturated(e *Estimate, d Disk, s Sample) bool {
 	} else if m.queued -= s.Time; m.queued <= 0 {
 		*q, m.queued = Sample{}, 0
 	}
-	// A queue that does not grow is better than slow rounds, if they take longer than its commits.
+	// A queue that does not grow is better than slow rounds. Rounds are expected to be slow if the disk
+	// lacks IOPS, or if the last ones were slow and took twice as long as these commits.
 	grows := m.growing >= longQueue && 4*q.Journaled > q.Committed
 	isBearable := !grows && (e.lacksIOPS(d) || (m.state == avoiding && !e.hasQuickRounds() && slower*s.Slowest <= e.round.wait))
 	trust := min(max(2*m.trust, leastTrust), longest)
@@ -185,7 +186,7 @@ func (m *Mode) judgeRounds(e *Estimate, d Disk) {
 	usual := max(s.load(), e.round.load) // the last span of a spike has a lower load
 	e.noteSpan(s, true)
 	m.span = Sample{}
-	if e.bandwidth > change*m.trustedBandwidth { // the disk was only slow for a while
+	if e.bandwidth > change*m.trustedBandwidth { // the disk can do more than was measured
 		m.trustLeft = min(m.trustLeft, firstTrust)
 	}
 	isBacklog := m.since == s.Time
